@@ -16,6 +16,8 @@
 #include <unistd.h>
 
 enum { CONNECT_MS = 20 * 1000, WINDOW = 8 << 20, METADATA_MAX = 8 };
+/* The results of a batch, or one record of the history, can exceed gRPC's default limit. */
+enum { RESPONSE_MAX = 128 << 20 };
 
 struct client {
 	struct arena *arena; /* of `server` */
@@ -25,6 +27,7 @@ struct client {
 	struct channel_stream *stream; /* of the last call */
 	struct header metadata[METADATA_MAX];
 	int64_t timeout_ms;
+	size_t response_max; /* 0, the default, for a server that is not verified */
 };
 
 /* --- the loop --- */
@@ -113,6 +116,7 @@ enum code client_open(const struct client_options *options, struct client **out,
 				 NULL);
 	loop_disable_heartbeat(client->loop);
 	copy_trust(client, options);
+	client->response_max = path != NULL || options->n_roots > 0 ? RESPONSE_MAX : 0;
 	if (path != NULL && path[0] == '/' && !options->plain_path)
 		channel.unix_name = arena_printf(client->arena, "//%s", path);
 	TRY(channel_new(&channel, &client->channel, err));
@@ -175,7 +179,8 @@ static enum code start_task(struct channel *channel, void *arg, struct err *err)
 	struct client *client = step->client;
 	struct header metadata = { NULL, "user-agent", NAME "/" VERSION }, *last = &metadata;
 	const struct channel_call call = { step->method, &metadata,
-					   client->timeout_ms > 0 ? clock_mono_ms() + client->timeout_ms : 0 };
+					   client->timeout_ms > 0 ? clock_mono_ms() + client->timeout_ms : 0,
+					   client->response_max };
 
 	for (struct header *slot = client->metadata; slot->name != NULL; slot++)
 		if (slot->value != NULL)

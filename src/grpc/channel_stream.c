@@ -3,6 +3,7 @@
  * wait for that. Messages that arrived before the status are delivered before it. */
 #include "grpc/transport.h"
 
+#include "base/limits.h"
 #include "proto/pb.h"
 
 #include <stdlib.h>
@@ -21,6 +22,7 @@ struct channel_stream *channel_stream_open(struct channel *channel, const struct
 	stream->call = (struct channel_call){ arena_strdup(arena, call->path), metadata,
 					      call->deadline_ms != 0 ? call->deadline_ms : INT64_MAX };
 	stream->channel = channel;
+	stream->reader.max = call->message_max;
 	list_init(&stream->link);
 	list_init(&stream->unread);
 	channel_start_stream(channel, stream);
@@ -120,6 +122,7 @@ enum code channel_stream_wait(struct channel_stream *stream, int64_t deadline_ms
 enum code channel_stream_recv(struct channel_stream *stream, const ProtobufCMessageDescriptor *type,
 			      struct arena *arena, void *reply, struct err *err)
 {
+	size_t decoded_max = (stream->reader.max ?: LIMIT_MESSAGE) * (LIMIT_DECODED / LIMIT_MESSAGE);
 	OWN_BUF message = { 0 };
 
 	*(void **)reply = NULL;
@@ -129,7 +132,7 @@ enum code channel_stream_recv(struct channel_stream *stream, const ProtobufCMess
 			*err = stream->status;
 		return stream->status.code;
 	}
-	if (pb_parse(type, buf_span(&message), arena, reply, err) != CODE_OK)
+	if (pb_parse_within(type, buf_span(&message), arena, decoded_max, reply, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "grpc: failed to unmarshal the received message");
 	return CODE_OK;
 }

@@ -21,6 +21,7 @@ struct channel_call {
 	const char *path;              /* "/package.Service/Method" */
 	const struct header *metadata; /* optional */
 	int64_t deadline_ms;           /* clock_mono_ms, sent as grpc-timeout; 0 or INT64_MAX: none */
+	size_t message_max;            /* of a response; 0: LIMIT_MESSAGE */
 };
 
 /* Makes a unary call. `reply` points to a pointer, which receives a message of `type` in the arena. */

@@ -116,7 +116,7 @@ static enum code read_messages(struct channel_stream *stream, const uint8_t *at,
 		frame_next(&stream->reader);
 		list_push(&stream->unread, &message->link);
 		stream->unread_size += sizeof *message + message->bytes.len;
-		if (stream->unread_size > UNREAD_MAX)
+		if (stream->unread_size > UNREAD_MAX + stream->reader.max)
 			return err_set(err, CODE_RESOURCE_EXHAUSTED, "the server sent too many unread messages");
 	}
 	return CODE_OK;

@@ -6,7 +6,8 @@
  * - when the entry is deleted and created again within its creation second. For that second, the deleted entry leaves
  *   a tombstone among the stored request IDs, which expire automatically.
  *
- * A store with fewer entries has no such agent, and numbers revisions exactly as SPIRE does. */
+ * A store with fewer entries numbers revisions exactly as SPIRE does. Its agents compare versions only if their entries
+ * exceed 4 MiB. */
 #include "store/state.h"
 
 #include "base/little_endian.h"

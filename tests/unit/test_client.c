@@ -228,7 +228,7 @@ static void answers(void)
 	RESPOND(wire, END_STREAM, ":status", "200", "grpc-status", "77");
 	take_request(wire);
 	RESPOND(wire, 0, ":status", "200");
-	rawh2_frame(wire, DATA, 0, frame.stream, "\0\0\x40\0\1", 5);
+	rawh2_frame(wire, DATA, 0, frame.stream, "\0\x08\0\0\1", 5);
 	take_request(wire);
 	answer_ok(wire);
 	CHECK(rawh2_closed(wire));
@@ -253,7 +253,7 @@ TEST(answers_that_are_none)
 		{ CODE_INTERNAL, "unexpected EOF" },
 		{ CODE_PERMISSION_DENIED, "a b%2" },
 		{ (enum code)77, "" },
-		{ CODE_RESOURCE_EXHAUSTED, "grpc: received message larger than max (4194305 vs. 4194304)" },
+		{ CODE_RESOURCE_EXHAUSTED, "grpc: received message larger than max (134217729 vs. 134217728)" },
 		{ CODE_OK, "" },
 	};
 	struct client *client;

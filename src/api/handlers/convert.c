@@ -45,18 +45,6 @@ enum code selectors_check(Pb__Selector *const *selectors, size_t n, struct err *
 	return CODE_OK;
 }
 
-enum code page_token_parse(const char *token, uint64_t *seq, struct err *err)
-{
-	uint64_t number = 0;
-
-	for (const char *c = token; *c != '\0'; c++) {
-		if (*c < '0' || *c > '9' || (number = number * 10 + (uint64_t)(*c - '0')) > UINT32_MAX)
-			return err_set(err, CODE_INTERNAL, "could not parse token '%s'", token);
-	}
-	*seq = number;
-	return CODE_OK;
-}
-
 Pb__SPIFFEID *id_to_proto(struct arena *arena, const char *text)
 {
 	Pb__SPIFFEID *id = pb_new(&pb__spiffeid__descriptor, arena);

@@ -17,9 +17,6 @@ Pb__X509SVID *svid_to_proto(struct call *call, const struct signed_x509 *svid, c
 /* A list of selectors (spire-api.md 4.0): INVALID_ARGUMENT "missing selector type", "selector type contains ':'", "missing selector value". */
 enum code selectors_check(Pb__Selector *const *selectors, size_t n, struct err *err);
 
-/* Page tokens are decimal row numbers, unsigned 32 bit, no sign, no blank. "" = 0. Not OK: "could not parse token 'x'", INTERNAL. */
-enum code page_token_parse(const char *token, uint64_t *seq, struct err *err);
-
 /* Sets `text`, a whole SPIFFE ID, apart into a new message of the arena. It is one: our own state holds it. */
 Pb__SPIFFEID *id_to_proto(struct arena *arena, const char *text);
 

@@ -4,6 +4,7 @@
 #include "agent.pb-c.h"
 #include "api/auth/auth_role.h"
 #include "api/handlers/convert.h"
+#include "api/handlers/page.h"
 #include "api/handlers/svc.h"
 #include "base/id.h"
 #include "base/rand.h"
@@ -108,48 +109,38 @@ enum code agent_count(struct call *call, const void *request, void *reply)
 }
 
 struct listing {
-	struct call *call;
+	struct list_page *page;
 	struct view *view;
 	const Pb__AgentMask *mask;
-	Pb__ListAgentsResponse *reply;
-	uint64_t last;
 };
 
 static enum code list_one(const struct agent_record *record, void *ctx, struct err *err)
 {
 	struct listing *listing = ctx;
-	struct arena *arena = listing->call->arena;
-	Pb__ListAgentsResponse *reply = listing->reply;
+	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Agent *agent = agent_to_proto(arena, record, listing->mask);
 
 	if (wants_selectors(listing->mask))
 		TRY(view_agent_selectors(listing->view, record->id, arena, &agent->selectors, &agent->n_selectors, err));
-	reply->agents = arena_grow(arena, reply->agents, reply->n_agents, sizeof *reply->agents);
-	reply->agents[reply->n_agents++] = agent;
-	listing->last = record->seq;
-	return CODE_OK;
+	return page_add_message(listing->page, record->seq, agent, err);
 }
 
-enum code agent_list(struct call *call, const void *request, void *reply)
+enum code agent_list(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__ListAgentsRequest *req = request;
-	struct listing listing = { .call = call, .mask = req->output_mask, .reply = reply };
+	struct list_page page = { call, (uint32_t)MASK_ALL };
+	struct listing listing = { &page, .mask = req->output_mask };
 	OWN_STRUCT(view) view = NULL;
 	struct agent_filter filter;
-	size_t limit = req->page_size > 0 ? (size_t)req->page_size : 0;
-	uint64_t after = 0;
 
 	audit_filter(call, req->filter);
 	TRY(parse_filter(call, req->filter, &filter, "list"));
-	if (limit > 0 && page_token_parse(req->page_token, &after, call->err) != CODE_OK)
+	if (page_begin(&page, req->page_size, req->page_token) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to list agents");
 	TRY(call_view(call, &view));
 	listing.view = view;
-	if (view_agents(view, &filter, after, limit, list_one, &listing, call->err) != CODE_OK)
-		return err_wrap(call->err, CODE_INTERNAL, "failed to list agents");
-	if (limit > 0 && listing.last > 0)
-		listing.reply->next_page_token = arena_printf(call->arena, "%llu", (unsigned long long)listing.last);
-	return CODE_OK;
+	return page_end(&page, view_agents(view, &filter, page.after, page.limit, list_one, &listing, call->err),
+			"agents");
 }
 
 /* --- one agent --- */

@@ -10,6 +10,7 @@
  *
  * Entries that would fill the agent's memory quota are not kept, because the quota would then reject the agent's next
  * request on the same stream. They are all looked up one by one. */
+#include "api/handlers/page.h"
 #include "api/handlers/svc.h"
 #include "api/handlers/sync_answer.h"
 #include "base/string_list.h"
@@ -110,7 +111,7 @@ static enum code send_first(struct sync *sync, bool *is_whole)
 		TRY(call_send_raw(sync->call, &answer->pages[i]));
 	if (answer->n_pages > 1)
 		call_release(sync->call, bytes);
-	*is_whole = answer->n_pages == 1;
+	*is_whole = !answer->has_revisions;
 	return CODE_OK;
 }
 
@@ -182,7 +183,7 @@ struct pages {
 /* A page goes out when one more entry comes, so that the last one knows that it is the last. */
 static enum code add_entry(struct sync *sync, struct pages *pages, const void *data, size_t len)
 {
-	if (pages->n == SYNC_PAGE) {
+	if (pages->n == SYNC_PAGE || (pages->n > 0 && pages->page.len + len > PAGE_BYTES_MAX)) {
 		TRY(send_page(sync, pages->page.data, pages->page.len, true));
 		pages->page.len = 0;
 		pages->n = 0;

@@ -3,6 +3,7 @@
 #include "api/handlers/batch.h"
 #include "api/handlers/bundle_audit.h"
 #include "api/handlers/convert.h"
+#include "api/handlers/page.h"
 #include "api/handlers/svc.h"
 #include "authority/upstream.h"
 #include "base/clock.h"
@@ -313,45 +314,27 @@ enum code bundle_get_federated(struct call *call, const void *request, void *rep
 	return reply_bundle(call, td, req->output_mask);
 }
 
-struct listing {
-	struct buf *out;
-	const char *own;
-	const struct roles *roles;
-	uint32_t set;
-	uint64_t last;
-};
-
 /* The local bundle and those outside the caller's roles count toward a page's size, but are not shown. */
 static enum code list_one(uint64_t seq, const char *td, struct span blob, void *ctx, struct err *err)
 {
-	struct listing *listing = ctx;
+	struct list_page *page = ctx;
 
-	listing->last = seq;
-	if (strcmp(td, listing->own) != 0 && roles_see(listing->roles, PERMIT_FEDERATION_READ, td) &&
-	    !mask_embed(listing->out, 1, blob, listing->set))
-		return err_set(err, CODE_INTERNAL, "the stored bundle of '%s' is corrupt", td);
+	if (strcmp(td, page->call->server->td) != 0 && roles_see(page->call->caller->roles, PERMIT_FEDERATION_READ, td))
+		return page_add(page, seq, blob, err);
+	page->last = seq;
 	return CODE_OK;
 }
 
 enum code bundle_list_federated(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__ListFederatedBundlesRequest *req = request;
-	struct listing listing = { .own = call->server->td,
-				   .roles = call->caller->roles,
-				   .set = mask_of_bundle(req->output_mask) };
-	size_t limit = req->page_size > 0 ? (size_t)req->page_size : 0;
+	struct list_page page = { call, mask_of_bundle(req->output_mask) };
 	OWN_STRUCT(view) view = NULL;
-	uint64_t after = 0;
 
-	if (limit > 0 && page_token_parse(req->page_token, &after, call->err) != CODE_OK)
+	if (page_begin(&page, req->page_size, req->page_token) != CODE_OK)
 		return call_bad_token(call, "failed to list bundles", req->page_token);
-	listing.out = call_reply_raw(call);
 	TRY(call_view(call, &view));
-	if (view_bundles(view, after, limit, list_one, &listing, call->err) != CODE_OK)
-		return err_wrap(call->err, CODE_INTERNAL, "failed to list bundles");
-	if (limit > 0 && listing.last > 0)
-		pb_wire_put_text(listing.out, 2, arena_printf(call->arena, "%llu", (unsigned long long)listing.last));
-	return CODE_OK;
+	return page_end(&page, view_bundles(view, page.after, page.limit, list_one, &page, call->err), "bundles");
 }
 
 /* --- federated bundles: create, update, set: they differ in a word, the command and the mask --- */

@@ -6,12 +6,12 @@
 #include "api/handlers/entry_audit.h"
 #include "api/handlers/entry_check.h"
 #include "api/handlers/naming_check.h"
+#include "api/handlers/page.h"
 #include "api/handlers/role_warning.h"
 #include "api/handlers/svc.h"
 #include "base/rand.h"
 #include "proto/entry_fields.h"
 #include "proto/pb.h"
-#include "proto/pb_wire.h"
 #include "server/server.h"
 #include "store/role.h"
 #include "store/store.h"
@@ -61,46 +61,29 @@ enum code entry_count(struct call *call, const void *request, void *reply)
 	return CODE_OK;
 }
 
-struct listing {
-	struct buf *out;
-	uint32_t set;
-	uint64_t last;
-};
-
-static enum code list_one(const struct entry_row *row, void *ctx, struct err *err)
+static enum code list_one(const struct entry_row *row, void *page, struct err *err)
 {
-	struct listing *listing = ctx;
-
-	listing->last = row->seq;
-	if (!mask_embed(listing->out, 1, row->blob, listing->set))
-		return err_set(err, CODE_INTERNAL, "stored entry '%s' is corrupt", row->id);
-	return CODE_OK;
+	return page_add(page, row->seq, row->blob, err);
 }
 
 enum code entry_list(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__ListEntriesRequest *req = request;
-	struct listing listing = { .set = mask_of_entry(req->output_mask) };
-	size_t limit = req->page_size > 0 ? (size_t)req->page_size : 0;
+	struct list_page page = { call, mask_of_entry(req->output_mask) };
 	OWN_STRUCT(view) view = NULL;
 	struct entry_filter filter;
-	uint64_t after = 0;
 
 	audit_filter(call, req->filter);
 	TRY(entry_filter_from_proto(call, req->filter, "list", &filter, call->err));
-	if (limit > 0 && page_token_parse(req->page_token, &after, call->err) != CODE_OK) {
+	if (page_begin(&page, req->page_size, req->page_token) != CODE_OK) {
 		err_set(call->err, CODE_INTERNAL,
 			"datastore-sql: rpc error: code = InvalidArgument desc = could not parse token '%s'",
 			req->page_token);
 		return err_wrap(call->err, CODE_INTERNAL, "failed to list entries");
 	}
-	listing.out = call_reply_raw(call);
 	TRY(call_view(call, &view));
-	if (view_entries(view, &filter, after, limit, list_one, &listing, call->err) != CODE_OK)
-		return err_wrap(call->err, CODE_INTERNAL, "failed to list entries");
-	if (limit > 0 && listing.last > 0)
-		pb_wire_put_text(listing.out, 2, arena_printf(call->arena, "%llu", (unsigned long long)listing.last));
-	return CODE_OK;
+	return page_end(&page, view_entries(view, &filter, page.after, page.limit, list_one, &page, call->err),
+			"entries");
 }
 
 /* --- writing --- */

@@ -5,6 +5,7 @@
 #include "api/handlers/batch.h"
 #include "api/handlers/convert.h"
 #include "api/handlers/naming_check.h"
+#include "api/handlers/page.h"
 #include "api/handlers/relationship_check.h"
 #include "api/handlers/svc.h"
 #include "base/id.h"
@@ -19,55 +20,27 @@
 
 /* --- reading --- */
 
-struct listing {
-	struct call *call;
-	Pb__ListFederationRelationshipsResponse *out;
-	uint32_t set;
-	uint64_t last;
-	size_t cap;
-};
-
-static enum code list_one(uint64_t seq, const Pb__FederationRelationship *relationship, void *ctx,
-			  struct err *err __attribute__((unused)))
+static enum code list_one(uint64_t seq, const Pb__FederationRelationship *relationship, void *ctx, struct err *err)
 {
-	struct listing *listing = ctx;
-	struct arena *arena = listing->call->arena;
-	Pb__ListFederationRelationshipsResponse *out = listing->out;
-	Pb__FederationRelationship shown = *relationship;
+	struct list_page *page = ctx;
 
-	listing->last = seq;
-	if (!roles_see(listing->call->caller->roles, PERMIT_FEDERATION_READ, relationship->trust_domain))
-		return CODE_OK;
-	if (out->n_federation_relationships == listing->cap) {
-		Pb__FederationRelationship **old = out->federation_relationships;
-
-		listing->cap = listing->cap == 0 ? 16 : listing->cap * 2;
-		out->federation_relationships = arena_alloc(arena, listing->cap * sizeof(Pb__FederationRelationship *));
-		if (out->n_federation_relationships > 0)
-			memcpy(out->federation_relationships, old,
-			       out->n_federation_relationships * sizeof(Pb__FederationRelationship *));
-	}
-	mask_message(&shown, listing->set);
-	out->federation_relationships[out->n_federation_relationships++] = message_copy(&shown, arena);
+	if (roles_see(page->call->caller->roles, PERMIT_FEDERATION_READ, relationship->trust_domain))
+		return page_add_message(page, seq, relationship, err);
+	page->last = seq;
 	return CODE_OK;
 }
 
-enum code td_list(struct call *call, const void *request, void *reply)
+enum code td_list(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__ListFederationRelationshipsRequest *req = request;
-	struct listing listing = { .call = call, .out = reply, .set = mask_of_relationship(req->output_mask) };
-	size_t limit = req->page_size > 0 ? (size_t)req->page_size : 0;
+	struct list_page page = { call, mask_of_relationship(req->output_mask) };
 	OWN_STRUCT(view) view = NULL;
-	uint64_t after = 0;
 
-	if (limit > 0 && page_token_parse(req->page_token, &after, call->err) != CODE_OK)
+	if (page_begin(&page, req->page_size, req->page_token) != CODE_OK)
 		return call_bad_token(call, "failed to list federation relationships", req->page_token);
 	TRY(call_view(call, &view));
-	if (view_relationships(view, after, limit, NULL, list_one, &listing, call->err) != CODE_OK)
-		return err_wrap(call->err, CODE_INTERNAL, "failed to list federation relationships");
-	if (limit > 0 && listing.last > 0)
-		listing.out->next_page_token = arena_printf(call->arena, "%llu", (unsigned long long)listing.last);
-	return CODE_OK;
+	return page_end(&page, view_relationships(view, page.after, page.limit, NULL, list_one, &page, call->err),
+			"federation relationships");
 }
 
 enum code td_get(struct call *call, const void *request, void *reply)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/handlers/sync_answer.h"
 
+#include "api/handlers/page.h"
 #include "base/limits.h"
 #include "base/memory.h"
 #include "proto/mask.h"
@@ -60,7 +61,10 @@ static enum code add_entry(struct span blob, void *ctx, struct err *err)
 	if (making->n++ == answer->n_pages * SYNC_PAGE)
 		add_page(answer);
 	add_revision(&answer->pages[answer->n_pages - 1], &version);
-	return answer->n_pages > 1 || mask_embed(making->entries, SYNC_FIELD_ENTRIES, blob, answer->set) ? CODE_OK : sync_damaged(err);
+	if (!answer->has_revisions && !mask_embed(making->entries, SYNC_FIELD_ENTRIES, blob, answer->set))
+		return sync_damaged(err);
+	answer->has_revisions = answer->n_pages > 1 || making->entries->len > PAGE_BYTES_MAX;
+	return CODE_OK;
 }
 
 /* One that is to be kept gets its topics. */
@@ -71,7 +75,7 @@ static enum code fill(struct call *call, struct view *view, bool may_keep, struc
 
 	add_page(answer);
 	TRY(view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), add_entry, &making, call->err));
-	if (answer->n_pages == 1) {
+	if (!answer->has_revisions) {
 		buf_done(&answer->pages[0]);
 		answer->pages[0] = entries;
 		entries = (struct buf){ 0 };

@@ -11,8 +11,9 @@ enum { SYNC_PAGE = 500 }; /* entries or revisions in one message: SPIRE's */
 enum { SYNC_FIELD_REVISIONS = 1, SYNC_FIELD_ENTRIES = 2, SYNC_FIELD_MORE = 3 };
 
 struct sync_answer {
-	struct buf *pages; /* whole messages; several: they have revisions */
+	struct buf *pages; /* whole messages */
 	size_t n_pages;
+	bool has_revisions; /* the entries are too many or too large for one message */
 
 	unsigned refs;
 	uint32_t set;
