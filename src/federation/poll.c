@@ -7,6 +7,7 @@
 #include "base/id.h"
 #include "base/json_file.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/span_text.h"
 #include "base/text_file.h"
 #include "bundle/bundle_conv.h"
@@ -20,6 +21,7 @@
 #include <openssl/err.h>
 #include <openssl/x509.h>
 #include <string.h>
+#include <sys/stat.h>
 
 enum {
 	DOCUMENT_MAX = 1 << 20,
@@ -64,6 +66,16 @@ static enum code read_stored(const struct poll *poll, const char *endpoint_td, P
 	return rc;
 }
 
+/* Each attempt reads the file again, and a pipe without a writer would block the shutdown. */
+static enum code require_regular_file(void *path, struct err *err)
+{
+	struct stat st;
+
+	if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s is not a regular file", (const char *)path);
+	return CODE_OK;
+}
+
 enum code poll_read_bootstrap(const struct config_federates_with *with, struct arena *arena, Pb__Bundle **out,
 			      struct err *err)
 {
@@ -71,7 +83,8 @@ enum code poll_read_bootstrap(const struct config_federates_with *with, struct a
 	bool is_pem = with->bootstrap_bundle_is_pem;
 	struct span text;
 
-	if (text_file_read(path, DOCUMENT_MAX, arena, &text, err) != CODE_OK)
+	if (offload_call(require_regular_file, arena_strdup(arena, path), err) != CODE_OK ||
+	    text_file_read(path, DOCUMENT_MAX, arena, &text, err) != CODE_OK)
 		return err_wrap(err, err->code, "cannot read bootstrap_bundle_path");
 	if (bundle_read_bootstrap(text, path, is_pem, with->trust_domain, arena, out, &skipped, err) != CODE_OK)
 		return err_wrap(err, err->code, "cannot parse %s, whose bootstrap_bundle_format is %s", path,

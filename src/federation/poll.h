@@ -17,7 +17,6 @@ struct poll {
 	const char *td, *url;
 	const char *endpoint_id; /* https_spiffe; NULL: https_web */
 	bool follow_redirects;   /* to other hosts, too */
-
 	const struct config_federates_with *configured; /* NULL: the relationship is stored */
 };
 

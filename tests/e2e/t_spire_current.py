@@ -55,6 +55,9 @@ def bootstrap_bundle(w):
         has("the refresh", site.refresh(other.td, code=None)[2], phrase)
 
     fails("cannot read bootstrap_bundle_path")
+    os.mkfifo(w.dir + "/first.pem")
+    fails("is not a regular file")
+    os.unlink(w.dir + "/first.pem")
     for text, phrase in (("", "cannot parse"), (json.dumps(other.own()), "bootstrap_bundle_format is pem"),
                          (wrong, "failed to fetch")):
         w.write("first.pem", text)
