@@ -16,7 +16,7 @@ struct slice { /* the time that an owner's tasks have run in this turn */
 	int64_t used_us;
 };
 
-/* What a loop keeps for its tasks: for loop.c, task.c and offload.c only. */
+/* What a loop keeps for its tasks: for loop.c, task.c, offload.c and parallel.c only. */
 struct loop_tasks {
 	struct link all;   /* struct task .all */
 	struct link ready; /* .ready: to be entered at the next pass */

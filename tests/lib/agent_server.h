@@ -337,7 +337,7 @@ static inline enum code fetch_jwt_task(void *arg)
 {
 	struct jwt_fetch *fetch = arg;
 
-	return agent_jwt(&agent, "a", &fetch->audiences, arena, &fetch->svid, &err);
+	return agent_jwt(&agent, "a", &fetch->audiences, INT64_MAX, arena, &fetch->svid, &err);
 }
 
 /* Returns "" on an error. `second` may be NULL. */

@@ -3,11 +3,15 @@
 
 #include "agent/serve/rate_limit.h"
 #include "agent/serve/selectors_log.h"
+#include "base/clock.h"
+#include "base/parallel.h"
 #include "base/sum.h"
 #include "proto/pb_wire.h"
 
 enum { JWT_CALL_BYTES = 6 << 10 }; /* a deeper stack, and the stream to the server */
 enum { JWT_COPIES = 4 };           /* of the audiences, while a request is on its way to the server and back */
+enum { JWT_RENEWALS_MS = 1000 };   /* how long one call waits for the renewals of all its cached tokens */
+enum { JWT_TASK_BYTES = 8 << 10 }; /* the stack of a further task */
 
 enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *arena, struct err *err)
 {
@@ -115,30 +119,54 @@ uint64_t identities_sum(const struct identities *ids)
 	return sum;
 }
 
+struct jwt_fetches {
+	struct rpc_call *call;
+	const struct strings *audiences;
+	struct arena *arena;
+	Pb__Entry **next_entry;
+	Pb__JWTSVID **next_svid;
+	int64_t renew_until_ms;
+	size_t reserved;
+};
+
+static enum code fetch_next_jwt(void *ctx, struct err *err)
+{
+	struct jwt_fetches *f = ctx;
+	const char *id = (*f->next_entry++)->id;
+	Pb__JWTSVID **svid = f->next_svid++;
+
+	TRY(rpc_reserve(f->call, arena_used(f->arena) + f->reserved, err));
+	if (agent_jwt(f->call->agent, id, f->audiences, f->renew_until_ms, f->arena, svid, err) == CODE_OK)
+		return CODE_OK;
+	if (!task_cancelled())
+		RPC_LOG(LOG_ERROR, f->call, "Could not fetch JWT-SVID", KV("entry_id", id), KV("error", err->text));
+	return err_wrap(err, CODE_UNAVAILABLE, "could not fetch JWT-SVID");
+}
+
 enum code identities_jwts(struct rpc_call *call, const struct identities *ids, const char *spiffe_id, const struct strings *audiences,
 			  struct arena *arena, Pb__JWTSVID ***out, size_t *n, struct err *err)
 {
 	Pb__Entry **entries = arena_alloc(arena, ids->n * sizeof *entries);
+	struct jwt_fetches fetches = { call, audiences, arena, entries };
 	size_t in_flight = JWT_CALL_BYTES;
+	size_t width = (size_t)2 * PARALLEL_MAX / (1 + (size_t)account_used(&call->socket->total, RESOURCE_CALLS));
 
 	for (size_t i = 0; i < audiences->n; i++)
 		in_flight += JWT_COPIES * (strlen(audiences->items[i]) + sizeof(char *));
 	*n = 0;
-	*out = arena_alloc(arena, ids->n * sizeof **out);
+	*out = fetches.next_svid = arena_alloc(arena, ids->n * sizeof **out);
 	for (size_t i = 0; i < ids->n; i++)
 		if (spiffe_id[0] == '\0' || strcmp(spiffe_id, ids->records[i]->spiffe_id) == 0)
 			entries[(*n)++] = record_entry(ids->records[i], arena);
+	width = *n < width ? *n : width;
+	if (width < 2 || rpc_reserve(call, arena_used(arena) + width * (in_flight + JWT_TASK_BYTES), err) != CODE_OK)
+		width = 1; /* on a busy socket, or near the quota, further tasks would take the memory of calls */
+	fetches.reserved = width * in_flight + (width - 1) * JWT_TASK_BYTES;
+	fetches.renew_until_ms = clock_mono_ms() + JWT_RENEWALS_MS;
+	TRY(parallel_run(*n, width, fetch_next_jwt, &fetches, err));
 	for (size_t i = 0; i < *n; i++) {
-		const struct record *now;
+		const struct record *now = cache_find(call->agent->cache, entries[i]->id);
 
-		TRY(rpc_reserve(call, arena_used(arena) + in_flight, err));
-		if (agent_jwt(call->agent, entries[i]->id, audiences, arena, &(*out)[i], err) != CODE_OK) {
-			if (!task_cancelled())
-				RPC_LOG(LOG_ERROR, call, "Could not fetch JWT-SVID", KV("entry_id", entries[i]->id),
-					KV("error", err->text));
-			return err_wrap(err, CODE_UNAVAILABLE, "could not fetch JWT-SVID");
-		}
-		now = cache_find(call->agent->cache, entries[i]->id);
 		if (now == NULL || !record_is_of(now, entries[i]))
 			return err_set(err, CODE_UNAVAILABLE,
 				       "could not fetch JWT-SVID: the entry changed during the request");

@@ -136,8 +136,9 @@ enum code agent_check_disk(const struct agent *agent, struct err *err);
 /* Its SVID is in use from now on; NULL: there is none. *coming is set if it is worth waiting for. Missing SVIDs are
  * signed by their lowest rank. Each caller numbers the SVIDs that it needs, so callers take turns. */
 const struct svid *agent_use_svid(struct agent *agent, struct record *record, size_t rank, bool *coming);
-/* From the cache, or the server; waits. Of *out, in the arena: token, issued_at, expires_at. */
-enum code agent_jwt(struct agent *agent, const char *entry_id, const struct strings *audiences, struct arena *arena, Pb__JWTSVID **out,
-		    struct err *err);
+/* From the cache, or the server; waits, but for the renewal of a cached token only until `renew_until_ms`. Of *out, in
+ * the arena: token, issued_at, expires_at. */
+enum code agent_jwt(struct agent *agent, const char *entry_id, const struct strings *audiences, int64_t renew_until_ms,
+		    struct arena *arena, Pb__JWTSVID **out, struct err *err);
 
 #endif

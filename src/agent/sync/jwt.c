@@ -15,8 +15,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-enum { WITH_A_COPY_MS = 1000 };
-
 static void key_of(const struct record *record, const struct strings *audiences, struct arena *arena, uint8_t out[EVP_MAX_MD_SIZE])
 {
 	const char **sorted = arena_memdup(arena, audiences->items, audiences->n * sizeof *sorted);
@@ -106,8 +104,8 @@ static void keep(struct agent *agent, const char *entry_id, const uint8_t *key, 
 	kept_flush(agent->cache);
 }
 
-enum code agent_jwt(struct agent *agent, const char *entry_id, const struct strings *audiences, struct arena *arena, Pb__JWTSVID **out,
-		    struct err *err)
+enum code agent_jwt(struct agent *agent, const char *entry_id, const struct strings *audiences, int64_t renew_until_ms,
+		    struct arena *arena, Pb__JWTSVID **out, struct err *err)
 {
 	const struct record *record = cache_find(agent->cache, entry_id);
 	bool once = record != NULL && record->has_jti;
@@ -120,11 +118,12 @@ enum code agent_jwt(struct agent *agent, const char *entry_id, const struct stri
 		return err_set(err, CODE_NOT_FOUND, "the entry no longer exists");
 	key_of(record, audiences, arena, key);
 	held = cache_jwt(agent->cache, key);
-	if (held != NULL && (clock_wall_s() < held->renew_at_s || agent->is_failing)) {
+	if (held != NULL &&
+	    (clock_wall_s() < held->renew_at_s || agent->is_failing || clock_mono_ms() >= renew_until_ms)) {
 		*out = copy_of(held, arena);
 		return CODE_OK;
 	}
-	limit_ms = task_limit(held != NULL ? clock_mono_ms() + WITH_A_COPY_MS : INT64_MAX);
+	limit_ms = task_limit(held != NULL ? renew_until_ms : INT64_MAX);
 	rc = ask_in_turn(agent, entry_id, audiences, key, arena, out, err);
 	task_limit(limit_ms);
 	if (rc == CODE_OK && !once)

@@ -4,6 +4,7 @@
 #include "agent/sync/inside.h"
 
 #include "base/clock.h"
+#include "base/parallel.h"
 #include "base/task.h"
 #include "bundle.pb-c.h"
 #include "ca/der.h"
@@ -69,26 +70,34 @@ static void log_missing(const char *name)
 	log_warn("Federated bundle not found", MANAGER, KV("federated_bundle", name));
 }
 
-static enum code sync_federated(struct agent *agent, const char *name, struct err *err)
+struct federated_sync {
+	struct agent *agent;
+	const char *names; /* texts.h: those that are not requested yet */
+};
+
+static enum code sync_federated(void *ctx, struct err *err)
 {
 	static const struct method get = { API "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor,
 					   CALL_TIMEOUT_MS, CALL_REPEATABLE };
 	Pb__GetFederatedBundleRequest request = PB__GET_FEDERATED_BUNDLE_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
+	struct federated_sync *sync = ctx;
+	const char *name = sync->names;
 	Pb__Bundle *bundle;
 	enum code rc;
 
+	sync->names += strlen(name) + 1;
 	request.trust_domain = name;
-	rc = uplink_call(agent->uplink, &get, &request, arena, &bundle, err);
+	rc = uplink_call(sync->agent->uplink, &get, &request, arena, &bundle, err);
 	if (rc == CODE_NOT_FOUND) {
 		log_missing(name);
-		cache_remove_bundle(agent->cache, name);
+		cache_remove_bundle(sync->agent->cache, name);
 		return CODE_OK;
 	}
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to fetch federated bundle");
 	bundle->trust_domain = name;
-	cache_put_bundle(agent->cache, bundle);
+	cache_put_bundle(sync->agent->cache, bundle);
 	return CODE_OK;
 }
 
@@ -118,6 +127,7 @@ static enum code sync_bundles(struct agent *agent, struct err *err)
 {
 	OWN_BUF list = { 0 };
 	const char *domains = list_federated(agent, &list);
+	size_t n = 0;
 
 	for (const struct bundle *bundle = agent->cache->bundles, *next; bundle != NULL; bundle = next) {
 		const char *name = bundle->message->trust_domain;
@@ -128,8 +138,8 @@ static enum code sync_bundles(struct agent *agent, struct err *err)
 	}
 	TRY(sync_own_bundle(agent, agent->uplink, err));
 	TEXTS_FOR (name, domains)
-		TRY(sync_federated(agent, name, err));
-	return CODE_OK;
+		n++;
+	return parallel_run(n, PARALLEL_MAX, sync_federated, &(struct federated_sync){ agent, domains }, err);
 }
 
 /* --- both --- */
