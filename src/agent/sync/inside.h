@@ -104,6 +104,7 @@ bool leader_search_is_due(const struct agent *agent, const Pb__News *news);
 enum code leader_search(struct agent *agent, struct err *err);
 
 /* sign.c */
+void warn_if_too_short(const struct agent *agent, const char *spiffe_id, const char *entry_id, int64_t life_s);
 int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_after_s);
 void tidy_svids(struct agent *agent); /* those that have ended go, and those beyond the cache's size */
 enum code sign_some(struct agent *agent, struct err *err);

@@ -52,6 +52,7 @@ static enum code set_svid(struct agent *agent, const struct span *chain, size_t 
 	own.arena = TAKE(arena);
 	arena_free(agent->own.arena);
 	agent->own = own;
+	warn_if_too_short(agent, own.spiffe_id, NULL, own.not_after_s - own.not_before_s);
 	agent->renews_alone = false;
 	uplink_set_next_identity(agent->uplink, identity);
 	return CODE_OK;

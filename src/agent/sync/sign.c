@@ -8,9 +8,20 @@
 #include "proto/pb.h"
 #include "svid.pb-c.h"
 
-enum { BATCH_MIN = 4, BATCH_MAX = 64, AGAIN_S = 5, HOUR_S = 3600 };
+enum { BATCH_MIN = 4, BATCH_MAX = 64, AGAIN_S = 5, TARGET_MARGIN_S = 12 * 3600 };
 enum { WITH_SYNC_MAX = 16 }; /* a slow signer must not delay the entries for long */
 enum urgency { AWAITED, DUE, AHEAD, NOT_NOW };
+
+void warn_if_too_short(const struct agent *agent, const char *spiffe_id, const char *entry_id, int64_t life_s)
+{
+	int64_t target_s = agent->config->agent->availability_target_s;
+
+	if (target_s != 0 && life_s - target_s <= TARGET_MARGIN_S)
+		log_warn("X509 SVID lifetime isn't long enough to guarantee the availability_target, falling back to "
+			 "the default rotation strategy",
+			 MANAGER, KV("spiffe_id", spiffe_id), KV("entry_id", entry_id), KV_NUM("seconds", life_s),
+			 KV("remedy", "the TTL must exceed the target by more than 12h, and ca_ttl must allow it"));
+}
 
 /* At half of its life, give or take a tenth of that, so that what was signed together is not renewed together. */
 int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_after_s)
@@ -18,7 +29,7 @@ int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_af
 	int64_t target_s = agent->config->agent->availability_target_s, life_s = not_after_s - from_s;
 	int64_t left_s = (int64_t)((double)life_s * (0.45 + 0.1 * rand_unit()));
 
-	if (target_s > left_s && life_s - target_s > (int64_t)12 * HOUR_S)
+	if (target_s > left_s && life_s - target_s > TARGET_MARGIN_S)
 		left_s = target_s + (int64_t)(600 * rand_unit());
 	return not_after_s - left_s;
 }
@@ -273,7 +284,7 @@ static void count_expiring(const struct agent *agent, const struct batch *batch)
 
 enum code sign_some(struct agent *agent, struct err *err)
 {
-	bool is_quick = has_quick_keys(agent);
+	bool is_quick = strncmp(agent->config->agent->workload_key_type, "ec-", 3) == 0;
 	int64_t began_ms = clock_mono_ms(), next_s;
 	struct batch batch;
 	enum code rc;

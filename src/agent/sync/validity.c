@@ -196,8 +196,10 @@ static void revalidate_x509(struct agent *agent, struct bundle *own)
 		if (svid == NULL)
 			continue;
 		leaf = read_leaf(svid->chain);
-		if (svid->valid_from_s == 0) /* loaded from the cache file */
+		if (svid->valid_from_s == 0) { /* loaded from the cache file */
 			svid->valid_from_s = leaf.not_before_s;
+			warn_if_too_short(agent, record->spiffe_id, record->id, svid->not_after_s - leaf.not_before_s);
+		}
 		if (!leads_to_root(svid->chain, &leaf, own)) {
 			cache_set_svid(agent->cache, record, NULL);
 			n_removed++;
@@ -349,6 +351,7 @@ bool accept_x509_svid(struct agent *agent, struct record *record, struct svid sv
 			 KV("entry_id", record->id), KV_TIME("not_before", leaf.not_before_s));
 	svid.valid_from_s = leaf.not_before_s < now_s ? leaf.not_before_s : now_s;
 	svid.renew_at_s = next_request_s(agent, &svid, leaf.not_before_s);
+	warn_if_too_short(agent, record->spiffe_id, record->id, svid.not_after_s - now_s);
 	cache_set_svid(agent->cache, record, &svid);
 	return true;
 }
