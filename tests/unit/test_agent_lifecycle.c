@@ -413,3 +413,39 @@ LIFE_TEST(a_denial_without_a_reason_is_only_an_outage)
 	CHECK(logged("Synchronize failed"));
 	CHECK(life->task != NULL && svid_of("a") != NULL);
 }
+
+LIFE_TEST(an_agent_that_gives_up_its_identity_logs_the_cause_and_the_remedy)
+{
+	static const struct {
+		Pb__PermissionDeniedDetails__Reason reason;
+		const char *cause;
+	} rows[] = {
+		{ PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED, "has expired" },
+		{ PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED, "was evicted" },
+		{ PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE, "another copy" },
+		{ PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED, "has banned" },
+		{ PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_MUST_REATTEST, "denied" },
+	};
+
+	for (size_t i = 0; i < LENGTH(rows); i++) {
+		start("");
+		deny(rows[i].reason);
+		CHECK_HAS(exit_reason.text, rows[i].cause);
+		CHECK(logged(rows[i].cause));
+	}
+	CHECK(logged("enroll this machine again") && logged("ask the servers' administrator"));
+	start("");
+	server.token = "another";
+	pass(server.agent_ttl_s);
+	CHECK_HAS(exit_reason.text, "enroll this machine again");
+}
+
+LIFE_TEST(an_agent_whose_svids_are_all_refused_is_not_ready)
+{
+	server.refused_entry = "a";
+	start("");
+	CHECK_ERROR(agent_check_ready(&agent, &err), CODE_UNAVAILABLE, "no valid workload SVID");
+	add_entry("b");
+	pass(SYNC_S);
+	CHECK_CODE(agent_check_ready(&agent, &err), CODE_OK);
+}

@@ -19,6 +19,8 @@ bool holds_valid_svid(const struct agent *agent)
 
 enum code agent_check_ready(const struct agent *agent, struct err *err)
 {
+	size_t bucket, n_refused = 0;
+
 	if (!agent->cache->is_known)
 		return err_set(err, CODE_UNAVAILABLE, "the agent has not reached a server since it started");
 	if (holds_valid_svid(agent))
@@ -26,7 +28,9 @@ enum code agent_check_ready(const struct agent *agent, struct err *err)
 	if (clock_wall_s() >= agent->own.not_after_s)
 		return err_set(err, CODE_UNAVAILABLE,
 			       "the agent's own SVID has expired, and the agent has no valid workload SVID");
-	if (agent->is_failing && agent->cache->n_records > 0)
+	CACHE_FOR (record, bucket, agent->cache)
+		n_refused += record->refused_ms != 0;
+	if ((agent->is_failing || n_refused == agent->cache->n_records) && agent->cache->n_records > 0)
 		return err_set(err, CODE_UNAVAILABLE,
 			       "the agent has no valid workload SVID and cannot get one from a server");
 	return CODE_OK;

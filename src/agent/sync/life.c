@@ -129,9 +129,22 @@ enum code agent_check_known(struct agent *agent, struct err *err)
 
 /* --- failures --- */
 
-static enum code give_up(struct agent *agent, const char *line, struct err *err)
+#define ENROLL_REMEDY "enroll this machine again with a new token or credentials of its own"
+#define BAN_REMEDY "ask the servers' administrator whether this machine may attest again"
+
+/* The server's text is the same for all these reasons. */
+static const char *const denial_causes[] = {
+	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED] = "the agent's SVID has expired by the server's clock",
+	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED] = "the agent was evicted, or its record was lost",
+	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE] =
+		"the agent's SVID is not active, because another copy of this agent (such as a cloned machine) has "
+		"renewed the identity, or because data was restored from a backup",
+	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED] = "an administrator has banned the agent",
+};
+
+static enum code give_up(struct agent *agent, const char *line, const char *remedy, struct err *err)
 {
-	log_error(line, MANAGER, KV("error", err->text));
+	log_error(line, MANAGER, KV("error", err->text), KV("remedy", remedy));
 	own_svid_forget(agent);
 	return err->code;
 }
@@ -184,10 +197,12 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 		sync_soon(agent);
 		return CODE_OK;
 	}
+	if ((size_t)err->reason < sizeof denial_causes / sizeof *denial_causes)
+		err_wrap_text(err, rc, "%s", denial_causes[err->reason]);
 	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED)
-		return give_up(agent, "Agent is banned: removing SVID and shutting down", err);
+		return give_up(agent, "Agent is banned: removing SVID and shutting down", BAN_REMEDY, err);
 	if (!agent->own.can_reattest)
-		return give_up(agent, "Agent needs to re-attest: removing SVID and shutting down", err);
+		return give_up(agent, "Agent needs to re-attest: removing SVID and shutting down", ENROLL_REMEDY, err);
 	log_warn("Agent needs to re-attest; will attempt to re-attest", MANAGER, KV("error", err->text));
 	agent->must_attest = true;
 	return CODE_OK;
@@ -302,10 +317,11 @@ static enum code keep_own(struct agent *agent, struct err *err)
 	if (agent->own.arena == NULL && is_final(rc))
 		return rc;
 	if (must && rc == CODE_PERMISSION_DENIED && (agent->must_attest || agent->own.can_reattest))
-		return give_up(agent, "Agent failed re-attestation; removing SVID and shutting down", err);
+		return give_up(agent, "Agent failed re-attestation; removing SVID and shutting down", BAN_REMEDY, err);
 	if (must && is_final(rc) && !holds_valid_svid(agent)) /* it keeps its SVID: the clock may be wrong */
 		return err_wrap(err, rc,
-				"the agent's SVID has expired or was rejected, and the agent cannot attest again");
+				"the agent's SVID has expired or was rejected, and the agent cannot attest again "
+				"(check the clock, or " ENROLL_REMEDY ")");
 	/* Like the stock agent, it exits: a restart with an empty data_dir reads the bootstrap bundle again. */
 	if (rc != CODE_OK && err->reason == REASON_UNVERIFIED && has_ended(agent) && !will_bootstrap(agent) &&
 	    !holds_valid_svid(agent)) {
