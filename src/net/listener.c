@@ -431,21 +431,19 @@ static void handle_closed(uv_handle_t *handle)
 		free(l);
 }
 
-/* Not if another server has put its own there meanwhile. */
-static void remove_file(const struct listener *l)
+bool listener_has_path(const struct listener *l)
 {
 	struct stat st;
 
-	if (lstat(l->address, &st) == 0 && st.st_dev == l->device && st.st_ino == l->inode)
-		unlink(l->address);
+	return lstat(l->address, &st) == 0 && st.st_dev == l->device && st.st_ino == l->inode;
 }
 
 void listener_close(struct listener *l)
 {
 	if (l == NULL)
 		return;
-	if (!l->tcp)
-		remove_file(l);
+	if (!l->tcp && listener_has_path(l)) /* a successor may have replaced the socket */
+		unlink(l->address);
 	uv_close((uv_handle_t *)&l->pause, handle_closed);
 	for (size_t i = 0; i < l->n_sockets; i++) {
 		uv_close((uv_handle_t *)&l->sockets[i].poll, handle_closed);

@@ -45,6 +45,7 @@ void listener_use_share(struct listener *listener, enum conn_share share);
 const char *listener_address(const struct listener *listener); /* "127.0.0.1:8081", "[::]:8081" or the path; of several
 								  the first, IPv4 before IPv6 */
 int listener_port(const struct listener *listener);            /* 0 for a UNIX socket */
+bool listener_has_path(const struct listener *listener);       /* its file is still there; blocks, on any thread */
 
 /* On the loop's thread. The port is free at once, the socket's file is gone unless it is another's now. NULL is fine.
  */

@@ -6,7 +6,6 @@
 #include "base/log.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,7 +35,7 @@ static void warn_of_others(const char *directory, const struct stat *st)
 }
 
 /* Each level above the socket: who can replace one of them can replace the socket. */
-static enum code make_parents(const char *path, struct err *err)
+enum code place_make_parents(const char *path, bool strict, struct err *err)
 {
 	OWN_BUF level = { 0 };
 	bool has_strangers = getenv("KUBERNETES_SERVICE_HOST") == NULL; /* a pod's volumes are open to all, and nobody else is there */
@@ -51,6 +50,8 @@ static enum code make_parents(const char *path, struct err *err)
 			return file_access_error(err, CODE_UNAVAILABLE, errno, "create socket directory: mkdir",
 						 buf_text(&level));
 		if (has_strangers && !warned && stat(buf_text(&level), &st) == 0 && S_ISDIR(st.st_mode) && is_open_to_others(&st)) {
+			if (strict)
+				return err_set(err, CODE_UNAVAILABLE, "other users can write to %s", buf_text(&level));
 			warn_of_others(buf_text(&level), &st);
 			warned = true;
 		}
@@ -58,21 +59,23 @@ static enum code make_parents(const char *path, struct err *err)
 	return CODE_OK;
 }
 
-/* The process that listens there; 0: none. */
-static pid_t who_listens(const char *path)
+int place_probe(const char *path, pid_t *pid)
 {
 	struct sockaddr_un at = { .sun_family = AF_UNIX };
 	struct ucred who = { 0 };
 	socklen_t len = sizeof who;
-	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), why = 0;
 
 	if (fd < 0)
-		return 0;
+		return errno;
 	snprintf(at.sun_path, sizeof at.sun_path, "%s", path);
 	if (connect(fd, (const struct sockaddr *)&at, sizeof at) == 0)
 		getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len);
+	else if (errno != EAGAIN)
+		why = errno;
 	close(fd);
-	return who.pid;
+	*pid = who.pid;
+	return why;
 }
 
 enum code place_check(const char *path, struct err *err)
@@ -92,12 +95,11 @@ enum code place_check(const char *path, struct err *err)
 
 enum code place_prepare(const char *path, struct err *err)
 {
-	pid_t pid;
+	pid_t pid = 0;
 
-	TRY(make_parents(path, err));
+	TRY(place_make_parents(path, false, err));
 	TRY(place_check(path, err));
-	pid = who_listens(path);
-	if (pid != 0)
+	if (place_probe(path, &pid) == 0)
 		log_warn("Another process is listening on this socket path; replacing its socket",
 			 KV("address", path), KV_NUM("pid", pid), KV("subsystem_name", "endpoints"));
 	if (unlink(path) != 0 && errno != ENOENT)

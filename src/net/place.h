@@ -4,6 +4,9 @@
 
 #include "base/err.h"
 
+#include <stdbool.h>
+#include <sys/types.h>
+
 /* The place of a UNIX socket in the file system, made ready for bind(2): levels of its directory that are missing are
  * made with 0750, and the socket of a process that has ended is removed. Anything else that stands there is not ours to
  * remove: UNAVAILABLE.
@@ -16,5 +19,8 @@ enum code place_prepare(const char *path, struct err *err);
 
 /* What of it can be known without changing anything. */
 enum code place_check(const char *path, struct err *err);
+
+enum code place_make_parents(const char *path, bool strict, struct err *err); /* strict: fails instead of warning */
+int place_probe(const char *path, pid_t *pid); /* 0 if a process listens, even a hung one, and otherwise errno */
 
 #endif

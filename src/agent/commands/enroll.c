@@ -12,14 +12,11 @@
 #include "cli/client.h"
 #include "cli/token_argument.h"
 #include "health.pb-c.h"
+#include "net/place.h"
 #include "setup/unit.h"
 #include "setup/waiter.h"
 
-#include <errno.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/un.h>
-#include <unistd.h>
 
 #define UNIT NAME "-agent.service"
 #define NO_START "pass -no-start to only attest and write the files"
@@ -46,17 +43,9 @@ static enum code check_health(const char *socket_path, struct err *err)
 	return CODE_OK;
 }
 
-/* Also true for an agent that hangs. */
 static bool listens(const char *socket_path)
 {
-	struct sockaddr_un address = { .sun_family = AF_UNIX };
-	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-	bool accepts;
-
-	snprintf(address.sun_path, sizeof address.sun_path, "%s", socket_path);
-	accepts = connect(fd, (const struct sockaddr *)&address, sizeof address) == 0 || errno == EAGAIN;
-	close(fd);
-	return accepts;
+	return place_probe(socket_path, &(pid_t){ 0 }) == 0;
 }
 
 /* Returns the flag that `word` passes, if the service would then miss the identity or the socket of this enrollment. */

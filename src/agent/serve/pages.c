@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Health and metrics over HTTP. An agent whose server is down is live, because a restart would not help it; where a
- * restart can help, the agent exits (sync/life.c). It is ready while it has something to serve. */
+ * restart can help, the agent exits (sync/life.c) or fails /live. It is ready while it can serve a workload. */
 #include "agent/serve/sockets.h"
 
 #include "agent/serve/pages_tls.h"
@@ -22,7 +22,10 @@ static void serve_health(void *ctx, const struct http_request *request, struct h
 		return;
 	}
 	answer->content_type = "application/json";
-	answer->status = ready && agent_check_ready(agent, &why) != CODE_OK ? 500 : 200;
+	/* A restart can mount the socket's directory again, but would take the path from a successor. */
+	if (!ready && agent->sockets->public.lost.code != CODE_ALREADY_EXISTS)
+		why = agent->sockets->public.lost;
+	answer->status = (ready ? sockets_check_ready(agent, &why) : why.code) != CODE_OK ? 500 : 200;
 	json_write_object(&answer->body,
 			  J_OBJECT("agent", J_IF(answer->status != 200, J_STR("make_new_x509_err", why.text))));
 	buf_put(&answer->body, '\n');

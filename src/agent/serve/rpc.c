@@ -548,6 +548,11 @@ enum code rpc_listen(struct rpc_socket *socket, const char *path, struct err *er
 	socket->measuring.message.deliver = measure_all;
 	schedule_init(&socket->schedule);
 	socket->slab = slab_new(H2_SLAB);
+	return rpc_bind(socket, path, err);
+}
+
+enum code rpc_bind(struct rpc_socket *socket, const char *path, struct err *err)
+{
 	TRY(listener_unix(loop_self(), path, &socket->listener, err));
 	listener_accept(socket->listener, accepted, socket);
 	return CODE_OK;

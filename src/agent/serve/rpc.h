@@ -45,6 +45,7 @@ struct rpc_socket {
 	struct account total;
 	struct grpc_server server;
 	struct listener *listener;
+	struct err lost; /* about its path. ALREADY_EXISTS: another process listens there. */
 	struct slab *slab;
 	struct schedule schedule;
 	struct link conns, watchers;
@@ -85,6 +86,7 @@ struct rpc_call {
 
 /* Starts serving. The caller has set `agent`, `services` and `max`. Call rpc_free after the loop has ended. */
 enum code rpc_listen(struct rpc_socket *socket, const char *path, struct err *err);
+enum code rpc_bind(struct rpc_socket *socket, const char *path, struct err *err); /* the caller owns the old listener */
 void rpc_free(struct rpc_socket *socket);
 
 /* The cache has changed: calls `push` of each watcher, at once or when it is the caller's turn. */

@@ -1,19 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/serve/sockets.h"
 
+#include "base/blocking.h"
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/offload.h"
 #include "base/systemd.h"
+#include "net/place.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 enum { CONNECTIONS_MAX = 8192, CONNECTION_BYTES = 16 << 10, BYTES_MAX = 64 << 20, ADMIN_CONNECTIONS = 128, FILES_KEPT = 128 };
 
-enum { STATUS_CONNECTIONS = 16 };
+enum { STATUS_CONNECTIONS = 16, WATCH_MS = 2000 };
+enum { SUCCESSOR_MS = 250 }; /* for a successor that has removed the socket, and does not listen yet */
 
 static size_t least(uint64_t a, uint64_t b)
 {
@@ -44,16 +49,78 @@ static ptrdiff_t reserve_for_admin(ptrdiff_t *public)
 }
 
 /* Every workload has to get there, whatever our umask is. */
-static enum code open_public(struct rpc_socket *socket, const char *path, struct err *err)
+static enum code make_directory(const char *path, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	mode_t before = umask(0);
+	mode_t before = umask(0022);
 	enum code rc = file_make_folders(arena_strndup(arena, path, (size_t)(strrchr(path, '/') - path)), 0755, err);
 
 	umask(before);
-	TRY(rc);
+	return rc;
+}
+
+static enum code set_mode(const char *path, mode_t mode, struct err *err)
+{
+	return chmod(path, mode) == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "chmod", path);
+}
+
+static enum code check_path(void *listener, struct err *err __attribute__((unused)))
+{
+	return listener_has_path(listener) ? CODE_OK : CODE_NOT_FOUND;
+}
+
+static enum code repair_path(struct rpc_socket *socket, const struct listener *first, struct err *err)
+{
+	BLOCKING_ALLOWED;
+	const char *path = listener_address(first);
+	struct listener *old = socket->listener;
+	pid_t pid = 0;
+	int why = place_probe(path, &pid);
+
+	if (why == 0)
+		return pid == getpid() ? CODE_OK : err_set(err, CODE_ALREADY_EXISTS, "another process took %s", path);
+	if (why != ENOENT && why != ECONNREFUSED)
+		return err_errno(err, CODE_UNAVAILABLE, why, "connect", path);
+	TRY(make_directory(path, err));
+	TRY(place_make_parents(path, true, err)); /* or another user could keep trying to redirect the chmod */
+	TRY(rpc_bind(socket, path, err));
+	if (old != first)
+		listener_close(old);
+	log_warn("The socket was removed or replaced; listening again", KV("address", path));
+	return socket == &socket->agent->sockets->public ? set_mode(path, 0777, err) : CODE_OK;
+}
+
+/* Owns the socket's listeners. The first one stays open, because a container may have mounted its file. */
+static void watch_path(void *arg)
+{
+	struct rpc_socket *socket = arg;
+	struct listener *first = socket->listener;
+
+	while (task_sleep(WATCH_MS) == CODE_OK) {
+		struct err why = { 0 };
+
+		if (offload_call(check_path, socket->listener, NULL) != CODE_OK &&
+		    task_sleep(SUCCESSOR_MS) == CODE_OK && repair_path(socket, first, &why) != CODE_OK &&
+		    why.code != socket->lost.code)
+			log_error("Clients cannot reach the agent's socket; retrying", KV("error", why.text));
+		socket->lost = why;
+	}
+	if (first != socket->listener)
+		listener_close(first);
+	listener_close(TAKE(socket->listener));
+}
+
+static enum code open_socket(struct rpc_socket *socket, const char *path, struct err *err)
+{
 	TRY(rpc_listen(socket, path, err));
-	return chmod(path, 0777) == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "chmod", path);
+	task_spawn(loop_self(), "watch a socket", watch_path, socket);
+	return CODE_OK;
+}
+
+enum code sockets_check_ready(const struct agent *agent, struct err *err)
+{
+	*err = agent->sockets->public.lost.code != CODE_OK ? agent->sockets->public.lost : agent->sockets->admin.lost;
+	return err->code != CODE_OK ? err->code : agent_check_ready(agent, err);
 }
 
 static enum code serve_public(struct agent *agent, struct err *err)
@@ -75,7 +142,9 @@ static enum code serve_public(struct agent *agent, struct err *err)
 		socket->services[3] = NULL;
 		starting = config->serves_sds ? "Starting SDS API" : "Starting Workload API";
 	}
-	TRY(open_public(socket, path, err));
+	TRY(make_directory(path, err));
+	TRY(open_socket(socket, path, err));
+	TRY(set_mode(path, 0777, err));
 	log_info(starting, KV("subsystem_name", "endpoints"), KV("address", path), KV("network", "unix"));
 	return CODE_OK;
 }
@@ -96,7 +165,7 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service } };
 	sockets->admin.max[RESOURCE_CONNECTIONS] = reserve_for_admin(&sockets->public.max[RESOURCE_CONNECTIONS]);
 	sockets->admin.max[RESOURCE_BYTES] = BYTES_MAX;
-	TRY(rpc_listen(&sockets->admin, admin, err));
+	TRY(open_socket(&sockets->admin, admin, err));
 	log_info("Starting Admin APIs", KV("subsystem_name", "debug_api"), KV("address", admin), KV("network", "unix"));
 	return CODE_OK;
 }
@@ -114,7 +183,7 @@ void sockets_open_status(struct agent *agent)
 	*socket = (struct rpc_socket){ agent, { &status_service } };
 	socket->max[RESOURCE_CONNECTIONS] = STATUS_CONNECTIONS;
 	socket->max[RESOURCE_BYTES] = BYTES_MAX;
-	if (rpc_listen(socket, path, &err) != CODE_OK)
+	if (open_socket(socket, path, &err) != CODE_OK)
 		log_warn("Failed to open the status socket", KV("subsystem_name", "endpoints"), KV("error", err.text));
 }
 
@@ -137,13 +206,8 @@ void sockets_notify(struct agent *agent)
 
 void sockets_close(struct agent *agent)
 {
-	struct sockets *sockets = agent->sockets;
-
-	if (sockets->public.listener != NULL)
+	if (agent->sockets->public.listener != NULL)
 		log_info("Stopping Workload and SDS APIs", KV("subsystem_name", "endpoints"));
-	listener_close(TAKE(sockets->public.listener));
-	listener_close(TAKE(sockets->admin.listener));
-	listener_close(TAKE(sockets->status.listener));
 	pages_close(agent);
 }
 

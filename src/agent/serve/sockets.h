@@ -23,7 +23,8 @@ void pages_close(struct agent *agent);
 void sockets_open_status(struct agent *agent);
 enum code sockets_open(struct agent *agent, struct err *err); /* once it has an SVID */
 void sockets_notify(struct agent *agent);                     /* begins a round of the cache */
-void sockets_close(struct agent *agent);                      /* and the pages */
+void sockets_close(struct agent *agent);                      /* the pages; the sockets close as the loop stops */
 void sockets_free(struct agent *agent);                       /* after the loop */
+enum code sockets_check_ready(const struct agent *agent, struct err *err); /* includes agent_check_ready */
 
 #endif

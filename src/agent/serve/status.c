@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The call behind `trefoil-agent status`. Any process can reach the public socket, so only an administrator of the
  * machine learns more than the verdict. The call never waits for a server. */
-#include "agent/serve/rpc.h"
+#include "agent/serve/sockets.h"
 
 #include "agent_status.pb-c.h"
 #include "base/clock.h"
@@ -47,7 +47,7 @@ static const char *verdict(const struct agent *agent, struct arena *arena, const
 		*problem = disk != NULL ? disk : "the agent has not attested yet";
 		return "unhealthy";
 	}
-	if (agent_check_ready(agent, &why) != CODE_OK) {
+	if (sockets_check_ready(agent, &why) != CODE_OK) {
 		*problem = arena_strdup(arena, why.text);
 		return "unhealthy";
 	}
