@@ -49,10 +49,11 @@ void restart_delay(const char *why)
 	path = arena_printf(arena, "%.*s/last-failure", (int)strcspn(directory, ":"), directory);
 	delay_s = next_delay_s(path);
 	unlink(path);
-	if (delay_s > 0) {
+	if (delay_s > 0)
 		log_warn("Agent keeps failing; waiting before it exits", KV_NUM("seconds", delay_s));
+	for (int64_t end_ms = clock_mono_ms() + delay_s * INT64_C(1000); clock_mono_ms() < end_ms;) {
 		systemd_say("WATCHDOG=1\n", arena_printf(arena, "Restarting in %d s: %s", delay_s, why));
-		sleep((unsigned)delay_s);
+		usleep((useconds_t)systemd_watchdog_ms(1000) * 1000);
 	}
 	file = fopen(path, "wxe");
 	if (file == NULL)

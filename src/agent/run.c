@@ -149,8 +149,10 @@ static void tell_systemd(void *arg)
 		const char *status = agent->is_failing ? "Cannot sync with a server: serving cached SVIDs"
 						       : "Serving workloads";
 
+		if (agent->sockets->public.lost.code != CODE_OK)
+			status = agent->sockets->public.lost.text;
 		systemd_say("READY=1\nWATCHDOG=1\n", agent->is_unready ? "Not ready: no valid SVID to serve" : status);
-	} while (task_sleep(WATCHDOG_MS) == CODE_OK);
+	} while (task_sleep(systemd_watchdog_ms(WATCHDOG_MS)) == CODE_OK);
 }
 
 static enum code ready(struct agent *agent, struct err *err)
@@ -175,6 +177,7 @@ static void live(void *arg)
 	mask_user_signals(SIG_UNBLOCK);
 	agent_reloader_start(&run->reloader, &run->config);
 	sockets_open_status(&run->agent);
+	systemd_say("", "Waiting for the agent's SVID; see `" NAME "-agent status`");
 	run->code = pages_open(&run->agent, &run->err);
 	if (run->code == CODE_OK)
 		run->code = agent_live(&run->agent, &run->err);

@@ -47,7 +47,7 @@ static void keep_informed(void *arg)
 			systemd_say("", arena_printf(arena, "Event loop '%s' is blocked", name));
 		else
 			systemd_say("WATCHDOG=1\n", describe(server, arena));
-	} while (task_sleep(LOOK_MS) == CODE_OK);
+	} while (task_sleep(systemd_watchdog_ms(LOOK_MS)) == CODE_OK);
 }
 
 void supervisor_run(struct server *server, struct loop *loop)

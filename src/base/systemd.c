@@ -42,3 +42,11 @@ bool systemd_listens(void)
 {
 	return systemd.fd >= 0;
 }
+
+/* WATCHDOG_PID is not checked: with NotifyAccess=all, the limit of a wrapper script also applies to this process. */
+int systemd_watchdog_ms(int longest_ms)
+{
+	unsigned long long ms = strtoull(getenv("WATCHDOG_USEC") ?: "", NULL, 10) / 1000 / 3;
+
+	return ms > 0 && ms < (unsigned)longest_ms ? (int)ms : longest_ms;
+}

@@ -8,5 +8,7 @@
 void systemd_open(void); /* before any thread or plugin starts: takes the variable out of the environment */
 bool systemd_listens(void);
 bool systemd_say(const char *lines, const char *status); /* does not wait; false: it was not sent */
+int systemd_watchdog_ms(int longest_ms);                 /* the pause between two WATCHDOG=1 */
+#define SYSTEMD_STARTING "EXTEND_TIMEOUT_USEC=900000000\n" /* an armed watchdog waits as long as for a start */
 
 #endif

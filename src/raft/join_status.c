@@ -33,9 +33,11 @@ static void update_status(void *replica)
 				   r->cluster->advertise);
 		}
 		systemd_say(started ? "READY=1\nWATCHDOG=1\n" : "", buf_text(&text));
-		if (task_sleep(UPDATE_MS) != CODE_OK)
+		if (task_sleep(systemd_watchdog_ms(UPDATE_MS)) != CODE_OK)
 			return;
 	}
+	if (started)
+		systemd_say(SYSTEMD_STARTING, "Starting");
 }
 
 void join_status_start(struct replica *r)

@@ -60,5 +60,6 @@ def agent_unit(w):
         until("the status before attestation",
               lambda: "has not attested yet" in m.run("trefoil-agent status", code=None), 20)
         m.run("trefoil-agent status", code=4)
+        has("the unit", m.run("systemctl show trefoil-agent"), "TimeoutStartUSec=15min", "StatusText=Waiting for")
     finally:
         m.off()

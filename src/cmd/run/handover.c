@@ -8,6 +8,7 @@
 #include "base/hangup.h"
 #include "base/io_source.h"
 #include "base/log_queue.h"
+#include "base/systemd.h"
 #include "setup/unit.h"
 
 #include <errno.h>
@@ -160,6 +161,7 @@ enum code handover_restart(const struct handover *handover, struct err *err)
 	int fd;
 
 	TRY(write_handover(handover, &fd, err));
+	systemd_say(SYSTEMD_STARTING, "Restarting to apply the shared settings");
 	log_flush();
 	hangup_before_exec();
 	if (fcntl(fd, F_SETFD, 0) == 0)
