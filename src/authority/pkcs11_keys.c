@@ -262,12 +262,24 @@ enum code pkcs11_destroy(struct pkcs11_session *session, void *args, struct err 
 	return CODE_OK;
 }
 
+static bool is_tpm2_pkcs11(const struct pkcs11_session *session)
+{
+	static const char vendor[] = "tpm2-software";
+	CK_INFO info = { 0 };
+
+	return session->api->C_GetInfo(&info) == CKR_OK && memcmp(info.manufacturerID, vendor, strlen(vendor)) == 0;
+}
+
+/* tpm2-pkcs11 requires that CKA_ENCRYPT equals CKA_SIGN, and that CKA_VERIFY equals CKA_DECRYPT. It also computes
+ * CKM_RSA_PKCS signatures as decryptions. No other module gets a key that can decrypt. */
 static enum code generate_pair(struct pkcs11_session *session, const struct pkcs11_generate *request,
 			       CK_OBJECT_HANDLE *public_key, CK_OBJECT_HANDLE *private_key, struct err *err)
 {
 	static const uint8_t exponent[] = { 1, 0, 1 };
 	const struct algorithm *algorithm = &algorithms[request->type];
 	bool is_ec = algorithm->curve != NULL;
+	bool is_tpm = is_tpm2_pkcs11(session);
+	CK_BBOOL encrypts = is_tpm, decrypts = is_tpm && !is_ec, verifies = !is_tpm || decrypts;
 	CK_MECHANISM mechanism = { is_ec ? CKM_EC_KEY_PAIR_GEN : CKM_RSA_PKCS_KEY_PAIR_GEN };
 	CK_ATTRIBUTE curve = { CKA_EC_PARAMS, (void *)algorithm->oid, 2U + algorithm->oid[1] };
 	CK_ATTRIBUTE bits = ATTRIBUTE(CKA_MODULUS_BITS, algorithm->bits);
@@ -275,8 +287,8 @@ static enum code generate_pair(struct pkcs11_session *session, const struct pkcs
 		LABEL(request->name.label),
 		ATTRIBUTE(CKA_ID, request->name.id),
 		ATTRIBUTE(CKA_TOKEN, yes),
-		ATTRIBUTE(CKA_VERIFY, yes),
-		ATTRIBUTE(CKA_ENCRYPT, no),
+		ATTRIBUTE(CKA_VERIFY, verifies),
+		ATTRIBUTE(CKA_ENCRYPT, encrypts),
 		ATTRIBUTE(CKA_WRAP, no),
 		is_ec ? curve : bits,
 		ATTRIBUTE(CKA_PUBLIC_EXPONENT, exponent), /* last, because only RSA has it */
@@ -284,7 +296,7 @@ static enum code generate_pair(struct pkcs11_session *session, const struct pkcs
 	CK_ATTRIBUTE private_template[] = {
 		LABEL(request->name.label),  ATTRIBUTE(CKA_ID, request->name.id), ATTRIBUTE(CKA_TOKEN, yes),
 		ATTRIBUTE(CKA_PRIVATE, yes), ATTRIBUTE(CKA_SENSITIVE, yes),       ATTRIBUTE(CKA_EXTRACTABLE, no),
-		ATTRIBUTE(CKA_SIGN, yes),    ATTRIBUTE(CKA_DECRYPT, no),          ATTRIBUTE(CKA_UNWRAP, no),
+		ATTRIBUTE(CKA_SIGN, yes),    ATTRIBUTE(CKA_DECRYPT, decrypts),    ATTRIBUTE(CKA_UNWRAP, no),
 		ATTRIBUTE(CKA_DERIVE, no),
 	};
 
@@ -306,7 +318,10 @@ enum code pkcs11_generate(struct pkcs11_session *session, void *args, struct err
 
 	/* An attempt that lost its session may have created the objects. */
 	TRY(pkcs11_destroy(session, &request->name, err));
-	TRY(generate_pair(session, request, &public_key, &private_key, err));
+	if (generate_pair(session, request, &public_key, &private_key, err) != CODE_OK)
+		return err_wrap(err, err->code,
+				"cannot generate an %s key (check ca_key_type and jwt_key_type, and see docs/hsm.md)",
+				key_type_name(request->type));
 	TRY(read_public_key(session, public_key, &request->public_key, err));
 	if (request->public_key == NULL)
 		return err_set(err, CODE_FAILED_PRECONDITION, "the token returned an invalid public key");

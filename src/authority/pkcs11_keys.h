@@ -41,7 +41,7 @@ struct pkcs11_list {
 pkcs11_operation pkcs11_list;
 void pkcs11_list_done(void *list);
 
-/* The private key is sensitive and not extractable, and can only sign. */
+/* The private key is sensitive and not extractable, and can only sign. In a TPM, an RSA key can also decrypt. */
 struct pkcs11_generate {
 	struct pkcs11_key_name name;
 	enum key_type type;

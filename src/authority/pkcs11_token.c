@@ -316,8 +316,12 @@ enum code pkcs11_token_run(struct pkcs11_token *token, pkcs11_operation *operati
 	pthread_mutex_lock(&token->lock);
 	rc = run_once(token, operation, args, &connection, err);
 	if (rc == CODE_UNAVAILABLE && connection != 0) {
+		const struct err first = *err;
+
 		disconnect(token, connection, err);
 		rc = run_once(token, operation, args, &connection, err);
+		if (rc != CODE_OK && strcmp(err->text, first.text) != 0)
+			err_wrap(err, rc, "%s; the retry failed too", first.text);
 	}
 	pthread_mutex_unlock(&token->lock);
 	return rc;

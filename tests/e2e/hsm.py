@@ -13,6 +13,8 @@ PIN = 'a "PIN" #1'  # with characters that other readers of secrets drop
 
 
 class Token:
+    module = SOFTHSM
+
     def __init__(self, w, label="ca"):
         if not os.path.exists(SOFTHSM) or not shutil.which("pkcs11-tool"):
             raise Skip("no SoftHSM or pkcs11-tool (deploy/deps --interop)")
@@ -33,8 +35,8 @@ class Token:
         self.run("softhsm2-util", "--init-token", "--free", "--label", label, "--pin", PIN, "--so-pin", "officer")
 
     def tool(self, *args):
-        return self.run("pkcs11-tool", "--module", SOFTHSM, "--token-label", self.label, "--login", "--pin", self.pin,
-                        *args)
+        return self.run("pkcs11-tool", "--module", self.module, "--token-label", self.label, "--login",
+                        "--pin", self.pin, *args)
 
     def change_pin(self, pin):
         self.tool("--change-pin", "--new-pin", pin)

@@ -245,6 +245,7 @@ CK_RV C_GetFunctionList(CK_FUNCTION_LIST **out)
 		.version = real->version,
 		.C_Initialize = initialize,
 		.C_Finalize = finalize,
+		.C_GetInfo = real->C_GetInfo,
 		.C_GetSlotList = get_slot_list,
 		.C_GetTokenInfo = get_token_info,
 		.C_OpenSession = open_session,

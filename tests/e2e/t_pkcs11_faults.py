@@ -61,7 +61,7 @@ def lost_sessions(w):
     for epoch, function in enumerate(("C_Initialize", "C_GetSlotList", "C_OpenSession", "C_Login", "C_Sign"), 3):
         hsm.set(function, "fail %d" % DEVICE_ERROR)
         hsm.set("epoch", epoch)
-        fails(s, "keymanager(pkcs11)", function + " returned CKR_DEVICE_ERROR")
+        fails(s, "keymanager(pkcs11)", "returned CKR_DEVICE_REMOVED", function + " returned CKR_DEVICE_ERROR")
         hsm.clear(function)
         recovers(s)
 
