@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* tls_config {} of the server and the agent: translates Go's names of versions, cipher suites and curves to OpenSSL's.
- * The block can only narrow the defaults. net/tls_policy.c applies the result. */
+ * The block can only narrow the defaults. net/tls_policy.c applies the result.
+ * Go ignores the order of both lists, so the result has the order of the tables below. */
 #include "config/config_raw.h"
 
 #include "base/string_list.h"
@@ -70,13 +71,13 @@ static const struct curve {
 	char number[5];
 	bool is_classical;
 } curves[] = {
+	{ "X25519MLKEM768", "4588", false },
+	{ "SecP256r1MLKEM768", "4587", false },
+	{ "SecP384r1MLKEM1024", "4589", false },
 	{ "X25519", "29", true },
 	{ "secp256r1", "23", true },
 	{ "secp384r1", "24", true },
 	{ "secp521r1", "25", true },
-	{ "X25519MLKEM768", "4588", false },
-	{ "SecP256r1MLKEM768", "4587", false },
-	{ "SecP384r1MLKEM1024", "4589", false },
 };
 
 #define BAD(...) err_set(err, CODE_INVALID_ARGUMENT, __VA_ARGS__)
@@ -115,16 +116,17 @@ static enum code check_suites(struct check *c, const struct strings *names, stru
 			return BAD("invalid cipherSuites: cipher suite %s not supported or doesn't exist; "
 				   "cipher_suites takes names such as TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
 				   names->items[i]);
-		if (suite->kind == SUITE_OFFERED)
-			offered[n++] = suite->openssl;
-		else if (suite->kind == SUITE_TLS13)
+		if (suite->kind == SUITE_TLS13)
 			has_tls13 = true;
 		else if (suite->kind == SUITE_CBC)
 			NOTE(c, LOG_WARN, "Ignoring a cipher suite in tls_config; Trefoil offers no CBC suites",
 			     KV("cipher_suite", suite->name));
-		else
+		else if (suite->kind == SUITE_INSECURE)
 			NOTE(c, LOG_WARN, "insecure cipher suite filtered out", KV("cipher_suite", suite->name));
 	}
+	for (size_t i = 0; i < sizeof suites / sizeof suites[0]; i++)
+		if (suites[i].kind == SUITE_OFFERED && strings_have(names, suites[i].name))
+			offered[n++] = suites[i].openssl;
 	if (n == 0 && !has_tls13)
 		return BAD("invalid cipherSuites: no supported suite remains in cipher_suites; add an ECDHE suite with "
 			   "AES-GCM or ChaCha20-Poly1305, or remove the key");
@@ -161,6 +163,7 @@ static const char *trim_spaces(struct arena *arena, const char *text)
 static enum code check_curves(struct check *c, const struct strings *names, struct err *err)
 {
 	struct strings *groups = &c->out->tls.groups;
+	bool is_listed[sizeof curves / sizeof curves[0]] = { 0 };
 	bool has_classical = false;
 
 	groups->items = arena_alloc(c->arena, names->n * sizeof *groups->items);
@@ -175,12 +178,15 @@ static enum code check_curves(struct check *c, const struct strings *names, stru
 				   "secp256r1, secp384r1, secp521r1, X25519MLKEM768, SecP256r1MLKEM768 and "
 				   "SecP384r1MLKEM1024",
 				   go_quoted(c->arena, name));
-		if (strings_have(groups, curve->name))
+		if (is_listed[curve - curves])
 			return BAD("invalid curvePreferences: duplicate curve preference %s (%s in curve_preferences)",
 				   curve->number, curve->name);
-		groups->items[groups->n++] = curve->name;
+		is_listed[curve - curves] = true;
 		has_classical = has_classical || curve->is_classical;
 	}
+	for (size_t i = 0; i < sizeof curves / sizeof curves[0]; i++)
+		if (is_listed[i])
+			groups->items[groups->n++] = curves[i].name;
 	if (groups->n > 0 && !has_classical && !c->out->tls.only_tls13)
 		return BAD("invalid curvePreferences: curvePreferences must include at least one classical curve when "
 			   "minTLSVersion is below VersionTLS13; add X25519 to curve_preferences, or set "

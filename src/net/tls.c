@@ -55,7 +55,7 @@ OWNABLE(SSL_CTX, SSL_CTX_free)
 	"ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305"
 #define CIPHERS_TLS13 "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 /* OpenSSL has the first three since 3.5, and so the star: a client sends a key for each such group at once. An older one
- * refuses the whole list. */
+ * refuses the whole list. As in Go, a server prefers the groups before a slash even if it must ask for a key share. */
 #define GROUPS_PQ "*X25519MLKEM768:SecP256r1MLKEM768:SecP384r1MLKEM1024"
 #define GROUPS "X25519:P-256:P-384:P-521"
 
@@ -199,7 +199,7 @@ static int on_verify(X509_STORE_CTX *store, void *arg)
 
 static bool set_groups(SSL_CTX *ssl, bool only_pq)
 {
-	if (SSL_CTX_set1_groups_list(ssl, only_pq ? GROUPS_PQ : GROUPS_PQ ":*" GROUPS) == 1)
+	if (SSL_CTX_set1_groups_list(ssl, only_pq ? GROUPS_PQ : GROUPS_PQ "/*" GROUPS) == 1)
 		return true;
 	ERR_clear_error();
 	return !only_pq && SSL_CTX_set1_groups_list(ssl, GROUPS) == 1;

@@ -7,6 +7,7 @@
 #include "net/tls_provider.h"
 
 #include <openssl/err.h>
+#include <string.h>
 
 OWNABLE(SSL_CTX, SSL_CTX_free)
 
@@ -18,13 +19,22 @@ static bool has_group(SSL_CTX *ssl, const char *name)
 	return has;
 }
 
+/* The post-quantum groups come first, and a slash follows them, as in the default list of tls.c. */
 static enum code set_groups(SSL_CTX *ssl, const struct strings *groups, struct err *err)
 {
 	OWN_BUF list = { 0 };
+	bool was_pq = false;
 
-	for (size_t i = 0; i < groups->n; i++)
-		if (has_group(ssl, groups->items[i]))
-			buf_printf(&list, "%s%s", list.len > 0 ? ":" : "", groups->items[i]);
+	for (size_t i = 0; i < groups->n; i++) {
+		bool is_pq = strstr(groups->items[i], "MLKEM") != NULL;
+
+		if (!has_group(ssl, groups->items[i]))
+			continue;
+		if (list.len > 0)
+			buf_put(&list, is_pq == was_pq ? ':' : '/');
+		buf_puts(&list, groups->items[i]);
+		was_pq = is_pq;
+	}
 	if (list.len == 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "tls_config.curve_preferences: the installed OpenSSL %s supports none of the curves; "

@@ -22,9 +22,13 @@ POLICIES = [
 ]
 
 
+def handshake(port, options, openssl, env):
+    return run([openssl, "s_client", "-no-CAfile", "-connect", "127.0.0.1:%d" % port, *options.split()], stdin="",
+               env=env)[1]
+
+
 def connects(port, options, openssl="openssl", env=None):
-    out = run([openssl, "s_client", "-no-CAfile", "-connect", "127.0.0.1:%d" % port, *options.split()], stdin="",
-              env=env)[1]
+    out = handshake(port, options, openssl, env)
     return "New, TLS" in out and "Cipher is (NONE)" not in out
 
 
@@ -80,6 +84,33 @@ def post_quantum(w):
                      server='tls_config { curve_preferences = ["SecP256r1MLKEM768", "secp384r1"] }\n' + more).start()
         groups = ["X25519MLKEM768", "SecP256r1MLKEM768", "X25519", "P-384"]
         same("groups with %r" % more, [g for g in groups if connects(s.port, "-groups " + g, openssl, env)], accepted)
+
+
+@test("tls-config-order", needs="OpenSSL 3.5")
+def order(w):
+    """Each listener chooses what Go chooses, whatever the order of the lists."""
+    openssl = peer_tool("openssl")
+    env = {**os.environ, "LD_LIBRARY_PATH": os.path.dirname(openssl)}
+    reverse = """tls_config { curve_preferences = ["secp384r1", "X25519", "SecP256r1MLKEM768", "X25519MLKEM768"]
+        cipher_suites = ["TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"] }"""
+    choices = [("-groups *X25519:*X25519MLKEM768", "group: X25519MLKEM768"),  # a star sends a key share
+               ("-groups *X25519:X25519MLKEM768", "group: X25519MLKEM768"),
+               ("-groups *SecP256r1MLKEM768:*X25519MLKEM768", "group: X25519MLKEM768"),
+               ("-groups *SecP256r1MLKEM768:X25519MLKEM768", "group: SecP256r1MLKEM768"),
+               ("-groups *P-384:*X25519", "Temp Key: X25519"),
+               ("-groups *P-384:X25519", "Temp Key: ECDH, secp384r1"),
+               ("-tls1_2", "Cipher is " + AES128)]
+    endpoint = '\nfederation { bundle_endpoint { address = "127.0.0.1" port = %d profile "https_spiffe" {} } }'
+    for i, block in enumerate([reverse, ""]):
+        bundle, metrics, agent_metrics = free_port(), free_port(), free_port()
+        s = w.server("s%d" % i, home="s%d" % i, env=env, server=block + endpoint % bundle, top=metrics_block(metrics))
+        a = w.agent(s.start(), "a%d" % i, binary=OUR_AGENT, agent=block, top=metrics_block(agent_metrics))
+        a.start(s.cli("token", "generate").split()[1])
+        for name, port in ("API", s.port), ("bundle", bundle), ("metrics", metrics), ("agent", agent_metrics):
+            until("the %s port accepts a handshake" % name, lambda: connects(port, ""), 20)
+            for options, choice in choices[-2:] if name == "agent" else choices:  # its static OpenSSL may be 3.0
+                has("%r with %s at the %s port" % (block, options, name), handshake(port, options, openssl, env),
+                    choice)
 
 
 def scrape(port, pair=None):
