@@ -15,6 +15,7 @@
 #include <string.h>
 
 enum { QUANTILE_BUCKETS = 100, QUANTILE_LOWEST = -40, WINDOW_MS = 10 * 1000 };
+enum { FINAL_ZEROS = 3 }; /* a datagram can be lost */
 
 static const double edges[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10 };
 enum { EDGES = sizeof edges / sizeof edges[0] };
@@ -34,6 +35,8 @@ struct metric {
 	uint8_t given[METRIC_LABELS_MAX]; /* the index in `labels` of the caller's first, second, ... label */
 	uint64_t drained_count;           /* `count` and `gauge` at the last metric_drain */
 	double drained_gauge;
+	bool is_removed;     /* from metric_forget until the next metric_get */
+	unsigned zeros_left; /* how often metric_drain will report 0 for the removed gauge */
 	_Atomic uint64_t count;
 	_Atomic uint64_t sum_millionths;
 	_Atomic double gauge;
@@ -154,6 +157,7 @@ struct metric *metric_get(enum metric_kind kind, const char *name, const struct 
 	m = find(kind, flat, taken, n);
 	if (m != NULL) {
 		free_labels(taken, n);
+		m->is_removed = false;
 	} else {
 		m = make(kind, flat, taken, n);
 		m->key = strchr(name, '.') != NULL ? xstrdup(name) : NULL;
@@ -281,13 +285,16 @@ void metric_time(struct metric_timer *histogram, const char *name, const struct 
 	metric_observe(once(&histogram->metric, METRIC_HISTOGRAM, name, labels), seconds);
 }
 
+/* A removed gauge is freed by a later call, after its zeros have been reported. */
 void metric_forget(const char *name)
 {
 	pthread_mutex_lock(&lock);
 	for (struct metric **at = &all; *at != NULL;) {
 		struct metric *m = *at;
+		bool matches = m->kind == METRIC_GAUGE && strcmp(m->name, name) == 0;
 
-		if (m->kind != METRIC_GAUGE || strcmp(m->name, name) != 0) {
+		if (!matches || !m->is_removed || m->zeros_left > 0) {
+			m->is_removed |= matches;
 			at = &m->next;
 			continue;
 		}
@@ -320,7 +327,7 @@ static void report(struct metric *m, double value, void (*each)(const struct met
 		m->key = xstrdup(metric_dotted_name(m->name));
 	for (size_t i = 0; i < m->n_labels; i++)
 		labels[i] = m->labels[m->given[i]];
-	each(&(struct metric_update){ m->kind, m->key, labels, m->n_labels, value }, ctx);
+	each(&(struct metric_update){ m->kind, m->key, labels, m->n_labels, value, m->is_removed }, ctx);
 }
 
 void metric_drain(bool all_gauges, void (*each)(const struct metric_update *update, void *ctx), void *ctx)
@@ -335,6 +342,12 @@ void metric_drain(bool all_gauges, void (*each)(const struct metric_update *upda
 	observations = (const void *)taken.data;
 
 	pthread_mutex_lock(&lock);
+	/* The zeros come first: with blocked labels, a current gauge can have the same name at the collector. */
+	for (struct metric *m = all; m != NULL && all_gauges; m = m->next)
+		if (m->is_removed && m->zeros_left > 0) {
+			report(m, 0, each, ctx);
+			m->zeros_left--;
+		}
 	for (struct metric *m = all; m != NULL; m = m->next) {
 		uint64_t count = atomic_load_explicit(&m->count, memory_order_relaxed);
 		double gauge = atomic_load_explicit(&m->gauge, memory_order_relaxed);
@@ -342,8 +355,10 @@ void metric_drain(bool all_gauges, void (*each)(const struct metric_update *upda
 
 		if (m->kind == METRIC_COUNTER && is_news)
 			report(m, (double)(count - m->drained_count), each, ctx);
-		if (m->kind == METRIC_GAUGE && count > 0 && (is_news || all_gauges))
+		if (m->kind == METRIC_GAUGE && count > 0 && !m->is_removed && (is_news || all_gauges)) {
 			report(m, gauge, each, ctx);
+			m->zeros_left = FINAL_ZEROS;
+		}
 		m->drained_count = count;
 		m->drained_gauge = gauge;
 	}
@@ -524,7 +539,8 @@ void metric_page(const struct metric_page_options *options, struct buf *out)
 	pthread_mutex_lock(&lock); /* until the end, because metric_forget may free a gauge on another thread */
 	sorted = arena_alloc(arena, n_all * sizeof *sorted);
 	for (struct metric *m = all; m != NULL; m = m->next)
-		sorted[n++] = m;
+		if (!m->is_removed)
+			sorted[n++] = m;
 	if (n > 0)
 		qsort(sorted, n, sizeof *sorted, by_name);
 	for (size_t i = 0; i < n; i++) {

@@ -63,7 +63,8 @@ struct metric_timer {
 void metric_time(struct metric_timer *histogram, const char *name, const struct metric_label *labels, double seconds);
 
 /* Removes all gauges of that name, for gauges whose labels name things that come and go. Nobody may hold a pointer to
- * one of them. */
+ * one of them. A StatsD collector repeats a gauge's last value, so metric_drain with `all_gauges` reports 0 for each
+ * of these gauges that has not been set again. */
 void metric_forget(const char *name);
 
 struct metric_page_options {
@@ -87,6 +88,7 @@ struct metric_update {
 	const struct metric_label *labels; /* in the order in which metric_get got them */
 	size_t n_labels;
 	double value; /* a counter's increase, a gauge's value, or one observation */
+	bool is_removed; /* see metric_forget */
 };
 
 /* While this is on, observations are queued for metric_drain. A full queue drops further observations. */

@@ -3,6 +3,7 @@
 #include "config/config_raw.h"
 
 #include "base/gotext.h"
+#include "base/host_name.h"
 #include "base/id.h"
 
 #include <stdlib.h>
@@ -73,14 +74,20 @@ static bool has_label(const struct raw_telemetry *raw, const char *name)
 	return !strings_have(&raw->blocked_labels, name) && (raw->allowed_labels.n == 0 || strings_have(&raw->allowed_labels, name));
 }
 
-/* Where Datadog's client library sends without an address. */
-static const char *datadog_default(struct arena *arena)
+/* Completes an address as datadog-go 4.8 does. DD_AGENT_HOST may also include a port, or name a socket. */
+static const char *datadog_address(struct arena *arena, const char *address)
 {
-	const char *host = getenv("DD_AGENT_HOST"), *port = getenv("DD_DOGSTATSD_PORT");
+	const char *port = NULL;
 
-	if (host == NULL || host[0] == '\0')
-		return "";
-	return arena_printf(arena, "%s:%s", host, port != NULL && port[0] != '\0' ? port : "8125");
+	if (strchr(address, ':') != NULL)
+		return address;
+	if (address[0] == '\0') {
+		address = getenv("DD_AGENT_HOST") ?: "";
+		port = getenv("DD_DOGSTATSD_PORT");
+	}
+	if (address[0] == '\0' || strchr(address, '/') != NULL || host_port(address) != NULL)
+		return address;
+	return arena_printf(arena, "%s:%s", address, port != NULL && port[0] != '\0' ? port : "8125");
 }
 
 static bool parse_collector(struct arena *arena, struct config_statsd *sink)
@@ -114,8 +121,8 @@ static void add_sinks(struct check *c, const struct blocks *blocks, bool has_tag
 	for (size_t i = 0; i < blocks->n; i++) {
 		struct config_statsd sink = { has_tags, raw[i].address != NULL ? raw[i].address : "" };
 
-		if (has_tags && sink.address[0] == '\0')
-			sink.address = datadog_default(c->arena);
+		if (has_tags)
+			sink.address = datadog_address(c->arena, sink.address);
 		if (parse_collector(c->arena, &sink))
 			sinks[c->out->n_statsd++] = sink;
 		else

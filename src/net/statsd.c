@@ -4,6 +4,7 @@
 #include "net/statsd.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/task.h"
 #include "net/lookup.h"
 #include "net/statsd_line.h"
@@ -37,7 +38,7 @@ struct sink {
 struct statsd {
 	struct statsd_format format;
 	char host[256];
-	struct buf trust_domain;
+	struct buf trust_domain, global_tags;
 	void (*refresh)(void *ctx);
 	void *ctx;
 	struct task *task;
@@ -224,6 +225,7 @@ static void statsd_free(struct statsd *statsd)
 		buf_done(&sink->backlog);
 	}
 	buf_done(&statsd->trust_domain);
+	buf_done(&statsd->global_tags);
 	free(statsd);
 }
 
@@ -236,7 +238,7 @@ static void send_until_stopped(void *arg)
 		bool all_gauges = clock_mono_ms() >= gauges_at_ms;
 
 		if (all_gauges) {
-			gauges_at_ms = clock_mono_ms() + GAUGES_MS;
+			gauges_at_ms = clock_mono_ms() + fault_number("statsd.gauges_ms", GAUGES_MS);
 			statsd->refresh(statsd->ctx);
 		}
 		send_round(statsd, all_gauges);
@@ -254,18 +256,18 @@ void statsd_prepare(const struct config *config)
 
 struct statsd *statsd_start(const struct config *config, void (*refresh)(void *ctx), void *ctx)
 {
-	const char *entity_id = getenv("DD_ENTITY_ID");
 	struct statsd *statsd;
 
 	if (config->n_statsd == 0)
 		return NULL;
 	statsd = xcalloc(1, sizeof *statsd + config->n_statsd * sizeof statsd->sinks[0]);
 	metric_put_clean(&statsd->trust_domain, config->trust_domain);
+	statsd_global_tags(&statsd->global_tags);
 	statsd->format = (struct statsd_format){
 		.config = config,
 		.host = config_metric_page(config, statsd->host).host,
 		.trust_domain = config->trust_domain_label ? buf_text(&statsd->trust_domain) : NULL,
-		.entity_id = entity_id != NULL && entity_id[0] != '\0' ? entity_id : NULL,
+		.global_tags = buf_span(&statsd->global_tags),
 	};
 	statsd->refresh = refresh;
 	statsd->ctx = ctx;
@@ -281,7 +283,7 @@ void statsd_stop(struct statsd *statsd)
 {
 	if (statsd == NULL)
 		return;
-	send_round(statsd, false);
+	send_round(statsd, true);
 	metric_queue_observations(false);
 	statsd->is_stopped = true;
 	if (statsd->task != NULL)

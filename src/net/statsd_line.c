@@ -3,6 +3,7 @@
 #include "net/statsd_line.h"
 
 #include <math.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* Replaces the characters that would end the field or the line. */
@@ -91,6 +92,28 @@ static void put_tag(struct buf *out, bool is_first, const char *name, const char
 	}
 }
 
+/* Datadog's library sends these values unchanged, so a version such as "1:2.0" keeps its colon. */
+void statsd_global_tags(struct buf *out)
+{
+	static const char *const tags[][2] = {
+		{ "DD_ENTITY_ID", "dd.internal.entity_id" },
+		{ "DD_ENV", "env" },
+		{ "DD_SERVICE", "service" },
+		{ "DD_VERSION", "version" },
+	};
+
+	for (size_t i = 0; i < sizeof tags / sizeof tags[0]; i++) {
+		const char *value = getenv(tags[i][0]);
+
+		if (value == NULL || value[0] == '\0')
+			continue;
+		buf_printf(out, "%s%s:", out->len == 0 ? "|#" : ",", tags[i][1]);
+		for (const char *c = value; *c != '\0'; c++)
+			if (*c != '\n')
+				buf_put(out, *c == '|' ? '_' : (uint8_t)*c);
+	}
+}
+
 static void put_value(struct buf *out, bool has_tags, const struct metric_update *update)
 {
 	bool is_timer = update->kind == METRIC_SUMMARY || update->kind == METRIC_HISTOGRAM;
@@ -111,6 +134,10 @@ void statsd_line(const struct statsd_format *format, bool has_tags, const struct
 	struct metric_label labels[LABELS_MAX];
 	size_t start = out->len, n = select_labels(format, update, labels);
 
+	/* Datadog drops a silent gauge automatically, and the timestamp 0 would trigger expiry alerts. */
+	if (has_tags && update->is_removed &&
+	    (strstr(update->key, "_timestamp_") != NULL || strstr(update->key, "_authority_not_") != NULL))
+		return;
 	put_name(out, format->config->metric_prefix, update);
 	if (!isfinite(update->value) || is_blocked(format->config, buf_text(out) + start)) {
 		out->len = start;
@@ -121,9 +148,9 @@ void statsd_line(const struct statsd_format *format, bool has_tags, const struct
 		put_text(out, labels[i].value);
 	}
 	put_value(out, has_tags, update);
-	if (has_tags && format->entity_id != NULL)
-		put_tag(out, true, "dd.internal.entity_id", format->entity_id);
+	if (has_tags && format->global_tags.len > 0)
+		buf_append(out, format->global_tags.data, format->global_tags.len);
 	for (size_t i = 0; i < n && has_tags; i++)
-		put_tag(out, i == 0 && format->entity_id == NULL, labels[i].name, labels[i].value);
+		put_tag(out, i == 0 && format->global_tags.len == 0, labels[i].name, labels[i].value);
 	buf_put(out, '\n');
 }

@@ -6,7 +6,10 @@ import socket
 import threading
 import urllib.request
 
+from cluster import Cluster
 from lib import STOCK_SERVER, SERVER, OUR_AGENT, TD, answer, check, free_port, has, run, same, test, until
+from s3_mock import QUIET, S3Mock
+from t_backup_storage import block
 from workloads import API, ask, create, entry, field, joined, served
 
 HOST = socket.gethostname()
@@ -32,6 +35,11 @@ class Collector:
     def shapes(self):
         """The lines without their values."""
         return {re.sub(r":-?[0-9.]+\|", "|", line, count=1) for line in self.lines()}
+
+    def last(self, pattern):
+        """The last value of each gauge that matches, which is what a StatsD server keeps."""
+        gauges = (re.fullmatch(r"(.*?):([0-9.]+)\|g(.*)", line) for line in self.lines() if re.match(pattern, line))
+        return {gauge[1] + gauge[3]: float(gauge[2]) for gauge in gauges}
 
     def wait(self, *shapes):
         until("the collector gets %s" % (shapes,), lambda: set(shapes) <= self.shapes(), 20)
@@ -92,6 +100,44 @@ def datadog_environment(w):
     env = {**os.environ, "DD_AGENT_HOST": "127.0.0.1", "DD_DOGSTATSD_PORT": str(dog.port), "DD_ENTITY_ID": "pod-1"}
     w.server(top="telemetry { DogStatsd = [{}] }", env=env).start()
     dog.wait("spire_server.uptime_in_ms|g|#dd.internal.entity_id:pod-1,host:" + HOST)
+
+    unix, plain = Collector(w.dir + "/dsd.sock"), Collector()
+    for i, (collector, env, tags) in enumerate([
+            (dog, dict(DD_DOGSTATSD_PORT="1", DD_VERSION="2", DD_SERVICE="spire", DD_ENV="prod", DD_ENTITY_ID="p"),
+             "dd.internal.entity_id:p,env:prod,service:spire,version:2"),
+            (unix, dict(DD_ENV="", DD_SERVICE="a|b c", DD_VERSION="1:2.0\n"), "service:a_b c,version:1:2.0")]):
+        top = sinks([plain.address], [""])
+        s = w.server("s%d" % i, home="s%d" % i, top=top, env=dict(env, DD_AGENT_HOST=collector.address)).start()
+        a = w.agent(s, "a%d" % i, binary=OUR_AGENT, top=top)
+        a.env = s.env
+        a.start(s.cli("token", "generate").split()[1])
+        for program in "server", "agent":
+            collector.wait("spire_%s.uptime_in_ms|g|#%s,host:%s" % (program, tags, HOST))
+            plain.wait("spire_%s.uptime_in_ms.%s|g" % (program, HOST))
+
+
+@test("statsd-final-zeros")
+def final_zeros(w):
+    """A collector's last value of a problem is 0 after the problem is resolved, or the server has stopped."""
+    c = Collector()
+    top = sinks([c.address], [c.address])
+    nodes = Cluster(w, 3, top=top, env={"TREFOIL_SET": "statsd.gauges_ms=200"}).nodes
+
+    def becomes(pattern, value):
+        until("%s is %d in both formats" % (pattern, value), lambda: list(c.last(pattern).values()) == [value] * 2, 30)
+    unreachable = r"trefoil_cluster_problem.*unreachable.(member:)?n3"
+    for end_problem in nodes[2].start, lambda: [node.stop() for node in nodes[:2]]:
+        nodes[2].kill()
+        becomes(unreachable, 1)
+        end_problem()
+        becomes(unreachable, 0)
+
+    s3 = S3Mock()
+    s3.status = 403
+    s = w.server(top=top + "\n" + block(w, s3.block()), env=dict(QUIET, TREFOIL_SET="statsd.gauges_ms=200")).start()
+    becomes("trefoil_backup_failing", 1)
+    s.stop()
+    becomes("trefoil_backup_failing", 0)
 
 
 @test("statsd-resolver")

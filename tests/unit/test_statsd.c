@@ -68,3 +68,44 @@ TEST(names_from_plugins_cannot_break_a_line)
 	CHECK_STR(buf_text(&out), "p.x_1_c_y:0.500000|g|#a_b_:v,empty,host:node-1.example.org\n"
 				  "p.x_1_c_y.v..node-1.example.org:0.500000|g\n");
 }
+
+static void add_both_formats(const struct metric_update *update, void *out)
+{
+	const struct config config = { .metric_prefix = "p", .blocked_labels = { (const char *[]){ "code" }, 1 } };
+	const struct statsd_format format = { .config = &config };
+
+	statsd_line(&format, false, update, out);
+	statsd_line(&format, true, update, out);
+}
+
+TEST(a_removed_gauge_ends_with_zeros)
+{
+#define ONE "p.x:1.000000|g\np.x:1|g\n"
+#define ZERO "p.x:0.000000|g\np.x:0|g\n"
+	static const struct {
+		const char *name, *code, *lines; /* without a code, the gauge is not set again */
+	} rounds[] = {
+		{ "x", "a", ONE },
+		{ "x", "a", ONE },
+		{ "x", "b", ZERO ONE }, /* the label is blocked, so the current value must come last */
+		{ "x", NULL, ZERO ZERO },
+		{ "x", NULL, ZERO ZERO },
+		{ "x", NULL, ZERO },
+		{ "x", NULL, "" },
+		{ "x_timestamp_s", "a", "p.x_timestamp_s:1.000000|g\np.x_timestamp_s:1|g\n" },
+		{ "x_timestamp_s", NULL, "p.x_timestamp_s:0.000000|g\n" },
+	};
+
+	for (size_t i = 0; i < sizeof rounds / sizeof rounds[0]; i++) {
+		const struct metric_label *labels = METRIC_LABELS({ "code", rounds[i].code });
+		OWN_BUF lines = { 0 }, page = { 0 };
+
+		metric_forget(rounds[i].name);
+		if (rounds[i].code != NULL)
+			metric_set(metric_get(METRIC_GAUGE, rounds[i].name, labels), 1);
+		metric_drain(true, add_both_formats, &lines);
+		CHECK_STR(buf_text(&lines), rounds[i].lines);
+		metric_page(&(struct metric_page_options){ .prefix = "p" }, &page);
+		CHECK_NUM(strstr(buf_text(&page), "p_x") != NULL, rounds[i].code != NULL);
+	}
+}

@@ -115,6 +115,15 @@ static void fill_member(const struct replica_cluster *cluster, const struct repl
 }
 
 /* Members come and go, and so do their series. */
+static void forget_members(void)
+{
+	metric_forget(NAME "_raft_peer_lag");
+	metric_forget(NAME "_raft_peer_last_contact_seconds");
+	metric_forget(NAME "_raft_peer_lag_seconds");
+	metric_forget(NAME "_cluster_problem");
+	metric_forget(NAME "_member_info");
+}
+
 static void fill_members(struct server *server, struct arena *arena)
 {
 	unsigned counts[CLUSTER_REMOVED + 1] = { 0 };
@@ -130,11 +139,7 @@ static void fill_members(struct server *server, struct arena *arena)
 		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_members",
 				      METRIC_LABELS({ "role", cluster_role_names[role] })),
 			   counts[role]);
-	metric_forget(NAME "_raft_peer_lag");
-	metric_forget(NAME "_raft_peer_last_contact_seconds");
-	metric_forget(NAME "_raft_peer_lag_seconds");
-	metric_forget(NAME "_cluster_problem");
-	metric_forget(NAME "_member_info");
+	forget_members();
 	gauge(NAME "_cluster_healthy", cluster.quorum && !health_has_problems(cluster.health));
 	for (size_t i = 0; i < cluster.n; i++)
 		if (cluster.members[i].health_index >= 0)
@@ -419,4 +424,12 @@ void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_
 	fill_history(view, arena);
 	fill_authorities(server, view, arena);
 	fill_cluster_backups(server, view, arena);
+}
+
+void gauges_forget_states(void)
+{
+	forget_members();
+	metric_forget(NAME "_backup_failing");
+	metric_forget(NAME "_registrar_pods");
+	metric_forget(NAME "_upstream_authority_files_unusable");
 }

@@ -8,4 +8,7 @@
  * `backup_failures` has one element for each backup block, which starts as 0 and keeps what has been counted so far. */
 void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_failures);
 
+/* For the shutdown: removes the states that the next process may never report, so that StatsD gets a final 0. */
+void gauges_forget_states(void);
+
 #endif

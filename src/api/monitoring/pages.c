@@ -301,6 +301,7 @@ void pages_stop(struct pages *pages)
 	if (pages == NULL)
 		return;
 	diagnostics_set_gauges(NULL, NULL);
+	gauges_forget_states();
 	statsd_stop(pages->statsd);
 	http_close(pages->health);
 	if (pages->metrics != NULL)
