@@ -209,10 +209,19 @@ static const char *parse_identity(const char *line, struct age_identity *out)
 		return decode(IDENTITY_PREFIX, line, out->key) && derive_recipient(out)
 			       ? NULL
 			       : "the private key is incomplete or has a typing error; copy the file again";
-	if (has_prefix(line, "AGE-") || has_prefix(line, "-----BEGIN"))
-		return "SSH, PEM, plugin and post-quantum keys are not supported; expected a key that begins with "
-		       "AGE-SECRET-KEY-1";
 	return "expected a private key that begins with AGE-SECRET-KEY-1; such a file is created with " KEYGEN;
+}
+
+/* Whether `line` belongs to a key of another kind. An identity also closes a PEM block that lacks its last line. */
+static bool is_unsupported(const char *line, bool *in_pem)
+{
+	if (has_prefix(line, "-----")) {
+		*in_pem = has_prefix(line, "-----BEGIN");
+		return true;
+	}
+	*in_pem &= !has_prefix(line, "AGE-");
+	return *in_pem || has_prefix(line, "AGE-PLUGIN-") || has_prefix(line, IDENTITY_PREFIX "PQ-1") ||
+	       has_prefix(line, "ssh-");
 }
 
 /* A copy of a terminal's output has such a line beside the private key. */
@@ -243,7 +252,7 @@ static struct span take_line(struct span *text)
 enum code age_identities_parse(struct span text, const char *name, struct age_identities *out, struct err *err)
 {
 	OWN_AGE_IDENTITIES found = identities_new();
-	bool has_public_key = false;
+	bool has_public_key = false, in_pem = false;
 
 	if (age_applies(text))
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -253,18 +262,27 @@ enum code age_identities_parse(struct span text, const char *name, struct age_id
 	for (size_t number = 1; text.len > 0; number++) {
 		struct span line = take_line(&text);
 		char copy[AGE_KEY_TEXT + 1] = { 0 };
-		const char *problem = "the file has too many keys";
+		const char *problem = NULL;
 
 		has_public_key |= is_public_key(line);
 		if (line.len == 0 || line.data[0] == '#' || is_public_key(line))
 			continue;
 		memcpy(copy, line.data, line.len < AGE_KEY_TEXT ? line.len : AGE_KEY_TEXT);
-		if (found.n < AGE_IDENTITIES_MAX)
+		if (is_unsupported(copy, &in_pem)) {
+			found.skipped_any = true;
+			found.skipped_first |= found.n == 0;
+		} else if (found.n < AGE_IDENTITIES_MAX) {
 			problem = parse_identity(copy, &found.items[found.n++]);
+		} else {
+			problem = "the file has too many keys";
+		}
 		OPENSSL_cleanse(copy, sizeof copy);
 		if (problem != NULL)
 			return err_set(err, CODE_INVALID_ARGUMENT, "\"%s\", line %zu: %s", name, number, problem);
 	}
+	if (found.n == 0 && found.skipped_any)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "\"%s\": " AGE_UNSUPPORTED "; expected a key that begins with AGE-SECRET-KEY-1", name);
 	if (found.n == 0 && has_public_key)
 		return err_set(
 			err, CODE_INVALID_ARGUMENT,

@@ -30,7 +30,9 @@ struct age_identity {
 struct age_identities {
 	struct age_identity *items;
 	size_t n;
+	bool skipped_any, skipped_first; /* the file has an unsupported key; its first key is one */
 };
+#define AGE_UNSUPPORTED "SSH, PEM, plugin and post-quantum keys are not supported"
 void age_identities_done(struct age_identities *identities); /* wipes them */
 #define OWN_AGE_IDENTITIES __attribute__((cleanup(age_identities_done))) struct age_identities
 
@@ -44,7 +46,8 @@ enum code age_identities_generate(struct age_identities *out, struct err *err);
 void age_identity_format(const struct age_identity *identity, struct buf *out);
 
 /* An identity file has one identity on each line, and may have blank lines and # comments. It must have at least one
- * identity. Errors name the file and the line. age_identities_load reads as base/text_file.h describes. */
+ * identity. Unsupported keys are skipped, but a damaged identity is an error. Errors name the file and the line.
+ * age_identities_load reads as base/text_file.h describes. */
 enum code age_identities_parse(struct span text, const char *name, struct age_identities *out, struct err *err);
 enum code age_identities_load(const char *path, struct age_identities *out, struct err *err);
 

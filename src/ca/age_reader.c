@@ -146,6 +146,11 @@ static enum code no_match(const struct age_reader *r, const struct age_identitie
 {
 	char text[AGE_KEY_TEXT];
 
+	if (identities->skipped_any)
+		return err_set(err, CODE_PERMISSION_DENIED,
+			       "wrong identity: \"%s\" was not encrypted for any given X25519 key; " AGE_UNSUPPORTED
+			       ", so decrypt the file with `age -d` if it needs such a key",
+			       r->name);
 	if (identities->n != 1)
 		return err_set(
 			err, CODE_PERMISSION_DENIED,

@@ -49,6 +49,14 @@ enum code key_cipher_open(const struct key_encryption *settings, struct key_ciph
 				  "provide the key that encrypted keys_path, or, to turn encryption on, create a key "
 				  "with `" NAME " snapshot keygen FILE`");
 	}
+	/* Otherwise a rotation to such a key would seem to succeed, and the operator would delete the key in use. */
+	if (out->identities.skipped_first && !settings->decrypt_only) {
+		age_identities_done(&out->identities);
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "%s: the first key in \"%s\" encrypts keys_path, but " AGE_UNSUPPORTED
+			       "; move a key that begins with AGE-SECRET-KEY-1 to the top",
+			       failure, path);
+	}
 	out->path = xstrdup(path);
 	out->encrypts = !settings->decrypt_only;
 	return CODE_OK;

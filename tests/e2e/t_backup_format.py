@@ -105,6 +105,38 @@ def snapshot_save_recipient(world):
         os.close(controller)
 
 
+@test("age-files-with-other-keys")
+def other_keys(world):
+    """Each reader of key files skips the kinds of keys that it does not support."""
+    server, backup = server_with_entry(world), world.dir + "/state.tar.age"
+    path, recipient = keygen(world, "key.txt")
+    key, wrong = pathlib.Path(path).read_text(), pathlib.Path(keygen(world, "wrong.txt")[0]).read_text()
+    server.cli("snapshot", "save", backup, "-recipient", recipient)
+    conf = pathlib.Path(server.conf).read_text().replace("keys_path", 'encryption_key_file = "%s" keys_path' % path)
+    inspect = [SERVER, "snapshot", "inspect", backup, "-identity"]
+    validate = [SERVER, "validate", "-config", world.write("encrypted.conf", conf)]
+    schedule = [SERVER, "snapshot", "schedule", world.dir, "-dry-run", "-socketPath", server.sock, "-identity", path]
+    readers = [inspect + [path], inspect + ["-"], schedule, validate]
+
+    def read(command, text):
+        world.write("key.txt", text)
+        status, out, err = run(command, stdin=text)
+        return status, out + err
+    ssh = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEA\n"
+    for other in ("AGE-SECRET-KEY-PQ-1" + "Q" * 58 + "\n", "# Slot: 1\r\nAGE-PLUGIN-YUBIKEY-1QQQ\r\n" * 70, ssh,
+                  ssh + "-----END OPENSSH PRIVATE KEY-----\n", "ssh-ed25519 AAAAC3 me@host\n"):
+        for command in readers:
+            for text in [key + other] + [other + key] * (command != validate):
+                status, output = read(command, text)
+                check(status == 0, "%s with %r: %s" % (command, other, output))
+        fails("the key that encrypts", read(validate, other + key), "not supported", "to the top")
+        line = "line %d: " % (other + key).count("\n")
+        for text, *phrases in [(other, "not supported"), (other + wrong, "wrong identity", "not supported"),
+                               (other + key[:-2], line + "the private key is incomplete"),
+                               (other + key.replace("-KEY-", "-KY-") + key, line + "expected a private key")]:
+            fails(phrases[0], read(readers[0], text), *phrases)
+
+
 @test("backup-opens-with-stock-tools", needs="age")
 def backup_opens_with_stock_tools(world):
     server = server_with_entry(world)
