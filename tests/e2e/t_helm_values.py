@@ -54,7 +54,7 @@ def generated(w):
                 child = schema["definitions"]["service"]
             if "properties" in child:
                 yield from defaults(child, values[name], prefix + name + ".")
-            elif name != "global":
+            elif prefix + name not in ("global", "enabled"):  # only a parent chart uses these
                 yield prefix + name, values[name]
 
     import yaml
@@ -67,6 +67,33 @@ def generated(w):
         if default != "see `values.yaml`":
             same("the default of " + name, yaml.safe_load(default.strip("`")) if default else None,
                  None if actual[name] in ("", [], {}) else actual[name])
+
+
+@test("helm-subchart", needs="helm helm3")
+def subchart(w):
+    """As a dependency, the chart renders the same objects as on its own, or none if the parent turns it off."""
+    own = {"trustDomain": TD}
+    on, off = {**own, "enabled": True}, {"enabled": False}
+    shared = {"identity": True, "trustDomain": "other.org", "image": {"tag": "x"}}
+    cases = [({"condition": "trefoil.enabled"}, {"trefoil": on}, True),
+             ({"condition": "trefoil.enabled"}, {"trefoil": off}, False),
+             ({"condition": "trefoil.enabled", "tags": ["id"]}, {"trefoil": own, "tags": {"id": False}}, False),
+             ({"tags": ["id"]}, {"trefoil": own, "tags": {"id": True}}, True),
+             ({"condition": "my_Id.enabled", "alias": "my_Id"}, {"my_Id": on}, True),
+             ({"condition": "global.identity"}, {"trefoil": own, "global": shared}, True)]
+    os.makedirs(w.dir + "/parent/charts")
+    os.symlink(Helm(w).chart, w.dir + "/parent/charts/trefoil.tgz")
+    for program in VERSIONS:
+        helm = Helm(w, program)
+        alone = objects(helm.template(*MONITORING))
+        helm.refuses("template --kube-version=1.34.0", "enabled=false", "condition: trefoil.enabled")
+        helm.chart = w.dir + "/parent"
+        for dependency, values, is_on in cases:
+            w.write("parent/Chart.yaml", json.dumps({
+                "apiVersion": "v2", "name": "parent", "version": "9.0.0", "appVersion": "9",
+                "dependencies": [{"name": "trefoil", "version": VERSION, **dependency}]}))
+            text = helm.template(*MONITORING, values=values).replace("my_Id-", "trefoil-")
+            check(objects(text) == (alone if is_on else {}), "%s with %s and %s" % (program, dependency, values))
 
 
 @test("helm-bad-values", needs="helm")

@@ -3,6 +3,10 @@
 {{- $agent := .Values.agent -}}
 {{- $backup := .Values.backup -}}
 
+{{- if eq (toString .Values.enabled) "false" -}}
+  {{- fail (printf "enabled=false needs a parent chart with `condition: %s.enabled`" .Chart.Name) -}}
+{{- end -}}
+
 {{- if not .Values.trustDomain -}}
   {{- fail "trustDomain is required: pass --set trustDomain=example.org, with the name of your trust domain" -}}
 {{- end -}}
