@@ -21,6 +21,10 @@ enum {
 	METADATA_MS = 2 * 1000, /* of this machine: it answers at once, or is not there */
 };
 
+#define NO_PROFILES                                                                                                    \
+	"AWS_PROFILE and ~/.aws are not read; to use a profile in a shell, run "                                       \
+	"`eval \"$(aws configure export-credentials --format env)\"`"
+
 static const char *setting(const char *name) /* NULL: not set */
 {
 	const char *value = getenv(name);
@@ -262,13 +266,14 @@ enum code aws_credentials(struct fetcher *fetcher, const struct aws_credentials 
 		return by_container(fetcher, arena, out, err);
 	if (by_service_file(arena, out))
 		return CODE_OK;
-	if (disabled != NULL && strcmp(disabled, "true") == 0)
+	if (disabled != NULL && strcasecmp(disabled, "true") == 0)
 		return err_set(err, CODE_UNAVAILABLE,
-			       "no AWS credentials found in the configuration or the environment");
+			       "no AWS credentials found in the configuration or the environment (" NO_PROFILES ")");
 	if (by_instance(fetcher, arena, out, err) != CODE_OK)
 		return err_wrap(
 			err, CODE_UNAVAILABLE,
-			"no AWS credentials found in the configuration, the environment or the instance metadata");
+			"no AWS credentials found in the configuration, the environment or the instance metadata "
+			"(" NO_PROFILES ")");
 	return CODE_OK;
 }
 

@@ -143,5 +143,7 @@ const char *s3_error_text(const struct s3_client *client, struct fetch_answer *a
 	else if (code != NULL && strcmp(code, "PermanentRedirect") == 0)
 		buf_printf(&text, " (the bucket is not in the region \"%s\"; set region to the bucket's region)",
 			   client->bucket.region);
+	else if (code != NULL && strstr(code, "DomainForbidden") != NULL) /* Alibaba OSS and Tencent COS */
+		buf_puts(&text, " (with an endpoint, only path-style addresses are supported; use another service)");
 	return arena_strdup(arena, buf_text(&text));
 }

@@ -449,6 +449,28 @@ Latest: 2020-03-01T10:00:00Z on n1-r2, revision 90
         has(name, show("-name", name, status=1), "cannot list s3://", message)
 
 
+@test("aws-unsupported-features")
+def aws_unsupported(w):
+    """Each user of AWS credentials says that it reads no profile. A service without path-style addresses is named."""
+    s3, metadata = S3Mock(), S3Mock()
+    metadata.respond = lambda *_: error(404, "NotFound")
+    publishers = """BundlePublisher "aws_s3" { plugin_data { region = "r" bucket = "b" endpoint = "%s" } }
+        BundlePublisher "aws_rolesanywhere_trustanchor" { plugin_data { region = "r" trust_anchor_id = "a" } }"""
+    for disabled, places in ("TRUE", "or the environment"), ("false", "or the instance metadata"):
+        env = dict(QUIET, AWS_PROFILE="prod", AWS_EC2_METADATA_DISABLED=disabled,
+                   AWS_EC2_METADATA_SERVICE_ENDPOINT=metadata.url)
+        server = w.server(disabled, home=disabled, top=block(w, s3.block(credentials="")), env=env,
+                          plugins=publishers % s3.url).start()
+        has("snapshot list", list_command(server.conf, env=env)[2], places + " (AWS_PROFILE and ~/.aws are not read",
+            "aws configure export-credentials")
+        for user in "Backup failed", "=aws_s3", "=aws_rolesanywhere_trustanchor":
+            until(user + " names the limit", lambda: re.search(user + ".*AWS_PROFILE", server.log()), 60)
+    config = w.server(top=block(w, s3.block())).conf
+    for code in "SecondLevelDomainForbidden", "PathStyleDomainForbidden":
+        s3.on_list = lambda *_: error(403, code)
+        has(code, list_command(config)[2], code, "only path-style addresses are supported")
+
+
 POLICY = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Resource": "*", "Action": [
     "s3:ListBucket", "s3:ListBucketMultipartUploads", "s3:PutObject", "s3:GetObject", "s3:DeleteObject",
     "s3:AbortMultipartUpload"]}]})
