@@ -4,7 +4,7 @@
  * similar entry. */
 #include "store/history.h"
 #include "store/object.h"
-#include "store/state.h"
+#include "store/role_inside.h"
 
 #include "base/id.h"
 #include "base/string_list.h"
@@ -216,6 +216,7 @@ static enum code rows_put(struct store *store, const struct entry_keys *keys, ui
 {
 	int64_t key = key_of(keys->parent, seq);
 
+	role_cache_note(store->role_cache, key, entry, true);
 	TRY(row_put(store, TABLE_ENTRY,
 		    CELLS(INT(key), INT(seq), TEXT(entry->id), TEXT(keys->spiffe_id), INT(keys->similar),
 			  INT(entry->admin), INT(entry->downstream), INT(entry->expires_at), BLOB(blob)),
@@ -236,6 +237,7 @@ static enum code rows_drop(struct store *store, int64_t key, const Pb__Entry *en
 	for (size_t i = 0; i < entry->n_federates_with; i++)
 		TRY(row_drop(store, TABLE_FEDERATES, CELLS(TEXT(entry->federates_with[i]), INT(key)), NULL, err));
 	TRY(alias_drop(store, key, &alias, err));
+	role_cache_note(store->role_cache, key, entry, false);
 	TRY(row_drop(store, TABLE_ENTRY, CELLS(INT(key)), NULL, err));
 	return alias ? CODE_OK : parent_name(store, spiffe_id_text(entry->spiffe_id, store->arena), false, err);
 }

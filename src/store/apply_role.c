@@ -217,6 +217,7 @@ enum code roles_check_command(struct apply *a, bool *allowed, struct err *err)
 	struct role_decision decision;
 
 	*allowed = false;
+	roles.cache = a->store->role_cache;
 	TRY(roles_read_of(a->store->db, c->caller, arena, &roles, err));
 	if (c->kind_case == PB__COMMAND__KIND_COMPARE_AND_SET)
 		return check_writes(a, &roles, allowed, err);

@@ -59,6 +59,16 @@ bool role_covers_trust_domain(const Pb__Role *role, const char *td);
 /* The path of a SPIFFE ID of that trust domain; NULL for any other text. */
 const char *path_in_trust_domain(const char *id, const char *td);
 
+/* What earlier decisions for the same roles have found below SPIFFE IDs, so that a batch checks each entry once. A
+ * zeroed cache is empty. Only the applier's cache follows writes, so any other gives preliminary decisions. */
+struct role_cache {
+	struct arena *arena;
+	void *ids; /* tsearch(3) */
+	uint64_t walks;
+};
+void role_cache_clear(struct role_cache *cache);
+#define OWN_ROLE_CACHE __attribute__((cleanup(role_cache_clear))) struct role_cache
+
 /* The roles of one caller, and the rest that a decision needs. */
 struct roles {
 	Pb__Role **items;
@@ -68,6 +78,7 @@ struct roles {
 	 * a prefix that ends in "/" if the IDs below it can attest as agents. */
 	const char *const *admin_ids;
 	size_t n_admin_ids;
+	struct role_cache *cache; /* may be NULL */
 };
 
 bool roles_have(const struct roles *roles, unsigned permissions); /* any of them */

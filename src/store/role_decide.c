@@ -9,16 +9,20 @@
 #include "store/role_inside.h"
 #include "store/snapshot_token.h"
 
+#include <search.h>
 #include <stdarg.h>
 #include <string.h>
 
 #define REGISTRAR_IDS "registrar."
+
+enum { CACHE_BYTES = 16 << 20, CACHED_ROLES = 64 };
 
 /* The test of one role against one request. */
 struct trial {
 	struct db *db;
 	const struct roles *roles;
 	const Pb__Role *role;
+	uint64_t role_bit; /* 0: the results for this role are not cached */
 	struct arena *arena;
 	const char *rule; /* the first rule that the request breaks; NULL: none */
 	bool in_scope;    /* the role has the object's name, so its refusal is the most useful one to report */
@@ -46,12 +50,6 @@ static bool is_in_paths(const struct trial *t, const Pb__SPIFFEID *id)
 	const char *path = own_path(t, id);
 
 	return path != NULL && !id_path_is_reserved(path) && paths_cover(t->role->paths, t->role->n_paths, path);
-}
-
-static enum code decode_entry(struct trial *t, struct span blob, Pb__Entry **out, struct err *err)
-{
-	*out = message_unpack(&pb__entry__descriptor, blob, t->arena);
-	return *out != NULL ? CODE_OK : err_set(err, CODE_DATA_LOSS, "an entry in '%s' is damaged", t->db->path);
 }
 
 /* --- what an SVID for an entry gives its holder --- */
@@ -92,69 +90,145 @@ static enum code check_identity(struct trial *t, const Pb__Entry *entry, struct 
 	return check_rights(t, id, err);
 }
 
-/* The parents whose children remain to be checked, by number. Each occurs once, so the walk stops in a cycle. */
-struct descent {
-	int64_t *parents;
-	size_t n_parents, n_entries;
-	struct arena *arena; /* of `parents` */
-	bool refused;        /* the role may not write one of the entries */
+/* --- the entries below a SPIFFE ID --- */
+
+struct cached_entry {
+	int64_t key;
+	uint64_t checked, refused; /* role bits */
+	struct cached_id *id;      /* NULL until a role may write the entry */
+	struct cached_entry *next;
 };
 
-static enum code add_parent(struct trial *t, struct descent *d, const Pb__SPIFFEID *id, struct err *err)
-{
-	int64_t number;
+struct cached_id {
+	const char *text;
+	bool loaded, cut;              /* `cut`: there are more children than a walk can reach */
+	struct cached_entry *children; /* by key */
+	uint64_t walk;                 /* the last one that has queued this ID, so that it stops in a cycle */
+	struct cached_id *next;        /* in that walk's queue */
+};
 
-	TRY(parent_number(t->db, spiffe_id_text(id, t->arena), &number, err));
-	for (size_t i = 0; i < d->n_parents; i++)
-		if (d->parents[i] == number)
-			return CODE_OK;
-	if (number != 0) {
-		d->parents = arena_grow(d->arena, d->parents, d->n_parents, sizeof *d->parents);
-		d->parents[d->n_parents++] = number;
-	}
-	return CODE_OK;
+static int by_text(const void *a, const void *b)
+{
+	return strcmp(((const struct cached_id *)a)->text, ((const struct cached_id *)b)->text);
 }
 
-static enum code check_children(const struct trial *t, struct descent *d, int64_t parent, struct err *err)
+static void leave_in_arena(void *id __attribute__((unused)))
 {
+}
+
+void role_cache_clear(struct role_cache *cache)
+{
+	tdestroy(TAKE(cache->ids), leave_in_arena);
+	arena_free(TAKE(cache->arena));
+}
+
+static struct cached_id *cache_id(struct role_cache *cache, const Pb__SPIFFEID *id)
+{
+	struct cached_id *new = arena_zalloc(cache->arena, sizeof *new), **found;
+
+	new->text = spiffe_id_text(id, cache->arena);
+	found = tsearch(new, &cache->ids, by_text);
+	if (found == NULL)
+		out_of_memory(0);
+	return *found;
+}
+
+void role_cache_note(struct role_cache *cache, int64_t key, const Pb__Entry *entry, bool added)
+{
+	struct cached_id *parent = cache != NULL && cache->ids != NULL ? cache_id(cache, entry->parent_id) : NULL;
+	struct cached_entry **at;
+
+	if (parent != NULL && parent->cut)
+		parent->loaded = false;
+	if (parent == NULL || !parent->loaded)
+		return;
+	for (at = &parent->children; *at != NULL && (*at)->key < key;)
+		at = &(*at)->next;
+	if (added)
+		*at = arena_memdup(cache->arena, &(struct cached_entry){ key, .next = *at }, sizeof **at);
+	else if (*at != NULL)
+		*at = (*at)->next;
+}
+
+static enum code load_children(const struct trial *t, struct cached_id *id, struct err *err)
+{
+	struct cached_entry **at = &id->children;
 	OWN_QUERY q = { 0 };
-	bool row;
+	int64_t parent;
+	bool row = false;
 
-	TRY(query_first(t->db, SQL_ENTRY_CHILDREN, CELLS(INT(parent)), &q, &row, err));
-	while (row && ++d->n_entries <= LIMIT_ROLE_DESCENDANTS) {
-		OWN_STRUCT(arena) arena = arena_new(); /* one decoded entry can take 10 MiB */
-		struct trial each = { .db = t->db, .roles = t->roles, .role = t->role, .arena = arena };
-		Pb__Entry *child;
-
-		TRY(decode_entry(&each, column_blob(&q, 2), &child, err));
-		TRY(check_identity(&each, child, err));
-		d->refused = each.rule != NULL;
-		if (d->refused)
-			break;
-		TRY(add_parent(&each, d, child->spiffe_id, err));
+	TRY(parent_number(t->db, id->text, &parent, err));
+	if (parent != 0)
+		TRY(query_first(t->db, SQL_ENTRY_CHILDREN, CELLS(INT(parent)), &q, &row, err));
+	for (size_t n = 0; row && n <= LIMIT_ROLE_DESCENDANTS; n++, at = &(*at)->next) {
+		*at = arena_memdup(t->roles->cache->arena, &(struct cached_entry){ column_int(&q, 1) }, sizeof **at);
 		TRY(query_step(&q, &row, err));
 	}
+	*at = NULL;
+	id->cut = row;
+	id->loaded = true;
 	return CODE_OK;
 }
 
-/* An agent that is authorized for a SPIFFE ID is also authorized for all entries below it, at any depth. */
+static enum code check_child(const struct trial *t, struct cached_entry *child, bool *refused, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new(); /* one decoded entry can take 10 MiB */
+	struct trial each = { t->db, t->roles, t->role, t->role_bit, arena };
+	Pb__Entry *entry;
+
+	TRY(entry_by_key(t->db, child->key, arena, &entry, err));
+	if (entry == NULL) /* deleted since a handler cached its key */
+		return CODE_OK;
+	TRY(check_identity(&each, entry, err));
+	*refused = each.rule != NULL;
+	child->checked |= t->role_bit;
+	if (*refused)
+		child->refused |= t->role_bit;
+	else
+		child->id = cache_id(t->roles->cache, entry->spiffe_id);
+	return CODE_OK;
+}
+
+/* An agent that is authorized for a SPIFFE ID is also authorized for all entries below it, at any depth. The order of
+ * the walk decides between the two refusals: breadth first, and children by key. */
 static enum code check_identity_and_descendants(struct trial *t, const Pb__Entry *entry, struct err *err)
 {
-	struct descent d = { .arena = t->arena };
+	struct role_cache *cache = t->roles->cache;
+	struct cached_id *root, *last;
+	size_t n = 0;
 
 	TRY(check_identity(t, entry, err));
 	if (t->rule != NULL)
 		return CODE_OK;
-	TRY(add_parent(t, &d, entry->spiffe_id, err));
-	for (size_t i = 0; i < d.n_parents && !d.refused; i++) /* grows while it runs */
-		TRY(check_children(t, &d, d.parents[i], err));
-	if (d.refused)
-		return refuse(
-			t, "%s is a parent of an entry that the role may not write, directly or through other entries",
-			spiffe_id_text(entry->spiffe_id, t->arena));
-	if (d.n_entries > LIMIT_ROLE_DESCENDANTS)
-		return refuse(t, "%s has more than %d entries below it", spiffe_id_text(entry->spiffe_id, t->arena),
-			      LIMIT_ROLE_DESCENDANTS);
+	if (cache->arena == NULL || arena_used(cache->arena) > CACHE_BYTES) {
+		role_cache_clear(cache);
+		cache->arena = arena_new();
+	}
+	root = last = cache_id(cache, entry->spiffe_id);
+	root->walk = ++cache->walks;
+	for (struct cached_id *id = root; id != NULL; id = id != last ? id->next : NULL) {
+		if (!id->loaded)
+			TRY(load_children(t, id, err));
+		for (struct cached_entry *child = id->children; child != NULL; child = child->next) {
+			bool refused = (child->refused & t->role_bit) != 0;
+
+			if (++n > LIMIT_ROLE_DESCENDANTS)
+				return refuse(t, "%s has more than %d entries below it", root->text,
+					      LIMIT_ROLE_DESCENDANTS);
+			if (!(child->checked & t->role_bit))
+				TRY(check_child(t, child, &refused, err));
+			if (refused)
+				return refuse(t,
+					      "%s is a parent of an entry that the role may not write, directly or "
+					      "through other entries",
+					      root->text);
+			if (child->id != NULL && child->id->walk != root->walk) {
+				last->next = child->id;
+				last = child->id;
+				last->walk = root->walk;
+			}
+		}
+	}
 	return CODE_OK;
 }
 
@@ -257,7 +331,7 @@ static enum code check_federated_entries(struct trial *t, const char *td, struct
 	TRY(query_first(t->db, SQL_FEDERATES_KEYS, CELLS(TEXT(td)), &q, &row, err));
 	while (row) {
 		OWN_STRUCT(arena) arena = arena_new();
-		struct trial each = { .db = t->db, .roles = t->roles, .role = t->role, .arena = arena };
+		struct trial each = { t->db, t->roles, t->role, t->role_bit, arena };
 		Pb__Entry *entry;
 
 		TRY(entry_by_key(t->db, column_int(&q, 0), arena, &entry, err));
@@ -328,8 +402,11 @@ static bool is_hidden(const struct roles *roles, const struct role_request *requ
 enum code roles_decide(struct db *db, const struct roles *roles, const struct role_request *request,
 		       struct arena *arena, struct role_decision *out, struct err *err)
 {
+	OWN_ROLE_CACHE own_cache = { 0 };
+	struct roles cached = *roles;
 	bool best_in_scope = false;
 
+	cached.cache = roles->cache ?: &own_cache;
 	*out = (struct role_decision){ 0 };
 	if (!roles_have(roles, request->permission)) {
 		out->refusal = arena_printf(arena, "the caller has no role with the permission %s",
@@ -345,7 +422,7 @@ enum code roles_decide(struct db *db, const struct roles *roles, const struct ro
 	}
 	for (size_t i = 0; i < roles->n && out->role == NULL; i++) {
 		OWN_STRUCT(arena) scratch = arena_new();
-		struct trial t = { .db = db, .roles = roles, .role = roles->items[i], .arena = scratch };
+		struct trial t = { db, &cached, roles->items[i], i < CACHED_ROLES ? UINT64_C(1) << i : 0, scratch };
 
 		if (!(role_permissions(t.role) & request->permission))
 			continue;

@@ -17,6 +17,9 @@ enum code roles_decide(struct db *db, const struct roles *roles, const struct ro
 enum code roles_decide_write(struct db *db, const struct roles *roles, const Pb__ObjectWrite *write,
 			     struct arena *arena, struct role_decision *out, struct err *err);
 
+/* Updates the cache after an entry's row was added or removed. */
+void role_cache_note(struct role_cache *cache, int64_t key, const Pb__Entry *entry, bool added);
+
 /* Creates or replaces a valid role, and raises the state's format. Within a batch. */
 enum code role_put(struct store *store, const Pb__Role *role, struct err *err);
 

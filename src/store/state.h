@@ -44,6 +44,7 @@ struct store {
 	struct buf topics;    /* of what it has changed so far */
 	unsigned changed_parts; /* a bit for each enum state_part (changes.h) */
 	bool unique_versions;   /* of the current command */
+	struct role_cache *role_cache; /* NULL outside of a command */
 
 	struct recorder *recorder; /* history.c; NULL until the first command */
 };

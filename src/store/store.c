@@ -2,7 +2,7 @@
 /* The writer: opening the file, whole log entries in one transaction, the applied index and the digest in it. */
 #include "store/changes.h"
 #include "store/history.h"
-#include "store/state.h"
+#include "store/role_inside.h"
 
 #include "base/fault.h"
 #include "base/little_endian.h"
@@ -363,6 +363,32 @@ static enum code begin_batch(struct store *store, struct err *err)
 	return query_first(store->db, SQL_BEGIN, NULL, &q, &row, err);
 }
 
+/* A caller with a role cannot change roles or rights, so its consecutive commands can share a role cache. */
+static bool have_same_roles(const Pb__Command *a, const Pb__Command *b)
+{
+	bool same = a->right == PB__COMMAND__RIGHT__ROLE && b->right == a->right && strcmp(a->caller, b->caller) == 0 &&
+		    a->n_admin_ids == b->n_admin_ids;
+
+	for (size_t i = 0; same && i < a->n_admin_ids; i++)
+		same = strcmp(a->admin_ids[i], b->admin_ids[i]) == 0;
+	return same;
+}
+
+static enum code apply_items(struct store *store, struct store_parcel *parcel, struct arena *arena, struct err *err)
+{
+	OWN_ROLE_CACHE cache = { 0 };
+	enum code rc = CODE_OK;
+
+	store->role_cache = &cache;
+	for (size_t i = 0; i < parcel->n && rc == CODE_OK; i++) {
+		if (i > 0 && !have_same_roles(parcel->items[i - 1].command, parcel->items[i].command))
+			role_cache_clear(&cache);
+		rc = apply_command(store, parcel->items[i].command, arena, &parcel->items[i].outcome, err);
+	}
+	store->role_cache = NULL;
+	return rc;
+}
+
 /* Everything of one log entry, in the transaction that is open. */
 static enum code apply_step(struct store *store, const struct store_step *step, struct arena *arena, struct err *err)
 {
@@ -373,8 +399,8 @@ static enum code apply_step(struct store *store, const struct store_step *step, 
 		parcel->repeated = false;
 		if (parcel->boot != 0)
 			TRY(origin_note(store, parcel->boot, parcel->sequence, &parcel->repeated, err));
-		for (size_t i = 0; i < parcel->n && !parcel->repeated; i++)
-			TRY(apply_command(store, parcel->items[i].command, arena, &parcel->items[i].outcome, err));
+		if (!parcel->repeated)
+			TRY(apply_items(store, parcel, arena, err));
 	}
 	TRY(history_end_step(store, err));
 	if (step->conf.len > 0)

@@ -27,7 +27,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SET_NAME_MAX = 255, WRITES_MAX = 1 << 16 };
+enum { SET_NAME_MAX = 255, WRITES_MAX = 1 << 16, CHARGE_STEP = 64 << 10 };
 enum { WRITE_PERMISSIONS = PERMIT_ENTRIES_WRITE | PERMIT_FEDERATION_WRITE };
 
 /* --- checking the writes --- */
@@ -168,14 +168,17 @@ static enum code verify_undo(struct call *call, struct view *view, Pb__ObjectWri
 }
 
 /* The applier decides again. This check comes before any comparison, which would reveal objects out of scope. */
-static enum code check_roles(struct call *call, Pb__ObjectWrite *write, size_t index, Pb__WriteProblem **problem)
+static enum code check_roles(struct call *call, struct role_cache *cache, Pb__ObjectWrite *write, size_t index,
+			     Pb__WriteProblem **problem)
 {
 	OWN_STRUCT(arena) scratch = arena_new();
 	OWN_STRUCT(view) view = NULL;
+	struct roles roles = *call->caller->roles;
 	struct role_decision decision;
 
+	roles.cache = cache;
 	TRY(call_view(call, &view));
-	TRY(view_roles_decide_write(view, call->caller->roles, write, scratch, &decision, call->err));
+	TRY(view_roles_decide_write(view, &roles, write, scratch, &decision, call->err));
 	if (decision.role == NULL) {
 		*problem = problem_new(call, index, PB__WRITE_PROBLEM__CAUSE__DENIED, decision.refusal);
 		return CODE_OK;
@@ -209,6 +212,9 @@ static enum code check_placeholder(struct call *call, const Pb__ObjectWrite *wri
  * indexes. */
 static enum code prepare(struct call *call, Pb__CompareAndSet *command, Pb__WriteProblem **problems)
 {
+	OWN_ROLE_CACHE cache = { 0 };
+	size_t charged = 0;
+
 	if (call->caller->roles == NULL)
 		TRY(restore_tokens(call, command->writes, command->n_writes));
 	BATCH_FOR (i, command->n_writes) {
@@ -217,9 +223,11 @@ static enum code prepare(struct call *call, Pb__CompareAndSet *command, Pb__Writ
 		if (convert(call, command->writes[i], &why) != CODE_OK)
 			problems[i] = problem_new(call, i, PB__WRITE_PROBLEM__CAUSE__INVALID, why.text);
 		else if (call->caller->roles != NULL)
-			TRY(check_roles(call, command->writes[i], i, &problems[i]));
+			TRY(check_roles(call, &cache, command->writes[i], i, &problems[i]));
 		else
 			TRY(check_placeholder(call, command->writes[i], i, &problems[i]));
+		for (; cache.arena != NULL && arena_used(cache.arena) > charged + CHARGE_STEP; charged += CHARGE_STEP)
+			TRY(call_hold(call, CHARGE_STEP));
 		if (problems[i] != NULL)
 			command->writes[i] = pb_new(&pb__object_write__descriptor, call->arena);
 	}
