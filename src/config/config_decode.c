@@ -5,6 +5,7 @@
 #include "config/config_raw.h"
 
 #include "base/gotext.h"
+#include "base/string_list.h"
 #include "config/unsupported.h"
 
 #include <assert.h>
@@ -44,9 +45,10 @@ void ignore(struct decoder *d, const char *key, const char *remark, struct hcl_p
 	found(d, FINDING_IGNORED, key, pos)->remark = remark;
 }
 
+/* A long label is cut off, because each key of its block gets a copy. */
 static const char *path_of(struct decoder *d, const char *path, const char *key)
 {
-	return path[0] == '\0' ? key : arena_printf(d->arena, "%s.%s", path, key);
+	return path[0] == '\0' ? key : arena_printf(d->arena, "%.300s.%s", path, key);
 }
 
 static void *field_of(const struct option *option, void *target)
@@ -102,20 +104,13 @@ static enum code decode_bool(const char *path, const struct hcl_value *value, en
 static enum code decode_strings(struct decoder *d, const char *path, const struct hcl_value *value, struct strings *out,
 				struct err *err)
 {
-	size_t n = out->n;
-	const char **items;
-
 	if (value->kind != HCL_LIST)
 		return wrong_kind(path, "a list", value, err);
-	for (const struct hcl_value *at = value->first; at != NULL; at = at->next)
-		n++;
-	items = arena_alloc(d->arena, n * sizeof *items);
-	if (out->n > 0)
-		memcpy(items, out->items, out->n * sizeof *items);
-	n = out->n;
-	for (const struct hcl_value *at = value->first; at != NULL; at = at->next)
-		TRY(decode_string(path, at, &items[n++], err));
-	*out = (struct strings){ items, n };
+	out->items = out->items ?: arena_alloc(d->arena, 0); /* an empty list differs from a missing key */
+	for (const struct hcl_value *at = value->first; at != NULL; at = at->next, out->n++) {
+		out->items = arena_grow(d->arena, out->items, out->n, sizeof *out->items);
+		TRY(decode_string(path, at, &out->items[out->n], err));
+	}
 	return CODE_OK;
 }
 
@@ -169,15 +164,15 @@ struct labelled {
 
 const char *labelled_twice(const struct blocks *blocks, const struct section *section)
 {
-	const char *items = blocks->items;
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *items = blocks->items, **labels = arena_alloc(arena, blocks->n * sizeof *labels);
 
 	for (size_t i = 0; i < blocks->n; i++)
-		for (size_t k = 0; k < i; k++) {
-			const char *label = ((const struct labelled *)(const void *)(items + i * section->size))->label;
-
-			if (strcmp(((const struct labelled *)(const void *)(items + k * section->size))->label, label) == 0)
-				return label;
-		}
+		labels[i] = ((const struct labelled *)(const void *)(items + i * section->size))->label;
+	strings_sort(labels, blocks->n);
+	for (size_t i = 1; i < blocks->n; i++)
+		if (strcmp(labels[i - 1], labels[i]) == 0)
+			return labels[i];
 	return NULL;
 }
 

@@ -144,16 +144,15 @@ static enum code check(struct check *c, void *data, struct err *err)
 {
 	const struct clusters *clusters = data;
 	const struct map *maps = clusters->maps.items;
+	const char *twice = labelled_twice(&clusters->maps, &section_map);
 
 	if (clusters->maps.n == 0)
 		NOTE(c, LOG_WARN, "No clusters configured, bundle will not be published", KV("plugin", "k8s_configmap"));
-	for (size_t i = 0; i < clusters->maps.n; i++) {
+	for (size_t i = 0; i < clusters->maps.n; i++)
 		TRY(check_map(c, &maps[i], err));
-		for (size_t k = 0; k < i; k++)
-			if (strcmp(maps[k].cluster, maps[i].cluster) == 0)
-				return WRONG(err, "cluster %s is configured twice; give each cluster a unique name",
-					     go_quoted(c->arena, maps[i].cluster));
-	}
+	if (twice != NULL)
+		return WRONG(err, "cluster %s is configured twice; give each cluster a unique name",
+			     go_quoted(c->arena, twice));
 	return CODE_OK;
 }
 

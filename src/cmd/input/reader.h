@@ -28,8 +28,12 @@ struct reader {
 void reader_note(struct reader *r, struct desired_messages *list, struct desired_place place, const char *fmt, ...)
 	__attribute__((format(printf, 4, 5)));
 struct desired_place reader_place(struct reader *r, const struct json *value); /* NULL: the whole file */
-#define reader_mistake(r, value, ...) reader_note((r), &(r)->out->mistakes, reader_place((r), (value)), __VA_ARGS__)
-#define reader_warn(r, value, ...) reader_note((r), &(r)->out->warnings, reader_place((r), (value)), __VA_ARGS__)
+/* Finding a place can take a walk over the input, so the arguments are not evaluated once the list is full. */
+#define reader_note_at(r, list, value, ...)                                                                            \
+	((list)->n == DESIRED_MESSAGES_MAX ? (void)(list)->total++                                                     \
+					   : reader_note((r), (list), reader_place((r), (value)), __VA_ARGS__))
+#define reader_mistake(r, value, ...) reader_note_at((r), &(r)->out->mistakes, (value), __VA_ARGS__)
+#define reader_warn(r, value, ...) reader_note_at((r), &(r)->out->warnings, (value), __VA_ARGS__)
 
 /* The place to report for a key, or for item `index` of its list: that value, or else the nearest one around it. */
 const struct json *reader_member(const struct json *object, const char *key);

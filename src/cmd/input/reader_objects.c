@@ -23,14 +23,15 @@ enum { ENTRY_ID_MAX = 255, HASH_NAME_LEN = 16 };
 #define NAME_CHARACTERS "-._0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
 /* An invisible character is a better explanation than the parser's. */
-static void report_invalid(struct reader *r, const struct json *at, const char *what, const char *value,
-			   const char *cause)
+static const char *best_cause(struct reader *r, const char *value, const char *cause)
 {
 	OWN_BUF character = { 0 };
 
-	reader_mistake(r, at, "invalid %s %s: %s", what, go_quoted(r->scratch, value),
-		       text_explain_first(value, &character) ? buf_text(&character) : cause);
+	return text_explain_first(value, &character) ? arena_strdup(r->scratch, buf_text(&character)) : cause;
 }
+
+#define report_invalid(r, at, what, value, cause)                                                                      \
+	reader_mistake(r, at, "invalid %s %s: %s", what, go_quoted((r)->scratch, value), best_cause(r, value, cause))
 
 /* --- entries --- */
 
