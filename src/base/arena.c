@@ -7,9 +7,11 @@
 #include "base/arena.h"
 
 #include "base/buf.h"
+#include "base/memory.h"
 #include "base/sanitize.h"
 
 #include <limits.h>
+#include <malloc.h>
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -34,6 +36,7 @@ enum {
 	CHUNK_MAX = CHUNK_MIN << (CLASSES - 1),
 	ALONE_MIN = CHUNK_MAX / 4,
 	CACHE_BYTES = 256 << 10, /* of each class and thread */
+	INPUT_CHECK_BYTES = 4 << 20,
 };
 
 struct chunk {
@@ -55,11 +58,38 @@ struct cache {
 };
 
 static _Thread_local struct cache cache;
+static _Thread_local const char *input_name;
 static pthread_key_t cache_key;
 static pthread_once_t cache_once = PTHREAD_ONCE_INIT;
 
+void memory_for_input(const char *name)
+{
+	input_name = name;
+}
+
+/* Under the limit of a control group, malloc never fails. So the heap is measured at intervals. */
+static bool input_fits(size_t more)
+{
+	static _Thread_local size_t unchecked;
+	struct mallinfo2 heap;
+
+	unchecked += more;
+	if (unchecked < INPUT_CHECK_BYTES)
+		return true;
+	unchecked = 0;
+	heap = mallinfo2();
+	return heap.arena + heap.hblkhd + UINT64_C(4) * INPUT_CHECK_BYTES < memory_allowed();
+}
+
 void out_of_memory(size_t size)
 {
+	if (input_name != NULL) {
+		fprintf(stderr,
+			"Error: %s is too large for the available memory; check that it is the right file, or "
+			"allow more memory\n",
+			input_name);
+		_Exit(1);
+	}
 	if (size > 0)
 		fprintf(stderr, "out of memory: cannot allocate %zu bytes\n", size);
 	else
@@ -295,31 +325,26 @@ size_t arena_used(const struct arena *arena)
 	return arena->used;
 }
 
-void *xmalloc(size_t size)
+static void *checked(void *held, size_t size)
 {
-	void *held = malloc(size > 0 ? size : 1);
-
-	if (held == NULL)
+	if (held == NULL || (input_name != NULL && !input_fits(size)))
 		out_of_memory(size);
 	return held;
+}
+
+void *xmalloc(size_t size)
+{
+	return checked(malloc(size > 0 ? size : 1), size);
 }
 
 void *xcalloc(size_t count, size_t size)
 {
-	void *held = calloc(count > 0 ? count : 1, size > 0 ? size : 1);
-
-	if (held == NULL)
-		out_of_memory(size);
-	return held;
+	return checked(calloc(count > 0 ? count : 1, size > 0 ? size : 1), size);
 }
 
 void *xrealloc(void *held, size_t size)
 {
-	void *moved = realloc(held, size > 0 ? size : 1);
-
-	if (moved == NULL)
-		out_of_memory(size);
-	return moved;
+	return checked(realloc(held, size > 0 ? size : 1), size);
 }
 
 char *xstrdup(const char *text)

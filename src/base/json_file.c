@@ -3,7 +3,9 @@
 #include "base/json_file.h"
 
 #include "base/io_source.h"
+#include "base/memory.h"
 #include "base/reason.h"
+#include "base/text_file.h"
 #include "base/text_hint.h"
 
 #include <string.h>
@@ -122,8 +124,13 @@ enum code json_file_parse(struct span text, const char *name, struct arena *aren
 			  struct err *err)
 {
 	size_t offset;
-	enum code rc = json_parse_located((const char *)text.data, text.len, arena, out, &offset, err);
+	enum code rc;
 
+	if (text.len > TEXT_FILE_MAX && name != NULL)
+		memory_for_input(name);
+	rc = json_parse_located((const char *)text.data, text.len, arena, out, &offset, err);
+	if (text.len > TEXT_FILE_MAX && name != NULL)
+		memory_for_input(NULL);
 	if (rc != CODE_OK && name != NULL && err != NULL)
 		json_file_syntax_error(io_from_span(&text), name, offset, err);
 	return rc;

@@ -9,6 +9,11 @@
  * MemoryMax= of a unit) and ulimit -v. */
 uint64_t memory_allowed(void);
 
+/* Names the input file that this thread parses from now on, or NULL. The name is not copied. A parsed file can
+ * take thirty times its size. If memory runs out meanwhile, the process names the file and exits with status 1, before
+ * the kernel kills it. So a program must not have begun to write. Defined in arena.c. */
+void memory_for_input(const char *name);
+
 /* Releases the pages of the program's relocation table, which only the dynamic loader reads. In the statically linked
  * agent it has half a megabyte. Packed relocations would be small, but they need glibc 2.36. */
 void memory_release_relocations(void);

@@ -5,6 +5,7 @@
 #include "base/file_access.h"
 #include "base/gojson.h"
 #include "base/io_source.h"
+#include "base/limits.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/text_hint.h"
@@ -25,11 +26,16 @@ static enum code read_stream(struct io_reader source, const char *name, size_t m
 
 	buf_reserve(text, CHUNK);
 	do {
-		buf_reserve(text, 1);
+		if (text->len == text->cap) {
+			text->cap = text->cap < max / 2 ? 2 * text->cap : max + 1;
+			text->data = xrealloc(text->data, text->cap);
+		}
 		TRY(text_stream_read(stream, text->data + text->len, text->cap - text->len, &got, err));
 		text->len += got;
 		if (text->len > max)
 			return err_set(err, CODE_INVALID_ARGUMENT, "%s is larger than %zu bytes", name, max);
+		if (max > LIMIT_INPUT && text->len > TEXT_FILE_MAX && memchr(text->data, '\0', CHUNK) != NULL)
+			return err_set(err, CODE_INVALID_ARGUMENT, "%s is binary data, not text", name);
 	} while (got > 0);
 	return CODE_OK;
 }

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What a file holds is read by position, so that whoever gave us standard input finds it as it was. A pipe is kept
- * aside while it is read for the first time: in memory of the kernel, for there need not be a disk that we may write
- * to. */
+ * in memory while it is read for the first time, because there may be no writable disk. */
 #include "cli/input.h"
 
 #include "base/arena.h"
+#include "base/io_source.h"
+#include "base/memory.h"
 #include "base/text_stream.h"
 
 #include <errno.h>
@@ -12,58 +13,38 @@
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <unistd.h>
+
+enum { PIPE_MAX = 1 << 30 };
 
 struct input {
 	const char *name; /* for the texts */
-	int fd, kept;     /* kept: what a pipe has given so far; -1: no pipe */
-	off_t from, at;   /* where it begins, where the next bytes are */
-	bool again;
+	int fd;
+	off_t from, at;     /* where it begins (-1 for a pipe), where the next bytes are */
+	struct buf kept;    /* what a pipe has given so far */
+	struct span unread; /* of `kept`, after input_rewind */
 	struct text_stream *text;
 };
-
-static enum code failed(const struct input *input, const char *what, struct err *err)
-{
-	return err_errno(err, CODE_INVALID_ARGUMENT, errno, what, input->name);
-}
-
-static ssize_t next(struct input *input, void *out, size_t room)
-{
-	ssize_t got;
-
-	do {
-		if (input->kept >= 0 && !input->again)
-			got = read(input->fd, out, room);
-		else
-			got = pread(input->kept >= 0 ? input->kept : input->fd, out, room, input->at);
-	} while (got < 0 && errno == EINTR);
-	return got;
-}
-
-static enum code keep(const struct input *input, const uint8_t *data, size_t len, struct err *err)
-{
-	while (len > 0) {
-		ssize_t n = write(input->kept, data, len);
-
-		if (n < 0 && errno != EINTR)
-			return failed(input, "buffer", err);
-		data += n > 0 ? n : 0;
-		len -= n > 0 ? (size_t)n : 0;
-	}
-	return CODE_OK;
-}
 
 static enum code read_some(void *ctx, void *out, size_t room, size_t *got, struct err *err)
 {
 	struct input *input = ctx;
-	ssize_t n = next(input, out, room);
+	bool is_pipe = input->from < 0;
+	ssize_t n;
 
+	do
+		n = is_pipe ? read(input->fd, out, room) : pread(input->fd, out, room, input->at);
+	while (n < 0 && errno == EINTR);
 	if (n < 0)
-		return failed(input, "read", err);
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "read", input->name);
 	input->at += n;
 	*got = (size_t)n;
-	return input->kept >= 0 && !input->again ? keep(input, out, *got, err) : CODE_OK;
+	if (input->kept.len + *got > PIPE_MAX)
+		return err_set(err, CODE_INVALID_ARGUMENT, "read %s: a pipe is limited to 1 GiB; pass a file instead",
+			       input->name);
+	if (is_pipe)
+		buf_append(&input->kept, out, *got);
+	return CODE_OK;
 }
 
 const char *input_name(const char *path)
@@ -80,16 +61,11 @@ enum code input_open(const char *path, struct input **out, struct err *err)
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
 	input = xcalloc(1, sizeof *input);
-	*input = (struct input){ .name = input_name(path), .fd = fd, .kept = -1 };
+	*input = (struct input){ .name = input_name(path), .fd = fd };
 	input->from = lseek(fd, 0, SEEK_CUR);
-	if (input->from < 0) {
-		input->from = 0;
-		input->kept = memfd_create("input", MFD_CLOEXEC);
-		if (input->kept < 0)
-			return failed(input, "buffer", err);
-	}
 	input->at = input->from;
 	input->text = text_stream_new((struct io_reader){ read_some, input }, input->name, TEXT_LINES);
+	memory_for_input(input->name);
 	*out = TAKE(input);
 	return CODE_OK;
 }
@@ -98,10 +74,10 @@ void input_close(struct input *input)
 {
 	if (input == NULL)
 		return;
+	memory_for_input(NULL);
 	if (input->text != NULL)
 		text_stream_free(input->text);
-	if (input->kept >= 0)
-		close(input->kept);
+	buf_done(&input->kept);
 	if (input->fd != STDIN_FILENO)
 		close(input->fd);
 	free(input);
@@ -116,8 +92,12 @@ enum code input_read(void *ctx, void *out, size_t room, size_t *got, struct err 
 
 void input_rewind(struct input *input)
 {
-	input->again = true;
+	struct io_reader source =
+		input->from < 0 ? io_from_span(&input->unread) : (struct io_reader){ read_some, input };
+
+	memory_for_input(NULL); /* the second pass writes */
+	input->unread = buf_span(&input->kept);
 	input->at = input->from;
 	text_stream_free(input->text);
-	input->text = text_stream_new((struct io_reader){ read_some, input }, input->name, TEXT_LINES);
+	input->text = text_stream_new(source, input->name, TEXT_LINES);
 }

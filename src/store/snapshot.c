@@ -368,7 +368,7 @@ struct snapshot {
 	struct buf ahead; /* read, not consumed: from `used` on */
 	size_t used;
 	uint8_t digest[SNAPSHOT_DIGEST];
-	bool begun, ended;
+	bool begun, ended, cut;
 };
 
 static enum code damaged(const struct snapshot *s, const char *how, struct err *err)
@@ -449,7 +449,8 @@ static enum code fill(struct snapshot *s, size_t n, struct err *err)
 
 	if (have >= n)
 		return CODE_OK;
-	if (n > s->len - s->at)
+	s->cut = n > s->len - s->at;
+	if (s->cut)
 		return damaged(s, "truncated", err);
 	buf_consume(&s->ahead, s->used);
 	s->used = 0;
@@ -510,6 +511,19 @@ enum code snapshot_next(struct snapshot *s, enum snapshot_kind *kind, struct spa
 	*bytes = (struct span){ consume(s, RECORD_HEAD + len) + RECORD_HEAD, len };
 	s->begun = true;
 	return *kind == SNAPSHOT_END ? check_end(s, err) : CODE_OK;
+}
+
+enum code snapshot_check_start(const char *path, struct err *err)
+{
+	OWN_STRUCT(snapshot) s = NULL;
+	enum snapshot_kind kind;
+	struct span bytes;
+	enum code rc = CODE_OK;
+
+	TRY(snapshot_open(path, &s, err));
+	while (rc == CODE_OK && !s->ended)
+		rc = snapshot_next(s, &kind, &bytes, err);
+	return s->cut || s->len - s->at < SNAPSHOT_DIGEST ? CODE_OK : rc;
 }
 
 /* --- verifying --- */

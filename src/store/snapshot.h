@@ -74,6 +74,8 @@ OWNABLE_STRUCT(snapshot, snapshot_close)
 /* The next record; its bytes are good until the next call. SNAPSHOT_END: there is none behind it, and the digest was
  * right. DATA_LOSS, by name: cut off, damaged, more behind its end. */
 enum code snapshot_next(struct snapshot *snapshot, enum snapshot_kind *kind, struct span *bytes, struct err *err);
+/* Fails like those if a file that is still being written cannot become a snapshot. */
+enum code snapshot_check_start(const char *path, struct err *err);
 
 /* A record's message, in the arena; NULL: its bytes are none. */
 void *snapshot_message(enum snapshot_kind kind, struct span bytes, struct arena *arena);

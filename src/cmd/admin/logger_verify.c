@@ -7,6 +7,7 @@
 #include "api/call/audit_verify.h"
 #include "base/gunzip.h"
 #include "base/io_source.h"
+#include "base/memory.h"
 #include "cli/print.h"
 
 #include <errno.h>
@@ -170,6 +171,7 @@ static enum code read_log(struct verification *verification, const char *path, s
 
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
+	memory_for_input(path);
 	rc = read_lines(verification, &(struct log_source){ .file = { fd, path } }, err);
 	close(fd);
 	return rc;

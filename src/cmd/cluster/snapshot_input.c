@@ -82,15 +82,28 @@ struct unpacking {
 	const struct snapshot_input *input;
 	const struct age_identities *identities;
 	struct snapshot_file *file;
+	struct io_file copy;
+	uint64_t copied, checked;
 };
 
-static enum code unpack(const struct unpacking *u, struct io_reader in, struct err *err)
+/* The copy is checked whenever its size has doubled, so that a wrong file cannot fill the disk. */
+static enum code write_copy(void *ctx, struct span bytes, struct err *err)
 {
-	struct io_file copy;
+	struct unpacking *u = ctx;
 
-	TRY(snapshot_open_unnamed(u->input->near, u->cli->arena, &copy, &u->file->path, err));
-	return BUSY("Reading the backup", archive_read(in, input_name(u->file->name), u->identities, io_to_file(&copy),
-						       &u->file->archive, err));
+	TRY(io_to_file(&u->copy).write(&u->copy, bytes, err));
+	u->copied += bytes.len;
+	if (u->copied < 2 * u->checked + (64 << 10))
+		return CODE_OK;
+	u->checked = u->copied;
+	return snapshot_check_start(u->file->path, err);
+}
+
+static enum code unpack(struct unpacking *u, struct io_reader in, struct err *err)
+{
+	TRY(snapshot_open_unnamed(u->input->near, u->cli->arena, &u->copy, &u->file->path, err));
+	return BUSY("Reading the backup", archive_read(in, input_name(u->file->name), u->identities,
+						       (struct io_writer){ write_copy, u }, &u->file->archive, err));
 }
 
 static enum code open_error(const char *name, int number, struct err *err)
@@ -104,13 +117,13 @@ static enum code open_error(const char *name, int number, struct err *err)
 	return err_errno(err, number == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, number, "open", name);
 }
 
-static enum code open_file(const struct unpacking *u, struct err *err)
+static enum code open_file(struct unpacking *u, struct err *err)
 {
 	const char *name = u->file->name;
 	bool from_stdin = is_standard_input(name);
 	struct io_file in = { from_stdin ? STDIN_FILENO : open(name, O_RDONLY | O_CLOEXEC), input_name(name) };
 	uint8_t head[IO_PEEK_LEN];
-	enum code rc;
+	enum code rc = CODE_OK;
 	ssize_t got;
 
 	if (in.fd < 0)
@@ -119,8 +132,6 @@ static enum code open_file(const struct unpacking *u, struct err *err)
 	got = file_pread(in.fd, head, sizeof head, 0); /* fails for a pipe */
 	if (from_stdin || got < 0 || archive_applies((struct span){ head, (size_t)got }))
 		rc = unpack(u, io_from_file(&in), err);
-	else
-		rc = snapshot_file_sum(name, &u->file->archive.sum, err);
 	if (!from_stdin)
 		close(in.fd);
 	return rc;
@@ -143,7 +154,7 @@ static enum code find_entry(const struct backup_source *source, const char *name
 
 static enum code download_entry(const struct backup_source *source, void *ctx, struct err *err)
 {
-	const struct unpacking *u = ctx;
+	struct unpacking *u = ctx;
 	OWN_STRUCT(download) download = NULL;
 	const struct catalog_entry *entry;
 
@@ -240,7 +251,8 @@ static enum code open_input(struct cli *cli, const struct snapshot_input *input,
 		TRY(open_file(&unpacking, err));
 	if (flags->keys[0] != '\0' && read_keys(input, &identities, &file->archive, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "-keys");
-	return snapshot_check(cli, file, err);
+	TRY(snapshot_check(cli, file, err));
+	return file->path == file->name ? snapshot_file_sum(file->path, &file->archive.sum, err) : CODE_OK;
 }
 
 enum code snapshot_with_input(struct cli *cli, const struct snapshot_input *input, snapshot_work *work,

@@ -4,6 +4,7 @@
 #include "cmd/input/reader.h"
 
 #include "base/io_source.h"
+#include "base/memory.h"
 #include "base/text_file.h"
 #include "cli/print.h"
 
@@ -93,12 +94,17 @@ static void read_descriptor(struct walk *walk, int fd, const char *path)
 	struct io_file file = { fd, "the file" };
 	struct reader *r = walk->reader;
 	struct err *err = arena_alloc(arena, sizeof *err);
+	struct stat info;
 
 	r->file = whole(walk, path).file;
-	if (text_read_all(io_from_file(&file), file.name, INPUT_FILE_MAX, arena, &r->text, err) == CODE_OK)
+	memory_for_input(r->file);
+	if (fstat(fd, &info) == 0 && info.st_size > INPUT_FILE_MAX)
+		path_mistake(walk, path, "the file is larger than %d bytes", INPUT_FILE_MAX);
+	else if (text_read_all(io_from_file(&file), file.name, INPUT_FILE_MAX, arena, &r->text, err) == CODE_OK)
 		walk->each(r, path);
 	else
 		path_mistake(walk, path, "%s", err->text);
+	memory_for_input(NULL);
 }
 
 static void read_file(struct walk *walk, const char *path, const struct stat *info)

@@ -8,34 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-static enum code read_head(struct dump_input *in, struct err *err)
-{
-	size_t len = 0, got = 1;
-
-	while (len < DUMP_HEAD && got > 0) {
-		TRY(gunzip_read(in->source, in->head + len, DUMP_HEAD - len, &got, err));
-		len += got;
-	}
-	in->unread_head = (struct span){ in->head, len };
-	return CODE_OK;
-}
-
-static enum code read_with_head(void *ctx, void *out, size_t room, size_t *got, struct err *err)
-{
-	struct dump_input *in = ctx;
-	struct span *head = &in->unread_head;
-
-	if (head->len == 0)
-		return gunzip_read(in->source, out, room, got, err);
-	*got = head->len < room ? head->len : room;
-	memcpy(out, head->data, *got);
-	*head = (struct span){ head->data + *got, head->len - *got };
-	return CODE_OK;
-}
-
 static bool begins_with(const struct dump_input *in, const char *magic)
 {
-	return memcmp(in->head, magic, strlen(magic)) == 0;
+	return memcmp(in->head.bytes, magic, strlen(magic)) == 0;
 }
 
 enum code spire_refuse_archive(const char *name, struct err *err)
@@ -53,7 +28,8 @@ enum code dump_input_open(struct io_reader source, const char *name, struct dump
 	in->name = name;
 	in->line = 1;
 	in->source = gunzip_new(source, name);
-	TRY(read_head(in, err));
+	source = (struct io_reader){ gunzip_read, in->source };
+	TRY(io_peek(&source, &in->head, err));
 	if (begins_with(in, "PGDMP") || begins_with(in, "toc.dat")) /* the first file of a tar archive */
 		return spire_refuse_archive(name, err);
 	if (begins_with(in, "SQLite format 3"))
@@ -61,9 +37,9 @@ enum code dump_input_open(struct io_reader source, const char *name, struct dump
 			       "\"%s\" is an SQLite database, not a dump: omit -dump, and name the file in the "
 			       "DataStore's connection_string",
 			       name);
-	in->reencoded = in->unread_head.len >= 2 && (begins_with(in, "\xff\xfe") || begins_with(in, "\xfe\xff") ||
-						     in->head[0] == '\0' || in->head[1] == '\0');
-	in->text = text_stream_new((struct io_reader){ read_with_head, in }, name, TEXT_EXACT);
+	in->reencoded = in->head.unread.len >= 2 && (begins_with(in, "\xff\xfe") || begins_with(in, "\xfe\xff") ||
+						     in->head.bytes[0] == '\0' || in->head.bytes[1] == '\0');
+	in->text = text_stream_new(source, name, TEXT_EXACT);
 	*out = TAKE(in);
 	return CODE_OK;
 }

@@ -3,13 +3,14 @@
 #define STORE_SPIRE_DUMP_INPUT_H
 
 #include "base/gunzip.h"
+#include "base/io_source.h"
 #include "base/text_stream.h"
 
 #include <stdio.h>
 
 /* The bytes of an SQL dump, decompressed and in UTF-8. Line ends are left alone, because values may contain them. */
 
-enum { DUMP_HEAD = 512, DUMP_BUFFER = 64 << 10 };
+enum { DUMP_BUFFER = 64 << 10 };
 
 struct dump_input {
 	const char *name;
@@ -20,8 +21,7 @@ struct dump_input {
 
 	struct gunzip *source;
 	struct text_stream *text;
-	uint8_t head[DUMP_HEAD];
-	struct span unread_head;
+	struct io_peek head;
 	size_t crs, at, len;
 	uint8_t data[DUMP_BUFFER];
 };
