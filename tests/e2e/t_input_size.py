@@ -67,7 +67,7 @@ def readers(w, s, path):
     for keys in AGENT_KEYS:
         yield [OUR_AGENT, "validate", "-config", agent_config(w, keys.replace("@", path))]
     yield [OUR_AGENT, "validate", "-config", path]
-    yield [OUR_AGENT, "run", "-config", agent_config(w, "insecure_bootstrap = true"), "-joinTokenFile", path]
+    yield [OUR_AGENT, "validate", "-config", w.write("empty.conf", "agent {} plugins {}"), "-joinTokenFile", path]
 
 
 @test("input-size", limit=300, slow=True)
@@ -91,6 +91,8 @@ def size(w):
     problems += problem(w, [SERVER, "logger", "verify", sparse], sparse)
     if not SANITIZED:
         problems += problem(w, diff + [compressed(w, "a.yaml.gz", b"", b"- a\n", 10)], "a.yaml.gz is too large")
+        many = w.write("many.json", json.dumps({"federationRelationships": [{}] * 1500000}))
+        problems += problem(w, [SERVER, "federation", "create", "-socketPath", s.sock, "-data", many], many)
     same("the problems", "\n".join(problems), "")
 
 

@@ -3,6 +3,7 @@
 
 #include "base/io_source.h"
 #include "base/json_file.h"
+#include "base/memory.h"
 #include "cli/cli.h"
 #include "cli/input.h"
 #include "cmd/admin/entry_notes.h"
@@ -76,6 +77,7 @@ static enum code from_file(const char *path, struct arena *arena, Pb__Federation
 	TRY(cli_read_file(path, arena, &text, err));
 	if (json_file_parse(text, input_name(path), arena, &doc, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse JSON");
+	memory_for_input(input_name(path));
 	if (json_read_value(doc, &relationships_json_shape, &list, arena, &offset, err) != CODE_OK) {
 		err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse JSON");
 		return value_error(text, path, offset, err);
@@ -88,6 +90,7 @@ static enum code from_file(const char *path, struct arena *arena, Pb__Federation
 			err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse item %zu", i);
 			return value_error(text, path, item != NULL ? item->offset : 0, err);
 		}
+	memory_for_input(NULL);
 	*out = all;
 	*n = list.n;
 	return CODE_OK;
