@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `agent token` creates an ordinary join token, and wraps it in an enrollment token (config/enrollment_token.h). The
  * join token is created last, so that a mistake leaves nothing behind on the server. */
-#include "agent.pb-c.h"
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/host_name.h"
 #include "base/id.h"
-#include "base/rand.h"
 #include "base/string_list.h"
 #include "bundle.pb-c.h"
 #include "ca/x509.h"
@@ -156,21 +154,20 @@ static void warn_of_loopback(const struct enrollment_token *token)
 static enum code run(struct cli *cli, const void *options, struct err *err)
 {
 	const struct options *o = options;
-	Pb__CreateJoinTokenRequest request = PB__CREATE_JOIN_TOKEN_REQUEST__INIT;
 	struct enrollment_token token = { .expires_at = clock_wall_s() };
 	struct token_addresses addresses;
 	struct horizon horizon = { 0 };
 	const Pb__JoinToken *created;
-	char join_token[37];
+	Pb__SPIFFEID *alias = NULL;
 	const char *text;
+	int32_t ttl_s = 0;
 
 	if (cli->rest.argc > 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "unexpected argument %s; to name the agent, pass -name",
 			       go_quoted(cli->arena, cli->rest.argv[0]));
 	TRY(check_flags(o, cli->arena, err));
 	TRY(token_addresses(cli, TOKEN_AGENT, o->address, &addresses, err));
-	rand_uuid4(join_token);
-	token.join_token = request.token = join_token;
+	token.join_token = "00000000-0000-4000-8000-000000000000"; /* for the trial encoding */
 	token.trust_domain = addresses.trust_domain;
 	token.addresses = addresses.items;
 	token.n_addresses = addresses.n;
@@ -178,11 +175,12 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	TRY(choose_alias(o, cli->arena, &token, err));
 	TRY(pin_roots(cli, &token, &horizon, err));
 	TRY(enrollment_token_encode(&token, cli->arena, &text, err));
-	TRY(choose_ttl(o, &horizon, &request.ttl, err));
+	TRY(choose_ttl(o, &horizon, &ttl_s, err));
 	if (token.alias_path[0] != '\0')
 		TRY(convert_id(arena_printf(cli->arena, "spiffe://%s%s", token.trust_domain, token.alias_path),
-			       cli->arena, &request.agent_id, err));
-	TRY(cli_call(cli, RPC(CreateJoinToken, &request, &created), err));
+			       cli->arena, &alias, err));
+	TRY(token_create(cli, alias, ttl_s, true, &created, err));
+	token.join_token = created->value;
 	token.expires_at = created->expires_at;
 	TRY(enrollment_token_encode(&token, cli->arena, &text, err));
 	print_token(cli, &token, text);

@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/cli.h"
+#include "base/clock.h"
+#include "base/rand.h"
+#include "base/string_list.h"
+#include "cli/listing.h"
 #include "cli/reach.h"
+#include "cli/terminal.h"
+#include "cmd/caller_roles.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
-
-#include "base/rand.h"
+#include "store/codec.h"
 
 #include "agent.pb-c.h"
-
-#include <stdio.h>
+#include "entry.pb-c.h"
 
 struct token_options {
 	struct cli_flags cli;
@@ -16,24 +19,75 @@ struct token_options {
 	const char *spiffe_id;
 };
 
+/* Lists the agents, because GetAgent for each parent would put unused tokens into the server's log. */
+static void note_holders(struct cli *cli, Pb__SPIFFEID *alias, struct err *ignored)
+{
+	enum { NOTED_AGENTS = 10 };
+	Pb__ListEntriesRequest by_alias = PB__LIST_ENTRIES_REQUEST__INIT;
+	Pb__ListAgentsRequest all = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__ListEntriesResponse *found;
+	Pb__ListAgentsResponse *page;
+	struct list_reader agents = { cli, RPC(ListAgents, &all, &page) };
+	const char **parents;
+
+	by_alias.filter = &(Pb__ListEntriesRequest__Filter)PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	by_alias.filter->by_spiffe_id = alias;
+	if (listing_read(cli, RPC(ListEntries, &by_alias, &found), ignored) != CODE_OK || found->n_entries < 2)
+		return; /* one entry is that of the new token */
+	parents = arena_alloc(cli->arena, found->n_entries * sizeof *parents);
+	for (size_t i = 0; i < found->n_entries; i++)
+		parents[i] = spiffe_id_text(found->entries[i]->parent_id, cli->arena);
+	strings_sort(parents, found->n_entries);
+	for (size_t noted = 0; noted < NOTED_AGENTS && listing_next(&agents, ignored);) {
+		const Pb__Agent *agent = page->agents[agents.index];
+		const char *id = spiffe_id_text(agent->id, agents.scratch);
+
+		if (agent->banned || agent->x509svid_expires_at <= clock_wall_s() ||
+		    !strings_sorted_have(parents, found->n_entries, id))
+			continue;
+		if (noted++ == 0)
+			terminal_say("Note: this name is in use, and all agents with it get the same entries.");
+		terminal_say("If you are replacing an earlier agent, run `" NAME " agent evict -spiffeID %s`", id);
+	}
+	listing_end(&agents);
+}
+
+enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, bool checks_alias,
+		       const Pb__JoinToken **out, struct err *err)
+{
+	Pb__CreateJoinTokenRequest request = PB__CREATE_JOIN_TOKEN_REQUEST__INIT;
+	bool retries = reach_by_tcp(cli->reach);
+	const struct roles *roles = NULL;
+	char chosen[37] = "";
+
+	/* A retry at another server can return only a token that the client has chosen. A role may not choose. */
+	if (retries && caller_roles_fetch(cli, &roles, err) != CODE_OK && err->code != CODE_PERMISSION_DENIED)
+		return err->code;
+	if (retries && roles == NULL)
+		rand_uuid4(chosen);
+	request.token = chosen;
+	request.agent_id = alias;
+	request.ttl = ttl_s;
+	TRY(cli_call(cli, RPC(CreateJoinToken, &request, out), err));
+	if (checks_alias && alias != NULL && caller_may(roles, PERMIT_AGENTS_READ))
+		note_holders(cli, alias, &(struct err){ 0 });
+	return CODE_OK;
+}
+
 static enum code run_generate(struct cli *cli, const void *options, struct err *err)
 {
 	const struct token_options *o = options;
-	Pb__CreateJoinTokenRequest request = PB__CREATE_JOIN_TOKEN_REQUEST__INIT;
+	const Pb__JoinToken *token;
+	Pb__SPIFFEID *alias = NULL;
 	struct reach *reach;
-	Pb__JoinToken *token;
-	char made[37];
+	int32_t ttl_s;
 
 	TRY(cli_reach(cli, &reach, err));
-	if (reach_by_tcp(reach)) { /* a server would make another one each time it is asked */
-		rand_uuid4(made);
-		request.token = made;
-	}
 	if (o->spiffe_id[0] != '\0')
-		TRY(convert_id(o->spiffe_id, cli->arena, &request.agent_id, err));
-	if (cli_int32(o->ttl, &request.ttl, err) != CODE_OK)
+		TRY(convert_id(o->spiffe_id, cli->arena, &alias, err));
+	if (cli_int32(o->ttl, &ttl_s, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid value for TTL");
-	TRY(cli_call(cli, RPC(CreateJoinToken, &request, &token), err));
+	TRY(token_create(cli, alias, ttl_s, terminal_width(stderr) > 0 && !flags_are_spires(), &token, err));
 	if (cli_json(cli))
 		return cli_print_json(token, err);
 	printf("Token: %s\n", token->value);

@@ -1,0 +1,63 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Access that lasts longer, or reaches further, than an operator may expect."""
+import json
+import re
+
+from apply_files import ID, stored
+from lib import OUR_AGENT, create_entry, has, same, test, until
+from roles import RoleCaller, role_caller
+from t_person import Terminal
+
+
+@test("expired-entry-until-pruned")
+def expired_entry(w):
+    s = w.server(env={"TREFOIL_SET": "prune.entries_ms=3600000"}).start()
+    caller, (agent, agent_id) = RoleCaller(w, s, "admin"), w.attest(s, "agent")
+    entry_id = create_entry(s, "callers/admin", agent_id, "unix:uid:1", more=["-admin", "-entryExpiry", "1"])
+    caller.cli("entry", "count")
+    s.call("SVID.NewJWTSVID", {"entry_id": entry_id, "audience": ["a"]}, agent)
+
+    s = w.server("pruning", home="pruning", env={"TREFOIL_SET": "prune.entries_ms=50"}).start()
+    caller = RoleCaller(w, s, "pruned")
+    create_entry(s, "callers/pruned", agent_id, "unix:uid:1", more=["-admin", "-entryExpiry", "1"])
+    until("the entry is pruned", lambda: not stored(s), 30)
+    has("after pruning", caller.error("entry", "count"), "PermissionDenied")
+
+
+@test("audit-unused-token")
+def unused_token(w):
+    s = w.server(server="audit_log_enabled = true").start()
+    secrets = []
+    for flags in ["-name", "web1"], []:
+        token = json.loads(s.cli("agent", "token", "-output", "json", *flags))
+        create_entry(s, "web", token["parent_id"], "unix:uid:1")
+        secrets.append(token["agent_id"].split("/")[-1])
+        s.cli("agent", "token", "-name", "web1")  # looks for other agents with this name
+    s.stop()
+    same("the log has the token with and without -name", [secret in s.log() for secret in secrets], [False, True])
+
+
+@test("token-name-in-use")
+def name_in_use(w):
+    s = w.server(server="ratelimit { attestation = false }").start()
+    scope = "-allow", "tokens", "-path", "/host/"
+    issuer, reader = role_caller(w, s, "issuer", *scope), role_caller(w, s, "reader", *scope, "-allow", "read")
+    named, generate = ("agent", "token", "-name", "web1"), ("token", "generate", "-spiffeID", ID + "/host/web1")
+
+    def holders(caller, *words):
+        shown = Terminal(caller, *words).ends(0)
+        return sorted(re.findall(r"agent evict -spiffeID ([^`\s]+)", shown))
+
+    for _ in range(2):
+        same("before an agent has attested", holders(s, *named), [])
+    first = w.agent(s, binary=OUR_AGENT).start(issuer.cli(*named).split()[1]).id(s)
+    second = w.attest(s, "second", issuer.cli(*generate).split()[1])[1]
+    for caller in s, reader:
+        for words in named, named + ("-output", "json"), generate:
+            same(" ".join(words), holders(caller, *words), sorted([first, second]))
+    same("a role that cannot read agents", holders(issuer, *named), [])
+    same("another name", holders(s, "agent", "token", "-name", "web"), [])
+    s.cli("agent", "ban", "-spiffeID", second)
+    same("an eviction would lift the ban", holders(s, *named), [first])
+    s.cli("agent", "evict", "-spiffeID", first)
+    same("after the eviction", holders(s, *named), [])
