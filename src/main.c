@@ -2,7 +2,6 @@
 /* The server's commands, sorted by words, and their help. -h, trefoil(1) and docs/cli.md are printed from these tables.
  * After a change, record the page again: RECORD=1 tests/e2e/run help-page */
 #include "cli/command.h"
-#include "cli/output_filter.h"
 #include "cmd/commands.h"
 #include "cmd/run/run_flags.h"
 

@@ -5,7 +5,6 @@
 #include "agent/commands/commands.h"
 #include "agent/run.h"
 #include "cli/command.h"
-#include "cli/output_filter.h"
 
 static const struct command commands[] = {
 	{ "api fetch", "Fetches SVIDs; X509-SVIDs by default", &cmd_fetch_x509,
@@ -129,10 +128,9 @@ static const struct program program = {
 
 int main(int argc, char **argv)
 {
-	int status;
-
 	output_filter_install();
-	status = command_main(&program, argc, argv);
+	int status = command_main(&program, argc, argv);
+
 	if (status != 0)
 		ask_print_advice();
 	return status;

@@ -6,6 +6,7 @@
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "base/log.h"
+#include "bundle.pb-c.h"
 #include "cli/client.h"
 #include "cli/input.h"
 #include "cli/interrupt.h"
@@ -292,6 +293,27 @@ enum code cli_call(struct cli *cli, struct rpc rpc, struct err *err)
 const char *cli_reason(const struct err *err)
 {
 	return foreign_rpc_message(err->text);
+}
+
+enum code cli_trust_domain(struct cli *cli, const char **out, struct err *err)
+{
+	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	Pb__Bundle *bundle;
+
+	request.output_mask = &(Pb__BundleMask)PB__BUNDLE_MASK__INIT;
+	TRY(cli_call(cli, RPC(GetBundle, &request, &bundle), err));
+	*out = bundle->trust_domain;
+	return CODE_OK;
+}
+
+enum code cli_confirm(struct cli *cli, const char *what, struct err *err)
+{
+	const char *trust_domain = NULL;
+
+	if (cli_trust_domain(cli, &trust_domain, err) != CODE_OK && !cli->sent)
+		return err->code;
+	cli->lost = false; /* the call was a read */
+	return terminal_confirm(reach_place(cli->reach), trust_domain, what, err);
 }
 
 bool cli_json(const struct cli *cli)

@@ -191,6 +191,8 @@ static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that
 			   printable(err->text));
 }
 const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found" */
+enum code cli_trust_domain(struct cli *cli, const char **out, struct err *err); /* asks the server */
+enum code cli_confirm(struct cli *cli, const char *what, struct err *err);      /* terminal_confirm, for the server */
 
 bool cli_json(const struct cli *cli);                           /* -output json */
 bool cli_table(const struct cli *cli);                          /* -output table */

@@ -142,8 +142,5 @@ static void put_message(struct buf *out, const char *key, const ProtobufCMessage
 
 void print_json(struct buf *out, const ProtobufCMessage *message)
 {
-	size_t from = out->len;
-
 	put_message(out, NULL, message);
-	json_escape_for_terminal(out, from);
 }

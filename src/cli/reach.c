@@ -299,6 +299,15 @@ const struct context *reach_context(const struct reach *reach)
 	return reach->credentials.context;
 }
 
+const char *reach_place(const struct reach *reach)
+{
+	if (reach->n == 0)
+		return arena_printf(reach->arena, "socket %s", reach->socket);
+	if (reach_context(reach) == NULL)
+		return arena_printf(reach->arena, "server %s", reach->servers[reach->at]);
+	return arena_printf(reach->arena, "context '%s', server %s", reach->context.name, reach->servers[reach->at]);
+}
+
 const char *reach_socket(const struct reach *reach)
 {
 	return reach->socket;

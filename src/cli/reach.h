@@ -30,6 +30,7 @@ void reach_free(struct reach *reach); /* NULL is fine */
 bool reach_by_tcp(const struct reach *reach);
 const char *reach_server(const struct reach *reach, size_t n);         /* HOST:PORT; NULL: no more */
 const char *reach_socket(const struct reach *reach);                   /* of the local server, even with -server */
+const char *reach_place(const struct reach *reach);                    /* where the last call went, in words */
 const struct context *reach_context(const struct reach *reach);        /* NULL unless the command uses a login */
 /* A connection of the caller's own to HOST:PORT, or with NULL to the socket. Any thread may call it. After a call on
  * that connection has failed with UNAVAILABLE, close it and connect again, because the CAs may have changed. */

@@ -2,7 +2,7 @@
 #include "cli/screen.h"
 
 #include "base/arena.h"
-#include "cli/output_filter.h"
+#include "cli/print.h"
 #include "cli/terminal.h"
 
 #include <stdlib.h>
@@ -109,5 +109,5 @@ void screen_draw(struct span text)
 	if (omitted > 0)
 		buf_printf(&out, PLAIN "(%zu more lines)" ERASE_LINE_END "\n", omitted);
 	buf_puts(&out, ERASE_BELOW);
-	output_unfiltered(stdout, buf_text(&out));
+	output_unfiltered(stdout, "%s", buf_text(&out));
 }

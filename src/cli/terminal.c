@@ -4,7 +4,7 @@
 #include "cli/terminal.h"
 
 #include "base/cond.h"
-#include "cli/output_filter.h"
+#include "cli/print.h"
 
 #include <stdarg.h>
 #include <stdlib.h>
@@ -73,14 +73,13 @@ static bool has_colors(FILE *out)
 
 void terminal_print(FILE *out, enum terminal_style style, const char *text)
 {
-	static const char *const codes[] = { [STYLE_GOOD] = "\033[32m",
-					     [STYLE_WARNING] = "\033[33m",
-					     [STYLE_BAD] = "\033[1;31m",
-					     [STYLE_BOLD] = "\033[1m" };
+	static const char *const codes[] = {
+		[STYLE_GOOD] = "32", [STYLE_WARNING] = "33", [STYLE_BAD] = "1;31", [STYLE_BOLD] = "1"
+	};
 	bool styled = style != STYLE_PLAIN && has_colors(out);
 
 	if (styled)
-		output_unfiltered(out, codes[style]);
+		output_unfiltered(out, "\033[%sm", codes[style]);
 	fputs(text, out);
 	if (styled)
 		output_unfiltered(out, "\033[0m");
@@ -88,11 +87,8 @@ void terminal_print(FILE *out, enum terminal_style style, const char *text)
 
 static void erase(void)
 {
-	if (line.drawn == 0)
-		return;
-	output_unfiltered(stderr, "\r");
-	fprintf(stderr, "%*s", line.drawn, "");
-	output_unfiltered(stderr, "\r");
+	if (line.drawn > 0)
+		output_unfiltered(stderr, "\r%*s\r", line.drawn, "");
 	line.drawn = 0;
 }
 
@@ -174,12 +170,12 @@ void terminal_say(const char *fmt, ...)
 	pthread_mutex_unlock(&line.lock);
 }
 
-enum code terminal_confirm(FILE *out, const char *what, struct err *err)
+enum code terminal_confirm(const char *place, const char *trust_domain, const char *what, struct err *err)
 {
 	char answer[16] = "";
 
-	fprintf(out, "\n%s Type yes to continue: ", what);
-	fflush(out);
+	terminal_say("\nTarget: %s, trust domain %s", printable(place), printable(trust_domain ?: "(unknown)"));
+	fprintf(stderr, "%s Type yes to continue: ", what);
 	if (fgets(answer, sizeof answer, stdin) == NULL || strcmp(answer, "yes\n") != 0)
 		return err_set(err, CODE_CANCELLED, "canceled; nothing was changed");
 	return CODE_OK;

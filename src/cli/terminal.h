@@ -39,7 +39,7 @@ void terminal_progress(const char *fmt, ...) __attribute__((format(printf, 1, 2)
 /* A line on standard error, behind what has been printed, and in place of that line. */
 void terminal_say(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
-/* Asks there for a "yes" on standard input. CANCELLED for any other answer. */
-enum code terminal_confirm(FILE *out, const char *what, struct err *err);
+/* Names the target, and asks for a "yes". A command that calls a server uses cli_confirm. CANCELLED otherwise. */
+enum code terminal_confirm(const char *place, const char *trust_domain, const char *what, struct err *err);
 
 #endif

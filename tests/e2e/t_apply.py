@@ -247,7 +247,7 @@ def asks(w):
 
     entries_file(w, "a.json", many(100, "long") + [entry("a-root", admin=True)])
     shown = Terminal(s, "apply", "-f", path, "-set", "a", "-yes").visible_text()
-    has("a long plan", shown, "/a-root (admin)", "... and 81 more to create", "Created 101,")
+    has("a long plan", shown, "/a-root (admin)", "... and 80 more to create", "Created 101,")
     check(shown.count("\n") < 30, shown)
 
 

@@ -63,7 +63,7 @@ def single(world):
     same("the JWT steps", planned["steps"]["jwt"],
          ["Prepare 1 JWT key", "Activate 1 JWT key", "Taint 5 JWT keys", "Revoke 5 JWT keys"])
     same("planned", {a["authority_id"] for a in planned["replaced"]}, ids(server))
-    has("the plan", server.cli("ca", "rotate", "-dry-run"), "of this server", "Revoke 5 CAs", "Estimated time: ")
+    has("the plan", server.cli("ca", "rotate", "-dry-run"), "of the server", "Revoke 5 CAs", "Estimated time: ")
     has("a bad kind", fails(server, "-kind", "ssh"), "-kind must be x509, jwt or all")
     has("a negative wait", fails(server, "-svidWait", "-1s"), "must not be negative")
     has("an emergency in a script", fails(server, "-emergency"), "pass -yes")

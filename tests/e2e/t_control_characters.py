@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """No command prints other people's control characters, in any format."""
 import json
+import os
 import re
+import tarfile
 
 from apply_files import ID, PARTNER, bundle_of, entries_file, entry
 from lib import OUR_AGENT, OWN_UID, SERVER, check, has, run, same, test
@@ -66,3 +68,15 @@ def control_characters(w):
     set_key_id(s, long_text)
     shown = s.cli("bundle", "list", "-id", "spiffe://" + PARTNER, "-format", "spiffe")
     check(not CONTROL.search(shown) and json.loads(shown)["keys"][-1]["kid"] == long_text, "a long key ID differs")
+
+
+@test("control-characters-support-bundle")
+def support_bundle(w):
+    """The newlines of indented JSON stay, also after a character that is not ASCII."""
+    s = w.server(home="donn\xe9es").start()
+    for path in w.dir, os.path.dirname(s.sock), s.sock:  # the bundle names a socket that all users can open
+        os.chmod(path, 0o777 if path == s.sock else 0o755)
+    s.cli("doctor", "-supportBundle", w.dir + "/support.tar.gz", code=None)
+    with tarfile.open(w.dir + "/support.tar.gz") as archive:
+        documents = [json.load(archive.extractfile(file)) for file in archive if file.name.endswith(".json")]
+    has("the JSON files", str(documents), "donn\xe9es")

@@ -136,5 +136,6 @@ TEST(what_a_terminal_would_obey_is_escaped)
 		CHECK_STR(printable(cases[i].text), cases[i].shown);
 	agent.agent_version = "a\x1b\xc2\x9b\x7f\xe2\x80\xae\xc3\xa9";
 	print_json(&out, &agent.base);
+	json_escape_for_terminal(&out, 0);
 	CHECK(strstr(buf_text(&out), "\"agent_version\":\"a\\u001b\\u009b\\u007f\\u202e\xc3\xa9\"") != NULL);
 }

@@ -622,16 +622,6 @@ static enum code read_question(struct chain *chain, const struct explain_questio
 	return convert_selectors(&question->selectors, arena, &chain->selectors, &chain->n_selectors, err);
 }
 
-static enum code learn_td(struct chain *chain, struct err *err)
-{
-	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
-	Pb__Bundle *bundle;
-
-	TRY(lookup_call(chain->lookups, RPC(GetBundle, &request, &bundle), err));
-	chain->td = bundle->trust_domain;
-	return CODE_OK;
-}
-
 /* Resolves the alias that an agent got from its token. */
 static enum code resolve_agent(struct chain *chain, struct err *err)
 {
@@ -690,7 +680,7 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 	Pb__SPIFFEID *id;
 
 	TRY(read_question(&chain, question, &id, err));
-	TRY(learn_td(&chain, err));
+	TRY(cli_trust_domain(cli, &chain.td, err));
 	TRY(caller_roles_fetch(cli, &chain.roles, err));
 	TRY(resolve_agent(&chain, err));
 	TRY(find_entries(&chain, id, &found, err));

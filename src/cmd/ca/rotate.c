@@ -113,12 +113,12 @@ static enum code check_credentials(struct cli *cli, const struct rotation_plan *
 	return CODE_OK;
 }
 
-static enum code confirm(const struct rotate_options *o, struct err *err)
+static enum code confirm(struct cli *cli, const struct rotate_options *o, struct err *err)
 {
 	if (o->yes)
 		return CODE_OK;
 	if (isatty(STDIN_FILENO))
-		return terminal_confirm(stderr, "A rotation cannot be undone.", err);
+		return cli_confirm(cli, "A rotation cannot be undone.", err);
 	if (o->emergency)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "-emergency can interrupt workloads, and standard input is not a terminal; pass -yes to "
@@ -153,7 +153,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 		rotation_print_plan(&plan, cli_json(cli) ? stderr : stdout, cli->arena);
 	if (o->dry_run)
 		return CODE_OK;
-	TRY(confirm(o, err));
+	TRY(confirm(cli, o, err));
 	return rotation_carry_out(cli, &plan, &begin, err);
 }
 

@@ -260,7 +260,7 @@ static const char *subject(const struct rotation_plan *plan, struct arena *arena
 	struct name_list nodes = { 0 };
 
 	for (size_t i = 0; i < plan->all->n_nodes; i++)
-		name_list_add(&nodes, plan->all->nodes[i]->name[0] != '\0' ? plan->all->nodes[i]->name : "this server",
+		name_list_add(&nodes, plan->all->nodes[i]->name[0] != '\0' ? plan->all->nodes[i]->name : "the server",
 			      arena);
 	return arena_printf(arena, "the %s of %s", kinds, nodes.n > 0 ? name_list_text(&nodes, arena) : "no node");
 }

@@ -10,7 +10,6 @@
 #include "cmd/input/entry_set.h"
 #include "store/role.h"
 
-#include "bundle.pb-c.h"
 #include "caller.pb-c.h"
 #include "cluster.pb-c.h"
 
@@ -65,18 +64,6 @@ static enum code check_flags(const struct job *job, struct err *err)
 	return set_check_name(o->set, err);
 }
 
-static enum code read_trust_domain(struct job *job, struct err *err)
-{
-	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
-	Pb__BundleMask only_name = PB__BUNDLE_MASK__INIT;
-	Pb__Bundle *bundle;
-
-	request.output_mask = &only_name;
-	TRY(cli_call(job->cli, RPC(GetBundle, &request, &bundle), err));
-	job->td = bundle->trust_domain;
-	return CODE_OK;
-}
-
 static enum code read_files(struct job *job, struct err *err)
 {
 	const struct apply_options *o = job->o;
@@ -114,7 +101,7 @@ static enum code probe_server(struct job *job, struct apply_rules *rules, struct
 		return rc;
 	job->server = SERVER_BATCHES;
 	rules->is_spire = cli_call(job->cli, RPC(Status, &request, &status), err) == CODE_UNIMPLEMENTED;
-	return refuse_adopt(job, "this server does not support them", err);
+	return refuse_adopt(job, "the server does not support them", err);
 }
 
 static void add_remedies(struct job *job)
@@ -139,7 +126,7 @@ static enum code make_plan(struct job *job, struct err *err)
 	struct cli *cli = job->cli;
 
 	TRY(check_flags(job, err));
-	TRY(read_trust_domain(job, err));
+	TRY(cli_trust_domain(cli, &job->td, err));
 	TRY(read_files(job, err));
 	job->plan = (struct plan){ .arena = cli->arena, .set = job->o->set };
 	job->planned_ms = clock_boot_ms();
@@ -234,7 +221,7 @@ static enum code run_diff(struct cli *cli, const void *options, struct err *err)
 	unchanged = plan->unchanged + plan_count(plan, STEP_UNCHANGED);
 	steps = plan_count(plan, STEP_PENDING) + plan_count(plan, STEP_PROBLEM);
 	if (!cli_json(cli)) {
-		plan_print(stdout, plan);
+		plan_print(stdout, plan, true);
 		printf("%s%s, unchanged %zu\n", steps > 0 ? "Plan: " : "No differences",
 		       steps > 0 ? plan_summary(plan) : "", unchanged);
 	}
@@ -294,7 +281,7 @@ static enum code run_apply(struct cli *cli, const void *options, struct err *err
 
 	TRY(make_plan(&job, err));
 	if (!cli_json(cli))
-		plan_print(stdout, &job.plan);
+		plan_print(stdout, &job.plan, job.o->yes);
 	rc = refuse(&job, err);
 	if (rc == CODE_OK)
 		rc = write_plan(&job, err);

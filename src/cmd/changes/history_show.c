@@ -31,15 +31,18 @@ static size_t shown(size_t n)
 
 static void print_omitted(size_t n)
 {
-	if (shown(n) < n)
-		printf("... and %zu more. To see all, send the output to a file or a pager.\n", n - shown(n));
+	if (n > 0)
+		printf("... and %zu more. To see all, send the output to a file or a pager.\n", n);
 }
 
 static void print_steps(const struct plan *plan)
 {
-	for (size_t i = 0; i < shown(plan->n); i++)
-		plan_print_step(stdout, &plan->steps[i], true);
-	print_omitted(plan->n);
+	size_t first = shown(plan->n), printed = 0;
+
+	for (size_t i = 0; i < plan->n; i++)
+		if (i < first || plan_step_grants(&plan->steps[i], plan->arena))
+			plan_print_step(stdout, &plan->steps[i], printed++ < first);
+	print_omitted(plan->n - printed);
 }
 
 static void put_steps(struct buf *out, const struct plan *plan)
@@ -98,7 +101,7 @@ static void print_change(const Pb__HistoryChange *change, const Pb__HistoryRecor
 			printf("! %s %s %s\n", history_action_name(record->kind, record->action),
 			       history_kind_name(record->kind, 1), printable(record->name));
 	}
-	print_omitted(n_events);
+	print_omitted(n_events - shown(n_events));
 	print_steps(plan);
 	if (change->incomplete)
 		terminal_say("\nWarning: the oldest records of this change were pruned, so it cannot be undone");

@@ -298,7 +298,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 		TRY(plan_skip_problems(cli, &plan, err));
 	if (!cli_json(cli)) {
 		print_heading(change, records, cli->arena);
-		plan_print(stdout, &plan);
+		plan_print(stdout, &plan, o->yes || o->dry_run);
 	}
 	rc = execute(cli, o, &plan, report_irreversible(records, &members, cli->arena), records->status, err);
 	json_write(&members, J_IF(rc != CODE_OK, J_STR("error", err->text)));

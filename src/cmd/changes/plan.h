@@ -11,7 +11,7 @@
  *   struct plan plan = { .arena = cli->arena };
  *   plan_add(&plan, (struct plan_step){ .kind = ..., .name = ..., .before = ..., .after = ... });
  *   TRY(plan_check(cli, &plan, err));
- *   plan_print(stdout, &plan);
+ *   plan_print(stdout, &plan, yes);
  *   TRY(plan_refuse_problems(&plan, err));
  *   TRY(plan_confirm(cli, &plan, yes, err));
  *   TRY(plan_write(cli, &plan, err));
@@ -70,12 +70,18 @@ void plan_set_problem(struct plan_step *step, Pb__WriteProblem__Cause cause, con
 
 const char *plan_kind_name(Pb__ObjectKind kind); /* "entry" */
 
+/* The rights that an entry has beyond its identity, as " (admin, trusts a.org)". Empty for none, and for NULL. */
+const char *plan_entry_rights(const Pb__Entry *entry, struct arena *arena);
+/* Whether the step writes such an entry, or an object of another kind. */
+bool plan_step_grants(const struct plan_step *step, struct arena *arena);
+
 /* Prints a line that begins with +, ~ or -, and for a change the fields that differ. With `details`, it also prints
  * the fields of a created or deleted object. */
 void plan_print_step(FILE *out, const struct plan_step *step, bool details);
-/* Prints the steps that are pending or have a problem, in their order. A long plan has fewer details, and on a terminal
- * only the first steps of each kind and action. */
-void plan_print(FILE *out, const struct plan *plan);
+/* Prints the steps that are pending or have a problem. A long plan has fewer details. On a terminal, it has only the
+ * first steps of each action, and all steps that grant rights. If plan_confirm will ask, only deletions are
+ * omitted: an ordinary entry also grants rights if its SPIFFE ID is in admin_ids, which a client cannot know. */
+void plan_print(FILE *out, const struct plan *plan, bool yes);
 /* "create 1, change 2, delete 0", of the same steps. */
 const char *plan_summary(const struct plan *plan);
 /* "Created 1, changed 2, deleted 0, unchanged 40 (change 12, revision 8813)", of the written steps. */
@@ -90,7 +96,7 @@ void plan_print_json(FILE *out, const struct plan *plan, struct buf *members);
 enum code plan_refuse_problems(const struct plan *plan, struct err *err);
 /* Fails if the plan could not be printed. Then asks for a "yes" on standard error, if standard input is a terminal and
  * `yes` is false. CANCELLED for any other answer. */
-enum code plan_confirm(const struct cli *cli, const struct plan *plan, bool yes, struct err *err);
+enum code plan_confirm(struct cli *cli, const struct plan *plan, bool yes, struct err *err);
 /* After the result of a successful plan_write: if it could not be printed, the error says that the plan was written. */
 enum code plan_flush_result(const struct plan *plan, struct err *err);
 

@@ -15,7 +15,7 @@
 
 enum {
 	DETAILED_STEPS = 30, /* a longer plan has one line for each creation and deletion */
-	TERMINAL_STEPS = 20, /* of each kind and action, in a longer plan */
+	TERMINAL_STEPS = 20, /* for entries, of each action, in a longer plan */
 	LISTED_PROBLEMS = 50,
 };
 
@@ -58,6 +58,29 @@ static size_t count_actions(const struct plan *plan, bool (*counts)(const struct
 	return n[PLAN_CREATE] + n[PLAN_CHANGE] + n[PLAN_DELETE];
 }
 
+static bool asks(const struct plan *plan, bool yes)
+{
+	return !yes && isatty(STDIN_FILENO) && plan_count(plan, STEP_PENDING) > 0;
+}
+
+const char *plan_entry_rights(const Pb__Entry *entry, struct arena *arena)
+{
+	OWN_BUF list = { 0 };
+
+	if (entry == NULL)
+		return "";
+	buf_printf(&list, "%s%s%s", entry->admin ? ", admin" : "", entry->downstream ? ", downstream" : "",
+		   entry->store_svid ? ", store_svid" : "");
+	for (size_t i = 0; i < entry->n_federates_with; i++)
+		buf_printf(&list, ", trusts %s", printable(entry->federates_with[i]));
+	return list.len == 0 ? "" : arena_printf(arena, " (%s)", buf_text(&list) + 2);
+}
+
+bool plan_step_grants(const struct plan_step *step, struct arena *arena)
+{
+	return step->after != NULL && (step->after->entry == NULL || *plan_entry_rights(step->after->entry, arena));
+}
+
 /* --- text --- */
 
 void plan_print_step(FILE *out, const struct plan_step *step, bool details)
@@ -72,12 +95,8 @@ void plan_print_step(FILE *out, const struct plan_step *step, bool details)
 	fprintf(out, " %s %s", plan_kind_name(step->kind), printable(step->name));
 	if (entry != NULL && entry->spiffe_id != NULL)
 		fprintf(out, "  %s", printable(spiffe_id_text(entry->spiffe_id, arena)));
-	/* These rights must not hide in a long plan. */
-	if (entry != NULL && !details && (entry->admin || entry->downstream))
-		fprintf(out, " (%s%s%s)", entry->admin ? "admin" : "", entry->admin && entry->downstream ? ", " : "",
-			entry->downstream ? "downstream" : "");
-	fputc('\n', out);
-	if (details || action == PLAN_CHANGE)
+	fprintf(out, "%s\n", details && action != PLAN_CHANGE ? "" : plan_entry_rights(entry, arena));
+	if (details || action == PLAN_CHANGE || (action == PLAN_CREATE && entry == NULL))
 		n = field_diffs(step->kind, step->before, step->after, arena, &diffs);
 	for (const struct field_diff *diff = diffs; n > 0; n--, diff++) {
 		if (action == PLAN_CHANGE)
@@ -87,18 +106,19 @@ void plan_print_step(FILE *out, const struct plan_step *step, bool details)
 	}
 }
 
-void plan_print(FILE *out, const struct plan *plan)
+void plan_print(FILE *out, const struct plan *plan, bool yes)
 {
-	size_t n[PLAN_ACTIONS], shown[PB__OBJECT_KIND__ROLE + 1][PLAN_ACTIONS] = { 0 }, hidden[PLAN_ACTIONS] = { 0 };
+	size_t n[PLAN_ACTIONS], shown[PLAN_ACTIONS] = { 0 }, hidden[PLAN_ACTIONS] = { 0 };
 	bool details = count_actions(plan, is_planned, n) <= DETAILED_STEPS;
-	size_t max = details || terminal_width(out) == 0 ? SIZE_MAX : TERMINAL_STEPS;
+	bool shortens = !details && terminal_width(out) > 0, will_ask = asks(plan, yes);
 
 	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++) {
 		enum plan_action action = plan_action(step);
 
 		if (!is_planned(step))
 			continue;
-		if ((size_t)step->kind < sizeof shown / sizeof shown[0] && shown[step->kind][action]++ >= max)
+		if (shortens && step->kind == PB__OBJECT_KIND__ENTRY && (!will_ask || action == PLAN_DELETE) &&
+		    !plan_step_grants(step, plan->arena) && shown[action]++ >= TERMINAL_STEPS)
 			hidden[action]++;
 		else
 			plan_print_step(out, step, details);
@@ -164,17 +184,12 @@ void plan_print_skipped(const struct plan *plan)
 	list_problems(plan, STEP_SKIPPED, "Skipped: ");
 }
 
-static bool asks(const struct plan *plan, bool yes)
-{
-	return !yes && isatty(STDIN_FILENO) && plan_count(plan, STEP_PENDING) > 0;
-}
-
 static bool flush_output(void)
 {
 	return fflush(stdout) == 0 && !ferror(stdout);
 }
 
-enum code plan_confirm(const struct cli *cli, const struct plan *plan, bool yes, struct err *err)
+enum code plan_confirm(struct cli *cli, const struct plan *plan, bool yes, struct err *err)
 {
 	const char *parts = "";
 
@@ -183,11 +198,19 @@ enum code plan_confirm(const struct cli *cli, const struct plan *plan, bool yes,
 	if (!asks(plan, yes))
 		return CODE_OK;
 	if (cli_json(cli) || terminal_width(stdout) == 0)
-		plan_print(stderr, plan); /* nobody should confirm a plan that went elsewhere */
+		plan_print(stderr, plan, yes); /* nobody should confirm a plan that went elsewhere */
 	if (plan->parts > 1)
 		parts = arena_printf(plan->arena, " It is written in %zu parts, and only each part is atomic.",
 				     plan->parts);
-	return terminal_confirm(stderr, arena_printf(plan->arena, "Plan: %s.%s", plan_summary(plan), parts), err);
+	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++) {
+		const Pb__Entry *entry = is_planned(step) && step->after != NULL ? step->after->entry : NULL;
+
+		if (entry != NULL && (entry->admin || entry->downstream))
+			terminal_say("Warning: the plan grants rights to %s%s",
+				     spiffe_id_text(entry->spiffe_id, plan->arena),
+				     plan_entry_rights(entry, plan->arena));
+	}
+	return cli_confirm(cli, arena_printf(plan->arena, "Plan: %s.%s", plan_summary(plan), parts), err);
 }
 
 enum code plan_flush_result(const struct plan *plan, struct err *err)

@@ -117,7 +117,7 @@ enum code stranded_agents_warn(struct cli *cli, const char *name, bool yes, stru
 
 		if (member_state_of(member) != STATE_REMOVED && strcmp(member->name, name ?: status->node) == 0 &&
 		    warn(cli, status, member) && !yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
-			return terminal_confirm(stderr, "The removal cannot be undone.", err);
+			return cli_confirm(cli, "The removal cannot be undone.", err);
 	}
 	return CODE_OK;
 }

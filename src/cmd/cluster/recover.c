@@ -93,15 +93,16 @@ static enum code dry_run(struct cli *cli, const struct recover_options *o, struc
 
 /* --- doing it --- */
 
-static enum code ask(const struct offline_about *about, struct err *err)
+static enum code ask(const struct offline_about *about, struct arena *arena, struct err *err)
 {
 	if (!isatty(STDIN_FILENO))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "recovery cannot be undone and standard input is not a terminal; pass -yes to confirm");
 	print_about(about);
 	print_outlook(about, 1);
-	return terminal_confirm(
-		stdout, "The other members must never be started again with their current data directories.", err);
+	return terminal_confirm(arena_printf(arena, "data directory %s", about->data_dir), about->trust_domain,
+				"The other members must never be started again with their current data directories.",
+				err);
 }
 
 static void print_recovered(const struct cli *cli, const struct offline_about *before,
@@ -146,7 +147,7 @@ static enum code run_recover(struct cli *cli, const void *options, struct err *e
 			"only one node can be recovered: pass a single -dataDir, or add -dry-run to compare several");
 	TRY(offline_look(o->data_dirs.items[0], cli->arena, &about, err));
 	if (!o->yes && !about.alone)
-		TRY(ask(&about, err));
+		TRY(ask(&about, cli->arena, err));
 	TRY(BUSY("Recovering", offline_recover(about.data_dir, cli->arena, &report, &epoch, &revision, err)));
 	print_recovered(cli, &about, &report, epoch, revision);
 	return CODE_OK;

@@ -5,6 +5,8 @@
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/batch_message.h"
+#include "cmd/changes/plan.h"
+#include "store/codec.h"
 
 #include "bundle.pb-c.h"
 #include "entry.pb-c.h"
@@ -136,31 +138,33 @@ enum code restore_plan_keep_missing(struct snapshot_diff *plan, struct err *err)
 /* --- printing --- */
 
 /* NULL: the record is not an entry. */
-static const char *spiffe_id_of(const struct snapshot_change *change, struct arena *arena)
+static const Pb__Entry *entry_of(const struct snapshot_change *change, struct arena *arena)
 {
-	const Pb__Entry *entry =
-		change->kind == SNAPSHOT_ENTRY ? snapshot_message(change->kind, change->bytes, arena) : NULL;
+	return change->kind == SNAPSHOT_ENTRY ? snapshot_message(change->kind, change->bytes, arena) : NULL;
+}
 
-	if (entry == NULL || entry->spiffe_id == NULL)
-		return NULL;
-	return arena_printf(arena, "spiffe://%s%s", entry->spiffe_id->trust_domain, entry->spiffe_id->path);
+static const char *spiffe_id_of(const Pb__Entry *entry, struct arena *arena)
+{
+	return entry != NULL && entry->spiffe_id != NULL ? spiffe_id_text(entry->spiffe_id, arena) : NULL;
 }
 
 struct text_printer {
 	FILE *out;
-	size_t all[SNAPSHOT_ACTIONS], entries[SNAPSHOT_ACTIONS];
+	size_t all[SNAPSHOT_ACTIONS], entries[SNAPSHOT_ACTIONS], privileged;
 };
 
 static enum code print_line(void *ctx, const struct snapshot_change *change, struct err *err __attribute__((unused)))
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *id = spiffe_id_of(change, arena);
+	const Pb__Entry *entry = entry_of(change, arena);
+	const char *id = spiffe_id_of(entry, arena);
 	struct text_printer *p = ctx;
 
+	p->privileged += entry != NULL && change->action != SNAPSHOT_DELETE && (entry->admin || entry->downstream);
 	p->all[change->action]++;
 	p->entries[change->action] += change->kind == SNAPSHOT_ENTRY;
-	fprintf(p->out, "%s %s %s%s%s%s\n", actions[change->action], kinds[change->kind], printable(change->name),
-		id != NULL ? " " : "", id != NULL ? printable(id) : "",
+	fprintf(p->out, "%s %s %s%s%s%s%s\n", actions[change->action], kinds[change->kind], printable(change->name),
+		id != NULL ? " " : "", id != NULL ? printable(id) : "", plan_entry_rights(entry, arena),
 		change->only_creation_time ? " (only the creation time)" : "");
 	return CODE_OK;
 }
@@ -179,6 +183,8 @@ static enum code print_text(FILE *out, const struct snapshot_diff *plan, struct 
 	if (memcmp(p.all, p.entries, sizeof p.all) != 0)
 		print_counts(out, "Entries", p.entries); /* the result of a restore counts them separately */
 	print_counts(out, "In all", p.all);
+	if (p.privileged > 0)
+		terminal_say("Warning: the list grants admin or downstream rights in %zu of its steps", p.privileged);
 	return CODE_OK;
 }
 
@@ -191,7 +197,6 @@ struct json_printer {
 /* Keeps the last character, from which the JSON writer knows whether a comma is needed. */
 static void flush_json(struct json_printer *p)
 {
-	json_escape_for_terminal(&p->text, 0);
 	fwrite(p->text.data, 1, p->text.len - 1, p->out);
 	buf_consume(&p->text, p->text.len - 1);
 }
@@ -204,7 +209,7 @@ static enum code print_element(void *ctx, const struct snapshot_change *change, 
 	if (change->action != p->action)
 		return CODE_OK;
 	json_write_object(&p->text, J_STR("kind", kinds[change->kind]), J_STR("id", change->name),
-			  J_OPT("spiffe_id", spiffe_id_of(change, arena)),
+			  J_OPT("spiffe_id", spiffe_id_of(entry_of(change, arena), arena)),
 			  J_IF(change->only_creation_time, J_BOOL("only_creation_time", true)));
 	flush_json(p);
 	return CODE_OK;

@@ -226,7 +226,7 @@ static enum code restore_online(struct cli *cli, const void *options, const stru
 	loses = snapshot_diff_loses(plan);
 	if (o->dry_run)
 		TRY(restore_plan_print(stdout, plan, cli_json(cli), other_cluster, err));
-	else if (loses)
+	else if (loses || (asks && !o->missing_only))
 		TRY(restore_plan_print(stderr, plan, false, other_cluster, err));
 	warned = warn(o, file, plan, other_cluster); /* after the list, which can be long */
 	if (o->dry_run)
@@ -234,11 +234,11 @@ static enum code restore_online(struct cli *cli, const void *options, const stru
 	if (o->missing_only)
 		return restore_missing(cli, plan, other_cluster, err);
 	if (asks && (loses || warned))
-		TRY(terminal_confirm(stderr,
-				     loses ? "The restore makes the changes listed above. To only create the missing "
-					     "records, use -missing-only."
-					   : "The restore creates the records that this cluster lacks.",
-				     err));
+		TRY(cli_confirm(cli,
+				loses ? "The restore makes the changes listed above. To only create the missing "
+					"records, use -missing-only."
+				      : "The restore creates the records that this cluster lacks.",
+				err));
 	else if (loses && !o->yes)
 		terminal_say("Warning: restoring without confirmation, because there is no terminal; pass -yes to "
 			     "confirm, or -dry-run to see only the changes");

@@ -13,7 +13,6 @@
 #include "raft/health_text.h"
 
 #include "agent.pb-c.h"
-#include "bundle.pb-c.h"
 #include "entry.pb-c.h"
 
 #include <string.h>
@@ -38,17 +37,14 @@ static enum code count_records(struct cli *cli, Pb__ClusterStatus *status, struc
 static enum code describe_older_single(struct cli *cli, Pb__ClusterStatus **out, struct err *err)
 {
 	Pb__ClusterStatus *status = pb_new(&pb__cluster_status__descriptor, cli_replies(cli));
-	Pb__GetBundleRequest get_bundle = PB__GET_BUNDLE_REQUEST__INIT;
 	struct err why = { 0 };
-	Pb__Bundle *bundle;
 	enum code health;
 
-	TRY(cli_call(cli, RPC(GetBundle, &get_bundle, &bundle), err));
+	TRY(cli_trust_domain(cli, &status->trust_domain, err));
 	TRY(count_records(cli, status, err));
 	health = health_check_server(cli, &why);
 	if (health != CODE_OK && health != CODE_UNIMPLEMENTED)
 		cluster_add_unhealthy_server(cli_replies(cli), status, why.text);
-	status->trust_domain = bundle->trust_domain;
 	*out = status;
 	return CODE_OK;
 }

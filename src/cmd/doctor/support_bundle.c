@@ -55,8 +55,8 @@ static enum code add_redacted(struct support_bundle *bundle, const char *name, s
 
 static void indent_json(struct buf *out, struct buf *json)
 {
+	json_escape_for_terminal(json, 0); /* first, because it would also escape the indentation's newlines */
 	json_indent(out, buf_span(json), "  ");
-	json_escape_for_terminal(out, 0);
 	buf_put(out, '\n');
 }
 

@@ -14,7 +14,6 @@
 #include "grpc/metadata.h"
 
 #include "agent.pb-c.h"
-#include "bundle.pb-c.h"
 #include "entry.pb-c.h"
 #include "svid.pb-c.h"
 
@@ -331,14 +330,11 @@ static enum code run_one(struct cli *cli, struct bench *bench, struct err *err)
 
 static enum code learn_td(struct cli *cli, struct bench *bench, struct err *err)
 {
-	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 	const struct strings none = { 0 };
 	OWN_BUF key = { 0 };
-	Pb__Bundle *bundle;
 	enum code rc;
 
-	TRY(cli_call(cli, RPC(GetBundle, &request, &bundle), err));
-	bench->td = bundle->trust_domain;
+	TRY(cli_trust_domain(cli, &bench->td, err));
 	rc = csr_make(arena_printf(cli->arena, "spiffe://%s/bench", bench->td), &none, &bench->csr, &key, err);
 	if (key.len > 0)
 		explicit_bzero(key.data, key.len); /* nobody wants it */

@@ -104,7 +104,6 @@ static void print_entry_json(const struct export_options *o, Pb__Entry *entry, b
 
 	selectors_sort(entry->selectors, entry->n_selectors);
 	entry_json_write(&compact, entry, exported_name(o, entry->id, arena), arena);
-	json_escape_for_terminal(&compact, 0);
 	json_indent(&lines, buf_span(&compact), "  ");
 	for (const char *line = buf_text(&lines), *end; *line != '\0'; line = end + (*end == '\n')) {
 		end = strchrnul(line, '\n');

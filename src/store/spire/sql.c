@@ -3,7 +3,7 @@
  * last one is the COMMIT, so that what is cut off changes nothing. The table `migrations` stays: it tells of the tables that are there. */
 #include "store/spire/inside.h"
 
-#include "base/utf8.h"
+#include "cli/print.h"
 
 #include <string.h>
 #include <time.h>
@@ -17,16 +17,10 @@ static const char *const beginnings[] = {
 
 static void put_text(struct buf *out, enum spire_dialect dialect, const char *text)
 {
-	/* Standard output escapes control characters in a way that PostgreSQL reads back, but MySQL does not. */
-	for (size_t at = 0, len = strlen(text), size; dialect == SPIRE_MYSQL && at < len; at += size) {
-		uint32_t rune;
-
-		size = utf8_next(text + at, len - at, &rune);
-		if (size == 0 || (!utf8_prints(rune) && strchr("\n\r\t", text[at]) == NULL)) {
-			buf_puts(out, "_utf8mb4 0x");
-			buf_hex(out, (const uint8_t *)text, len);
-			return;
-		}
+	if (dialect == SPIRE_MYSQL && printable(text) != text) { /* only PostgreSQL reads the output filter's escapes */
+		buf_puts(out, "_utf8mb4 0x");
+		buf_hex(out, (const uint8_t *)text, strlen(text));
+		return;
 	}
 	buf_puts(out, dialect == SPIRE_POSTGRES ? "E'" : "'");
 	for (; *text != '\0'; text++)
