@@ -95,8 +95,8 @@ static const struct term environment[] = {
 	  "Proxy for outgoing HTTP requests, such as the download of trust_bundle_url, and the hosts that bypass it. "
 	  "The lowercase names also work." },
 	{ "SSL_CERT_FILE, SSL_CERT_DIR", "File and directories that replace the system's root certificates." },
-	{ "DD_AGENT_HOST, DD_DOGSTATSD_PORT, DD_ENTITY_ID",
-	  "For DogStatsd sinks: the collector of a block without an address, and Datadog's entity tag." },
+	{ "DD_AGENT_HOST, DD_DOGSTATSD_PORT, DD_ENTITY_ID, DD_ENV, DD_SERVICE, DD_VERSION",
+	  "For DogStatsd sinks: the collector of a block without an address, and Datadog's standard tags." },
 	COMMON_ENVIRONMENT,
 	{ 0 },
 };
