@@ -4,7 +4,7 @@ import json
 import os
 
 import wire
-from apply_files import ID, apply, entries_file, entry
+from apply_files import ID, apply, bundle_of, entries_file, entry
 from console import Console
 from history import fails, latest, recording
 from lib import OUR_AGENT, STOCK_AGENT, STOCK_SERVER, TD, check, create_entry, peer_tool, same, test, tool
@@ -28,10 +28,10 @@ def large_entries(w):
 
 def store_large_federation(s):
     """Each bundle has 700 KB."""
-    key = s.call("Bundle.GetBundle")["jwt_authorities"][0]
-    keys = [dict(key, key_id="%07000d" % i) for i in range(100)]
+    key = next(key for key in json.loads(bundle_of(s))["keys"] if key["use"] == "jwt-svid")
+    bundle = json.dumps({"keys": [dict(key, kid="%07000d" % i) for i in range(100)]})
     for td in ("d%d.test" % i for i in range(DOMAINS)):
-        s.call("Bundle.BatchCreateFederatedBundle", {"bundle": [{"trust_domain": td, "jwt_authorities": keys}]})
+        s.cli("bundle", "set", "-id", "spiffe://" + td, "-format", "spiffe", stdin=bundle)
         s.cli("federation", "create", "-trustDomain", td, "-bundleEndpointURL", "https://127.0.0.1:1/",
               "-bundleEndpointProfile", "https_web")
 
