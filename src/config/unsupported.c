@@ -92,9 +92,10 @@ const struct unsupported_key unsupported_keys[] = {
 	       "to limit callers (docs/roles.md)"),
 	SERVER(WARN, BOOL, "experimental.allow_nonconforming_agent_ids", "Allow agent IDs outside `/spire/agent/TYPE`",
 	       "the server always accepts such an ID from an external attestor, and logs a warning"),
-	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRING, "group_template",
+	/* Release 0.3.0 starts with these two keys. */
+	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRING, "group_template",
 		      "Template of an agent's group (SPIRE 1.16)", NO_GROUPS),
-	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRINGS, "allowed_groups",
+	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRINGS, "allowed_groups",
 		      "Groups that become selectors (SPIRE 1.16)", NO_GROUPS),
 	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRING, "group_path_template",
 		      "Draft name of `group_template`", NO_GROUPS),
