@@ -34,7 +34,7 @@ struct term {
 /* The environment variables that both the server and the agent read. */
 /* clang-format off */
 #define COMMON_ENVIRONMENT                                                                                             \
-	{ "NOTIFY_SOCKET, JOURNAL_STREAM",                                                                             \
+	{ "NOTIFY_SOCKET, WATCHDOG_USEC, JOURNAL_STREAM",                                                              \
 	  "Set by systemd, for readiness and watchdog notifications and for logging to the journal." },                \
 	{ "NO_COLOR, TERM", "Output to a terminal has no colors if NO_COLOR is set, or if TERM is dumb." },            \
 	{ "TZ", "Time zone of printed times." },                                                                       \
