@@ -85,8 +85,7 @@ void out_of_memory(size_t size)
 {
 	if (input_name != NULL) {
 		fprintf(stderr,
-			"Error: %s is too large for the available memory; check that it is the right file, or "
-			"allow more memory\n",
+			"Error: %s is too large for the available memory; check the input, or allow more memory\n",
 			input_name);
 		_Exit(1);
 	}

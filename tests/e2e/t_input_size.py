@@ -93,6 +93,7 @@ def size(w):
         problems += problem(w, diff + [compressed(w, "a.yaml.gz", b"", b"- a\n", 10)], "a.yaml.gz is too large")
         many = w.write("many.json", json.dumps({"federationRelationships": [{}] * 1500000}))
         problems += problem(w, [SERVER, "federation", "create", "-socketPath", s.sock, "-data", many], many)
+        problems += problem(w, diff + [entries_file(w, *map(entry, range(180000)))], "too large for the available")
     same("the problems", "\n".join(problems), "")
 
 

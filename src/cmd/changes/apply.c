@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/gotext.h"
+#include "base/memory.h"
 #include "cli/terminal.h"
 #include "cmd/changes/apply_plan.h"
 #include "cmd/changes/batch_write.h"
@@ -128,6 +129,7 @@ static enum code make_plan(struct job *job, struct err *err)
 	TRY(check_flags(job, err));
 	TRY(cli_trust_domain(cli, &job->td, err));
 	TRY(read_files(job, err));
+	memory_for_input("the plan for these files");
 	job->plan = (struct plan){ .arena = cli->arena, .set = job->o->set };
 	job->planned_ms = clock_boot_ms();
 	TRY(probe_server(job, &rules, err));
@@ -137,6 +139,7 @@ static enum code make_plan(struct job *job, struct err *err)
 	else
 		TRY(apply_check_bundles(cli, job->td, &job->plan, err));
 	add_remedies(job);
+	memory_for_input(NULL);
 	return CODE_OK;
 }
 
