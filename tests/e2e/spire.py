@@ -219,9 +219,10 @@ def filled(w, **more):
     s.cli("entry", "create", "-data", "-", stdin=json.dumps({"entries": [
         entry("every", "unix:uid:0", "k8s:pod-label:app:a:b", x509_svid_ttl=1800, jwt_svid_ttl=240, federates_with=["spiffe://web.test", "spiffe://alone.test"],
               dns_names=["z.example", "a.example"], entryExpiry=int(time.time()) + 86400, hint="NULL"),
-        entry("admin", "unix:uid:0"), entry("gone", "a:b"), entry("below", "a:b", downstream=True), entry("store", "a:b", "a:c", store_svid=True),
+        entry("admin", "unix:uid:0"), entry("gone", "a:b"),
+        entry("below", "a:b", downstream=True, hint="\\\x1b[0m\x9b\u202e"),
+        entry("store", "a:b", "a:c", store_svid=True),
         entry("alias", "x509pop:subject:cn:pop", parent="/spire/server"), entry("", "a:b", hint="\\N"),
-        entry("controls", "a:c", hint="\\\x1b[0m\x9b\u202e"),
         entry("text", "a:Zo\u00eb \\ 'once' \"twice\" `back` \t\u2028;\r\n\\.\n-- /* $$ \\x00 :name \\", "a:0x41", "a:007")]}))
     s.cli("entry", "delete", "-entryID", "gone")
     for ttl in "900", "901":

@@ -112,7 +112,9 @@ TEST(json_lines_are_those_of_logrus)
 		"{\"expiration\":\"2025-11-25T16:00:00Z\",\"level\":\"info\",\"msg\":\"X509 CA prepared\",\"none\":[],"
 		"\"nothing\":null,\"time\":\"2025-11-24T16:00:00.123Z\"}\n"
 		"{\"hint\":"
-		"\"h\\u003ca\\u003e\\t\\\"\\\\\xc3\xa9\\u0001\xc2\xa0\\u2028\\u0026\\b\\f\x7f\xc2\xad\xf0\x9f\x98\x80\\"
+		"\"h\\u003ca\\u003e\\t\\\"\\\\\xc3\xa9\\u0001\xc2\xa0\\u2028\\u0026\\b\\f"
+		"\\u007f" /* logrus does not escape this control character */
+		"\xc2\xad\xf0\x9f\x98\x80\\"
 		"ufffd\","
 		"\"level\":\"info\",\"msg\":\"API accessed\",\"not\":\"a:b\",\"ok\":\"aZ09-._/@^+\","
 		"\"time\":\"2025-11-24T16:00:00.123Z\"}\n");
