@@ -5,6 +5,7 @@
  * A decision depends only on the request, the roles and the state. A refusal's text never names an object that the
  * caller may not read, nor an unused join token. Appliers decide here, so a change of a rule needs a feature bit. */
 #include "base/id.h"
+#include "config/config.h"
 #include "store/object.h"
 #include "store/role_inside.h"
 #include "store/snapshot_token.h"
@@ -105,6 +106,7 @@ struct cached_id {
 	struct cached_entry *children; /* by key */
 	uint64_t walk;                 /* the last one that has queued this ID, so that it stops in a cycle */
 	struct cached_id *next;        /* in that walk's queue */
+	int64_t obstacle; /* for a trust domain's ID: the key of the last entry that prevented its bundle's deletion */
 };
 
 static int by_text(const void *a, const void *b)
@@ -120,6 +122,15 @@ void role_cache_clear(struct role_cache *cache)
 {
 	tdestroy(TAKE(cache->ids), leave_in_arena);
 	arena_free(TAKE(cache->arena));
+}
+
+/* Invalidates all pointers into the cache. */
+static void cache_make_room(struct role_cache *cache)
+{
+	if (cache->arena == NULL || arena_used(cache->arena) > CACHE_BYTES) {
+		role_cache_clear(cache);
+		cache->arena = arena_new();
+	}
 }
 
 static struct cached_id *cache_id(struct role_cache *cache, const Pb__SPIFFEID *id)
@@ -200,10 +211,7 @@ static enum code check_identity_and_descendants(struct trial *t, const Pb__Entry
 	TRY(check_identity(t, entry, err));
 	if (t->rule != NULL)
 		return CODE_OK;
-	if (cache->arena == NULL || arena_used(cache->arena) > CACHE_BYTES) {
-		role_cache_clear(cache);
-		cache->arena = arena_new();
-	}
+	cache_make_room(cache);
 	root = last = cache_id(cache, entry->spiffe_id);
 	root->walk = ++cache->walks;
 	for (struct cached_id *id = root; id != NULL; id = id != last ? id->next : NULL) {
@@ -323,22 +331,42 @@ static enum code check_agent(struct trial *t, const struct role_request *request
 
 /* --- federation --- */
 
+static int64_t *obstacle_of(const struct trial *t, const char *td)
+{
+	cache_make_room(t->roles->cache);
+	return &cache_id(t->roles->cache, &(Pb__SPIFFEID){ .trust_domain = td, .path = "" })->obstacle;
+}
+
+/* A remembered key may be outdated, so the entry need not exist, or federate with `td`. */
+static enum code check_federated_entry(struct trial *t, const char *td, int64_t key, struct err *err)
+{
+	bool may_write = (role_permissions(t->role) & PERMIT_ENTRIES_WRITE) != 0;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct trial each = { t->db, t->roles, t->role, t->role_bit, arena };
+	Pb__Entry *entry;
+
+	TRY(entry_by_key(t->db, key, arena, &entry, err));
+	if (entry == NULL || !strings_have(&(struct strings){ entry->federates_with, entry->n_federates_with }, td))
+		return CODE_OK;
+	if (may_write) {
+		TRY(check_entry(&each, entry, true, err));
+		if (each.rule == NULL)
+			return CODE_OK;
+		*obstacle_of(t, td) = key;
+	}
+	return refuse(t, "an entry that the role may not write federates with '%s'", td);
+}
+
+/* Begins with the last obstacle, so that a batch that repeats a refused deletion reads the entries only once. */
 static enum code check_federated_entries(struct trial *t, const char *td, struct err *err)
 {
-	bool row, may_write = (role_permissions(t->role) & PERMIT_ENTRIES_WRITE) != 0;
 	OWN_QUERY q = { 0 };
+	bool row;
 
+	TRY(check_federated_entry(t, td, *obstacle_of(t, td), err));
 	TRY(query_first(t->db, SQL_FEDERATES_KEYS, CELLS(TEXT(td)), &q, &row, err));
-	while (row) {
-		OWN_STRUCT(arena) arena = arena_new();
-		struct trial each = { t->db, t->roles, t->role, t->role_bit, arena };
-		Pb__Entry *entry;
-
-		TRY(entry_by_key(t->db, column_int(&q, 0), arena, &entry, err));
-		if (may_write && entry != NULL)
-			TRY(check_entry(&each, entry, true, err));
-		if (!may_write || each.rule != NULL)
-			return refuse(t, "an entry that the role may not write federates with '%s'", td);
+	while (row && t->rule == NULL) {
+		TRY(check_federated_entry(t, td, column_int(&q, 0), err));
 		TRY(query_step(&q, &row, err));
 	}
 	return CODE_OK;

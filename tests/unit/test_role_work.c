@@ -93,6 +93,30 @@ static void check_layout(const char *layout, Pb__Entry *(*make)(int i))
 	check_work(layout, "batch deletion");
 }
 
+/* Only the last entry that federates with the trust domain is out of the role's reach. */
+static void check_refused_deletions(void)
+{
+	struct caller partner = set_role(h, (struct role_spec){ "partner", .allow = "entries:write federation:write",
+								.paths = "/p/", .parents = HOST, .domains = "a.test" });
+	Pb__BatchDeleteFederatedBundleRequest *in = NEW(batch_delete_federated_bundle_request);
+	Pb__Entry **entries = arena_alloc(h->arena, WORKLOADS * sizeof *entries);
+	Pb__BatchDeleteFederatedBundleResponse *out;
+
+	CHECK_OK(set_bundle(admin, "a.test"));
+	for (int i = 0; i < WORKLOADS; i++)
+		entries[i] = with_domains(entry(numbered("p", i), numbered("/p/", i), HOST), "a.test");
+	with_admin(entries[WORKLOADS - 1]);
+	create_all(admin, entries, WORKLOADS);
+	in->mode = (int)PB__BUNDLE_DELETE__MODE__DELETE;
+	in->trust_domains = arena_alloc(h->arena, HOSTS * sizeof *in->trust_domains);
+	while (in->n_trust_domains < HOSTS)
+		in->trust_domains[in->n_trust_domains++] = "a.test";
+	work = 0;
+	out = must_call(partner, "Bundle.BatchDeleteFederatedBundle", in);
+	CHECK_DENIED(out->results[HOSTS - 1]->status, "federates with 'a.test'");
+	check_work("one trust domain", "refused deletions");
+}
+
 TEST(the_work_of_a_batch_is_the_sum_of_its_items_and_their_descendants)
 {
 	Pb__Entry **entries;
@@ -108,6 +132,7 @@ TEST(the_work_of_a_batch_is_the_sum_of_its_items_and_their_descendants)
 	check_layout("one ID", same_id);
 	check_layout("IDs that share descendants", distinct_id);
 	check_layout("descendants that change", host_or_workload);
+	check_refused_deletions();
 	harness_close(h);
 	sqlite3_reset_auto_extension();
 }
