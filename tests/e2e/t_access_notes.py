@@ -4,6 +4,7 @@ import json
 import re
 
 from apply_files import ID, stored
+from cluster import Cluster
 from lib import OUR_AGENT, create_entry, has, same, test, until
 from roles import RoleCaller, role_caller
 from t_person import Terminal
@@ -37,6 +38,14 @@ def unused_token(w):
     same("the log has the token with and without -name", [secret in s.log() for secret in secrets], [False, True])
 
 
+@test("token-by-operator-with-role")
+def operator_with_role(w):
+    node = Cluster(w, 1, cluster='admin_ids = ["%s/callers/both"]' % ID).nodes[0]
+    both = role_caller(w, node, "both", "-allow", "tokens", "-path", "/host/")
+    w.attest(node, "agent", both.cli("token", "generate", "-spiffeID", ID + "/host/a").split()[1])
+    has("another path", both.error("agent", "token", "-spiffeID", ID + "/b"), "outside its paths")
+
+
 @test("token-name-in-use")
 def name_in_use(w):
     s = w.server(server="ratelimit { attestation = false }").start()
@@ -52,6 +61,8 @@ def name_in_use(w):
         same("before an agent has attested", holders(s, *named), [])
     first = w.agent(s, binary=OUR_AGENT).start(issuer.cli(*named).split()[1]).id(s)
     second = w.attest(s, "second", issuer.cli(*generate).split()[1])[1]
+    create_entry(s, "host/web1/app", ID + "/host/web1", "unix:uid:1")
+    has("explain", s.cli("explain", "-spiffeID", ID + "/host/web1/app"), "one of 4 entries with this SPIFFE ID")
     for caller in s, reader:
         for words in named, named + ("-output", "json"), generate:
             same(" ".join(words), holders(caller, *words), sorted([first, second]))

@@ -351,6 +351,10 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 	for (size_t i = 0; i < above->n_entries; i++) {
 		chain->n = from;
 		TRY(climb_by(chain, above->entries[i], depth, err));
+		if (last_link(chain) == LINK_OK && above->n_entries > 1 && chain->agent == NULL)
+			chain->steps[from].finding =
+				arena_printf(chain->cli->arena, "%s (one of %zu entries with this SPIFFE ID)",
+					     chain->steps[from].finding, above->n_entries);
 		if (last_link(chain) == LINK_OK)
 			return CODE_OK;
 		if (last_link(chain) == LINK_UNKNOWN && unknown == NULL)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/clock.h"
+#include "base/foreign_text.h"
 #include "base/rand.h"
 #include "base/string_list.h"
 #include "cli/listing.h"
@@ -59,6 +60,7 @@ enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, bool
 	bool retries = reach_by_tcp(cli->reach);
 	const struct roles *roles = NULL;
 	char chosen[37] = "";
+	enum code rc;
 
 	/* A retry at another server can return only a token that the client has chosen. A role may not choose. */
 	if (retries && caller_roles_fetch(cli, &roles, err) != CODE_OK && err->code != CODE_PERMISSION_DENIED)
@@ -68,7 +70,14 @@ enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, bool
 	request.token = chosen;
 	request.agent_id = alias;
 	request.ttl = ttl_s;
-	TRY(cli_call(cli, RPC(CreateJoinToken, &request, out), err));
+	rc = cli_call(cli, RPC(CreateJoinToken, &request, out), err);
+	/* CallerRoles omits the roles of an ID in cluster.admin_ids. SPIRE's text means that the caller has none. */
+	if (rc == CODE_PERMISSION_DENIED && chosen[0] != '\0' && cli->sent &&
+	    foreign_reason(FOREIGN_SPIRE, cli_reason(err)) != REASON_NOT_ALLOWED) {
+		request.token = "";
+		rc = cli_call(cli, RPC(CreateJoinToken, &request, out), err);
+	}
+	TRY(rc);
 	if (checks_alias && alias != NULL && caller_may(roles, PERMIT_AGENTS_READ))
 		note_holders(cli, alias, &(struct err){ 0 });
 	return CODE_OK;
