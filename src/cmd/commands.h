@@ -47,8 +47,8 @@ extern const struct cli_command cmd_upstreamauthority_init, cmd_upstreamauthorit
 extern const struct cli_command cmd_upstreamauthority_revoke, cmd_upstreamauthority_taint;
 extern const struct cli_command cmd_x509_mint;
 
-/* For `token generate` and `agent token`. With `checks_alias`, it notes the agents that have the alias already. */
-enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, bool checks_alias,
-		       const Pb__JoinToken **out, struct err *err);
+/* For `token generate` and `agent token`. The note names the agents that have the alias already. */
+enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, const Pb__JoinToken **out, struct err *err);
+void token_note_holders(struct cli *cli, Pb__SPIFFEID *alias);
 
 #endif

@@ -179,13 +179,14 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	if (token.alias_path[0] != '\0')
 		TRY(convert_id(arena_printf(cli->arena, "spiffe://%s%s", token.trust_domain, token.alias_path),
 			       cli->arena, &alias, err));
-	TRY(token_create(cli, alias, ttl_s, true, &created, err));
+	TRY(token_create(cli, alias, ttl_s, &created, err));
 	token.join_token = created->value;
 	token.expires_at = created->expires_at;
 	TRY(enrollment_token_encode(&token, cli->arena, &text, err));
 	print_token(cli, &token, text);
 	if (o->address[0] == '\0' && !cli_json(cli))
 		warn_of_loopback(&token);
+	token_note_holders(cli, alias);
 	return CODE_OK;
 }
 

@@ -21,7 +21,7 @@ struct token_options {
 };
 
 /* Lists the agents, because GetAgent for each parent would put unused tokens into the server's log. */
-static void note_holders(struct cli *cli, Pb__SPIFFEID *alias, struct err *ignored)
+void token_note_holders(struct cli *cli, Pb__SPIFFEID *alias)
 {
 	enum { NOTED_AGENTS = 10 };
 	Pb__ListEntriesRequest by_alias = PB__LIST_ENTRIES_REQUEST__INIT;
@@ -29,17 +29,23 @@ static void note_holders(struct cli *cli, Pb__SPIFFEID *alias, struct err *ignor
 	Pb__ListEntriesResponse *found;
 	Pb__ListAgentsResponse *page;
 	struct list_reader agents = { cli, RPC(ListAgents, &all, &page) };
+	const struct roles *roles;
+	struct err ignored = { 0 };
 	const char **parents;
 
+	fflush(stdout);
+	if (alias == NULL || caller_roles_fetch(cli, &roles, &ignored) != CODE_OK ||
+	    !caller_may(roles, PERMIT_AGENTS_READ))
+		return;
 	by_alias.filter = &(Pb__ListEntriesRequest__Filter)PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
 	by_alias.filter->by_spiffe_id = alias;
-	if (listing_read(cli, RPC(ListEntries, &by_alias, &found), ignored) != CODE_OK || found->n_entries < 2)
+	if (listing_read(cli, RPC(ListEntries, &by_alias, &found), &ignored) != CODE_OK || found->n_entries < 2)
 		return; /* one entry is that of the new token */
 	parents = arena_alloc(cli->arena, found->n_entries * sizeof *parents);
 	for (size_t i = 0; i < found->n_entries; i++)
 		parents[i] = spiffe_id_text(found->entries[i]->parent_id, cli->arena);
 	strings_sort(parents, found->n_entries);
-	for (size_t noted = 0; noted < NOTED_AGENTS && listing_next(&agents, ignored);) {
+	for (size_t noted = 0; noted < NOTED_AGENTS && listing_next(&agents, &ignored);) {
 		const Pb__Agent *agent = page->agents[agents.index];
 		const char *id = spiffe_id_text(agent->id, agents.scratch);
 
@@ -53,8 +59,7 @@ static void note_holders(struct cli *cli, Pb__SPIFFEID *alias, struct err *ignor
 	listing_end(&agents);
 }
 
-enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, bool checks_alias,
-		       const Pb__JoinToken **out, struct err *err)
+enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, const Pb__JoinToken **out, struct err *err)
 {
 	Pb__CreateJoinTokenRequest request = PB__CREATE_JOIN_TOKEN_REQUEST__INIT;
 	bool retries = reach_by_tcp(cli->reach);
@@ -77,10 +82,7 @@ enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, bool
 		request.token = "";
 		rc = cli_call(cli, RPC(CreateJoinToken, &request, out), err);
 	}
-	TRY(rc);
-	if (checks_alias && alias != NULL && caller_may(roles, PERMIT_AGENTS_READ))
-		note_holders(cli, alias, &(struct err){ 0 });
-	return CODE_OK;
+	return rc;
 }
 
 static enum code run_generate(struct cli *cli, const void *options, struct err *err)
@@ -96,10 +98,12 @@ static enum code run_generate(struct cli *cli, const void *options, struct err *
 		TRY(convert_id(o->spiffe_id, cli->arena, &alias, err));
 	if (cli_int32(o->ttl, &ttl_s, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid value for TTL");
-	TRY(token_create(cli, alias, ttl_s, terminal_width(stderr) > 0 && !flags_are_spires(), &token, err));
+	TRY(token_create(cli, alias, ttl_s, &token, err));
 	if (cli_json(cli))
 		return cli_print_json(token, err);
 	printf("Token: %s\n", token->value);
+	if (terminal_width(stderr) > 0 && !flags_are_spires())
+		token_note_holders(cli, alias);
 	if (o->spiffe_id[0] == '\0')
 		printf("Warning: Missing SPIFFE ID.\n");
 	return CODE_OK;
