@@ -137,8 +137,8 @@ static const char *const denial_causes[] = {
 	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED] = "the agent's SVID has expired by the server's clock",
 	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED] = "the agent was evicted, or its record was lost",
 	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE] =
-		"the agent's SVID is not active, because another copy of this agent (such as a cloned machine) has "
-		"renewed the identity, or because data was restored from a backup",
+		("the agent's SVID is not active, because another copy of this agent (such as a cloned machine) has "
+		 "renewed the identity, or because data was restored from a backup"),
 	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED] = "an administrator has banned the agent",
 };
 

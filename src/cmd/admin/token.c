@@ -68,8 +68,9 @@ enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, cons
 	enum code rc;
 
 	/* A retry at another server can return only a token that the client has chosen. A role may not choose. */
-	if (retries && caller_roles_fetch(cli, &roles, err) != CODE_OK && err->code != CODE_PERMISSION_DENIED)
-		return err->code;
+	rc = retries ? caller_roles_fetch(cli, &roles, err) : CODE_OK;
+	if (rc != CODE_OK && rc != CODE_PERMISSION_DENIED)
+		return rc;
 	if (retries && roles == NULL)
 		rand_uuid4(chosen);
 	request.token = chosen;
