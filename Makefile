@@ -106,7 +106,7 @@ AGENT   := $(patsubst src/%.c,$(B)/%.o,$(wildcard src/agent/*.c src/agent/*/*.c)
 LIBTEST := $(patsubst tests/lib/%.c,$(B)/tests/lib/%.o,$(wildcard tests/lib/*.c))
 UNITS   := $(patsubst tests/unit/%.c,$(B)/tests/%,$(wildcard tests/unit/test_*.c))
 
-# The agent runs on every machine, and shared libraries would be much of its memory (docs/performance.md). AGENT_LINK=dynamic takes them all the same,
+# The agent runs on every machine, and shared libraries would be much of its memory (docs/reference/performance.md). AGENT_LINK=dynamic takes them all the same,
 # so that the machine's updates of OpenSSL reach it; that program is in build/release/dynamic.
 AGENT_LINK ?= $(if $(filter release,$(MODE)),static,dynamic)
 AGENT_PROGRAM := $(B)/$(if $(filter release-dynamic,$(MODE)-$(AGENT_LINK)),dynamic/)$(NAME)-agent

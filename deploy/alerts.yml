@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Prometheus alert rules for Trefoil. Each rule covers a condition that needs an operator's action.
-# tests/e2e/alerts.yml tests them. docs/metrics.md is generated from the "Fires when" comments and the remedies.
+# tests/e2e/alerts.yml tests them. docs/reference/metrics.md is generated from the "Fires when" comments and the remedies.
 groups:
   - name: identities
     rules:
@@ -42,7 +42,7 @@ groups:
             {{ $labels.instance }} has been rejecting {{ $labels.caller }} callers for 10 minutes (limit:
             {{ $labels.limit }})
           remedy: >-
-            Look in the node's log for the most recently rejected caller. See docs/limits.md for the limits.
+            Look in the node's log for the most recently rejected caller. See docs/reference/limits.md for the limits.
 
       # Fires when a node dropped log lines or audit records in the last 10 minutes.
       - alert: LogLinesAreLost
@@ -68,7 +68,7 @@ groups:
           summary: "The number of registration entries changed by {{ $value }} in the last hour"
           remedy: >-
             Run `trefoil history -since 1h` to see who changed the entries. If the change was not intended, revert
-            it with `trefoil history undo`. See docs/history.md.
+            it with `trefoil history undo`. See docs/use/history.md.
 
       # Fires when the registrar has had no response from a Kubernetes API server for 5 minutes. New pods get no
       # identity.
@@ -121,7 +121,7 @@ groups:
           summary: "No Trefoil node has reported metrics for 2 minutes"
           remedy: >-
             Run `systemctl status trefoil` on each node, and start the servers. If they are running, check that
-            Prometheus can reach their metrics ports. If all nodes are permanently lost, see docs/disaster-recovery.md.
+            Prometheus can reach their metrics ports. If all nodes are permanently lost, see docs/incidents/disaster-recovery.md.
 
       # Fires when a node has had no contact with a leader for 1 minute. The node rejects writes.
       - alert: NoLeader
@@ -132,7 +132,7 @@ groups:
           remedy: >-
             Run `trefoil cluster status` to see which members are unreachable and how long the node can keep signing
             SVIDs. Restart or reconnect those members. If a majority is permanently lost, see
-            docs/disaster-recovery.md.
+            docs/incidents/disaster-recovery.md.
 
       # Fires when the cluster has been one voter failure away from losing quorum for 15 minutes.
       - alert: NextFailureStopsChanges
@@ -141,7 +141,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that the cluster cannot tolerate another voter failure"
           remedy: >-
-            Restart the member that is down, or replace it. See docs/replace-node.md.
+            Restart the member that is down, or replace it. See docs/incidents/replace-node.md.
 
       # A node without quorum sees all other members as unreachable, so only nodes with quorum count.
       # Fires when a member or one of its links has had a problem for 5 minutes.
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.member }} or one of its links has been unhealthy for 5 minutes"
           remedy: >-
-            Run `trefoil status` to see the problem and its remedy. See docs/health.md.
+            Run `trefoil status` to see the problem and its remedy. See docs/reference/health.md.
 
       # Fires when the members' states have diverged and no majority has the same state. The cluster rejects writes.
       - alert: StatesDiffer
@@ -202,7 +202,7 @@ groups:
             The newest backup {{ $labels.name }} of cluster {{ $labels.cluster_id }}
             {{ if gt $value 0.0 }}is usable for only {{ $value | humanizeDuration }}{{ else }}is not usable{{ end }}
           remedy: >-
-            Run `trefoil snapshot backup` now, and fix any error that it reports. See docs/backup-restore.md.
+            Run `trefoil snapshot backup` now, and fix any error that it reports. See docs/operate/backup-restore.md.
 
       # Fires when all of a node's attempts for a `backup` block have failed, been skipped or hung for 15 minutes.
       - alert: BackupIsFailing

@@ -1,6 +1,6 @@
 # Envoy as a sidecar of service-a. It forwards requests from 127.0.0.1:10000 to service-b over mutual TLS.
 # The agent provides the certificate, the key and the trust bundle over SDS, and renews them without a restart.
-# If you adapt this file, keep transport_api_version and the cluster spire-agent. See docs/integrations.md.
+# If you adapt this file, keep transport_api_version and the cluster spire-agent. See docs/use/integrations.md.
 node: { id: service-a, cluster: example }
 static_resources:
   listeners:

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The server's commands, sorted by words, and their help. -h, trefoil(1) and docs/cli.md are printed from these tables.
+/* The server's commands, sorted by words, and their help. -h, trefoil(1) and docs/reference/cli.md are printed from these tables.
  * After a change, record the page again: RECORD=1 tests/e2e/run help-page */
 #include "cli/command.h"
 #include "cmd/commands.h"

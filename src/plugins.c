@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of plugins: those that this server has, each in a file of its own (but notify_external), and those that SPIRE knows besides. The first row
- * that fits a block of plugins {} counts; docs/server-config.md has their keys in this order. */
+ * that fits a block of plugins {} counts; docs/reference/server-config.md has their keys in this order. */
 #include "config/plugin.h"
 #include "plugin_host/services.h"
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Regenerates the tables of docs/metrics.md from src/base/metric_help.c and deploy/alerts.yml.
+"""Regenerates the tables of docs/reference/metrics.md from src/base/metric_help.c and deploy/alerts.yml.
 
 tests/cited calls problems(), which fails if the page is out of date, if a metric in the code has no description, or if
 a description has no metric. usage: tests/metric_reference.py
@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(os.path.abspath(__file__)).parent.parent
-TABLE, ALERTS, PAGE = "src/base/metric_help.c", "deploy/alerts.yml", "docs/metrics.md"
+TABLE, ALERTS, PAGE = "src/base/metric_help.c", "deploy/alerts.yml", "docs/reference/metrics.md"
 PLUGIN_METRICS = "*"
 STRING = r'(?:NAME )?(?:"[^"]*"\s*)+'
 
@@ -72,7 +72,7 @@ def alert_rows():
         condition = " ".join(comment.replace("#", "").split()).partition("Fires when ")[2]
         if not condition:
             sys.exit('%s: %s needs a comment that begins with "Fires when"' % (ALERTS, name))
-        remedy = re.sub(r"docs/([\w-]+\.md)", r"[\1](\1)", " ".join(remedy.split()))
+        remedy = re.sub(r"docs/([\w/-]+\.md)", r"[\1](../\1)", " ".join(remedy.split()))
         rows.append(["`%s`" % name, condition[0].upper() + condition[1:], remedy])
     if len(rows) != text.count("- alert:"):
         sys.exit('%s: every alert needs a remedy in the form "remedy: >-"' % ALERTS)

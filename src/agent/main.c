@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's commands, sorted by words, and their help. -h, trefoil-agent(1) and docs/cli.md are printed from these
+/* The agent's commands, sorted by words, and their help. -h, trefoil-agent(1) and docs/reference/cli.md are printed from these
  * tables. After a change, record the page again: RECORD=1 tests/e2e/run help-page */
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
@@ -123,7 +123,7 @@ static const struct program program = {
 	.exit_codes = exit_codes,
 	.environment = environment,
 	.files = files,
-	.see_also = "`trefoil`(1), and docs/agent.md in the installed manual.",
+	.see_also = "`trefoil`(1), and docs/deploy/agent.md in the installed manual.",
 };
 
 int main(int argc, char **argv)

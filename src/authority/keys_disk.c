@@ -415,7 +415,7 @@ static const struct option options[] = {
 	  .empty_counts = true,
 	  .help = "Path to an age identity file, from `" NAME
 		  " snapshot keygen` or `age-keygen`. Its first key encrypts "
-		  "keys_path, and further keys only decrypt it (docs/key-storage.md)" },
+		  "keys_path, and further keys only decrypt it (docs/deploy/key-storage.md)" },
 	{ .key = "encryption_key_credential",
 	  .type = OPTION_STRING,
 	  .offset = offsetof(struct disk_keys, encryption.credential),

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* KeyManager "pkcs11": the private keys are generated in an HSM and never leave it (docs/hsm.md).
+/* KeyManager "pkcs11": the private keys are generated in an HSM and never leave it (docs/deploy/hsm.md).
  *
  * A key has the label PREFIX:NODE:SLOT. A slot can have several keys in the token, and the journal's public key decides
  * which one is current. So no object is ever renamed, and a crash between two steps leaves only an extra key.
@@ -281,7 +281,7 @@ static enum code allow_missing(struct key_manager *manager, const char *const *a
 		       "keymanager(pkcs11): the token lacks keys that this node signs with (their labels begin with "
 		       "\"%.*s\"); check token_label and key_label_prefix; if this node used KeyManager \"disk\" "
 		       "before, set previous_keys_path to its keys_path; if the keys are lost, set abandon_authorities "
-		       "= [%s] to replace them, which can lock out agents (docs/hsm.md)",
+		       "= [%s] to replace them, which can lock out agents (docs/deploy/hsm.md)",
 		       (int)(strlen(label) - strlen(slot_ids[0])), label, buf_text(&ids));
 }
 

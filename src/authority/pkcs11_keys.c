@@ -319,9 +319,10 @@ enum code pkcs11_generate(struct pkcs11_session *session, void *args, struct err
 	/* An attempt that lost its session may have created the objects. */
 	TRY(pkcs11_destroy(session, &request->name, err));
 	if (generate_pair(session, request, &public_key, &private_key, err) != CODE_OK)
-		return err_wrap(err, err->code,
-				"cannot generate an %s key (check ca_key_type and jwt_key_type, and see docs/hsm.md)",
-				key_type_name(request->type));
+		return err_wrap(
+			err, err->code,
+			"cannot generate an %s key (check ca_key_type and jwt_key_type, and see docs/deploy/hsm.md)",
+			key_type_name(request->type));
 	TRY(read_public_key(session, public_key, &request->public_key, err));
 	if (request->public_key == NULL)
 		return err_set(err, CODE_FAILED_PRECONDITION, "the token returned an invalid public key");

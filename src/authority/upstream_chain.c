@@ -89,7 +89,8 @@ bool upstream_expires_soon(const Pb__Journal__X509Authority *ca, const Pb__Bundl
 
 const char *upstream_expiry_remedy(const struct upstream_expiry *expiry)
 {
-	return expiry->is_root ? "Rotate the upstream CA (docs/upstream-ca.md)."
+	return expiry->is_root ? "Rotate the upstream CA (docs/deploy/upstream-ca.md)."
 			       : "Renew the intermediate CA, for example with `" NAME " upstreamauthority renew`. Then "
-				 "run `" NAME " localauthority x509 prepare` on each node (docs/upstream-ca.md).";
+				 "run `" NAME
+				 " localauthority x509 prepare` on each node (docs/deploy/upstream-ca.md).";
 }

@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #define SUBSYSTEM KV("subsystem_name", "key_manager")
-#define RESTORE "move the file away and restore a backup (docs/key-storage.md)"
+#define RESTORE "move the file away and restore a backup (docs/deploy/key-storage.md)"
 
 static enum code add_remedy(struct err *err, enum code code, const char *remedy)
 {
@@ -102,7 +102,7 @@ static enum code load(const struct key_cipher *cipher, const char *path, struct 
 			err, CODE_UNAUTHENTICATED,
 			"the key file \"%s\" is encrypted, but no encryption key is configured; set "
 			"encryption_key_file or encryption_key_credential in the KeyManager's plugin_data; "
-			"to turn encryption off, keep that setting and add encrypt = false (docs/key-storage.md)",
+			"to turn encryption off, keep that setting and add encrypt = false (docs/deploy/key-storage.md)",
 			path);
 	rc = decrypt(cipher, path, buf_span(&stored), text, identity, err);
 	if (rc == CODE_PERMISSION_DENIED)

@@ -45,7 +45,7 @@ struct term {
 	  "first argument is -allowFaultInjection, which the log reports." }
 /* clang-format on */
 
-/* Everything that -h, the manual page and docs/cli.md say about a program. */
+/* Everything that -h, the manual page and docs/reference/cli.md say about a program. */
 struct program {
 	const char *name;
 	const char *summary; /* the NAME line of the manual page */
@@ -65,7 +65,7 @@ bool command_is_spire(const char *called); /* argv[0] is a name of SPIRE's progr
 /* The flags that it takes; NULL: none that are known. */
 const struct flag_set *command_flags(const struct command *command);
 
-/* `manual commands` and `manual markdown`: the program's manual page, and its part of docs/cli.md. */
+/* `manual commands` and `manual markdown`: the program's manual page, and its part of docs/reference/cli.md. */
 int cmd_manual(const struct program *program, int argc, char **argv);
 /* The same, and `manual configuration`: trefoil.conf(5). */
 int cmd_server_manual(const struct program *program, int argc, char **argv);

@@ -4,7 +4,7 @@
 
 #include "cli/command.h"
 
-/* A command's help under the names trefoil and trefoil-agent, and the parts that -h, the manual pages and docs/cli.md
+/* A command's help under the names trefoil and trefoil-agent, and the parts that -h, the manual pages and docs/reference/cli.md
  * share. `called` is the program's name as the user typed it. */
 
 enum { HELP_COLUMNS = 80 };

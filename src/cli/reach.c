@@ -315,7 +315,7 @@ const char *reach_socket(const struct reach *reach)
 
 #define OFFLINE_RESTORE                                                                                                \
 	"If all servers are lost, do not create a new cluster. Restore a backup, with its keys and agents: "           \
-	"`" NAME " init -restore BACKUP -identity KEY` (see docs/disaster-recovery.md)"
+	"`" NAME " init -restore BACKUP -identity KEY` (see docs/incidents/disaster-recovery.md)"
 
 void reach_advise_restore(struct reach *reach)
 {

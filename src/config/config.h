@@ -275,7 +275,7 @@ bool config_has_plugin(const struct config_plugin *plugin); /* else it has no ef
 /* plugin_data_file of an external plugin, as it is now. */
 enum code config_read_data(const struct config_plugin *plugin, struct arena *arena, const char **out, struct err *err);
 
-/* One row of the table that the file is read by, for docs/server-config.md. */
+/* One row of the table that the file is read by, for docs/reference/server-config.md. */
 struct config_option {
 	const char *path;    /* "server.ca_ttl" */
 	const char *type;    /* "string" "number" "bool" "list" "block" "blocks" "labelled blocks" */

@@ -105,13 +105,13 @@ static const struct option agent_options[] = {
 	    "of `socket_path`. Default: these APIs are off"),
 	OPT(STRING, raw_agent, server_address, "server_address", NULL,
 	    "DNS name or IP address of the servers. Required, unless the join token is an enrollment token. For "
-	    "failover, use a name with several addresses or a comma-separated list. See docs/agent.md"),
+	    "failover, use a name with several addresses or a comma-separated list. See docs/deploy/agent.md"),
 	OPT(INT, raw_agent, server_port, "server_port", NULL,
 	    "API port of the servers, usually 8081. If the servers have different ports, omit this key and write each "
 	    "address as HOST:PORT"),
 	OPT(BOOL, raw_agent, follow_members, "follow_members", NULL,
 	    "Learn the API addresses of the cluster's members, and connect to them too. Default: false, unless "
-	    "`enroll` wrote the file and `server_address` has the API address of a member. See docs/agent.md"),
+	    "`enroll` wrote the file and `server_address` has the API address of a member. See docs/deploy/agent.md"),
 	OPT(STRING, raw_agent, join_token, "join_token", NULL,
 	    "Enrollment token from `" NAME " agent token`, or join token from `" NAME " token generate`, for the first "
 	    "attestation. If set, the agent uses it instead of the configured NodeAttestor"),
@@ -120,7 +120,7 @@ static const struct option agent_options[] = {
 	    "has attested, it needs the file only if the token supplies `trust_domain` or `server_address`"),
 	OPT(STRING, raw_agent, plugin_dir, "plugin_dir", NULL,
 	    "Directory with the binaries of SPIRE plugins that are not built in, as `AgentTYPE/NAME`. Default: "
-	    "`../lib/" NAME "/plugins`, relative to the agent binary. See docs/plugins.md"),
+	    "`../lib/" NAME "/plugins`, relative to the agent binary. See docs/use/plugins.md"),
 	OPT(STRING, raw_agent, bundle_path, "trust_bundle_path", NULL,
 	    "File with the bootstrap bundle, which verifies the server until the agent has cached a trust bundle. "
 	    "Set exactly one of `trust_bundle_path`, `trust_bundle_url`, `trust_bundle_spiffe_workload_api` and "
@@ -148,7 +148,7 @@ static const struct option agent_options[] = {
 	    "How long to tolerate an untrusted server certificate before bootstrapping again"),
 	OPT(STRING, raw_agent, log_file, "log_file", NULL, "File to append the log to. Default: standard output"),
 	BLOCK(BLOCK, raw_agent, log_rotation, "log_file_rotation", &section_log_rotation,
-	      "Rotate `log_file` by size, and on `SIGUSR2`. See docs/service.md (SPIRE 1.16)"),
+	      "Rotate `log_file` by size, and on `SIGUSR2`. See docs/operate/service.md (SPIRE 1.16)"),
 	OPT(STRING, raw_agent, log_format, "log_format", NULL,
 	    "Log format: `text` or `json`. Default: text, with timestamps in seconds instead of nanoseconds"),
 	OPT(STRING, raw_agent, log_level, "log_level", "INFO",
@@ -180,7 +180,7 @@ static const struct option agent_options[] = {
 	BLOCK(BLOCK, raw_agent, tls, "tls_config", &section_tls,
 	      "Restrict TLS on the metrics endpoint. It does not apply to connections to the servers (SPIRE 1.16)"),
 	BLOCK(BLOCK, raw_agent, sds, "sds", &section_sds,
-	      "Settings of Envoy's Secret Discovery Service (SDS). See docs/integrations.md"),
+	      "Settings of Envoy's Secret Discovery Service (SDS). See docs/use/integrations.md"),
 	BLOCK(BLOCK, raw_agent, experimental, "experimental", &section_trial,
 	      "Settings that a later release may change"),
 	END,
@@ -191,9 +191,9 @@ static const struct option root_options[] = {
 	BLOCK(NODE, raw_config, agent, "agent", &section_agent, "General settings of the agent. Required"),
 	OPT(NODE, raw_config, plugins, "plugins", NULL,
 	    "Plugins: the KeyManager, the NodeAttestor, WorkloadAttestors and SVIDStores. Required"),
-	BLOCK(BLOCK, raw_config, telemetry, "telemetry", &section_telemetry, "Metrics. See docs/metrics.md"),
+	BLOCK(BLOCK, raw_config, telemetry, "telemetry", &section_telemetry, "Metrics. See docs/reference/metrics.md"),
 	BLOCK(BLOCK, raw_config, health_checks, "health_checks", &section_health,
-	      "HTTP liveness and readiness checks. See docs/agent.md"),
+	      "HTTP liveness and readiness checks. See docs/deploy/agent.md"),
 	END,
 };
 static const struct section section_file = { "top-level", 0, sizeof(struct raw_config), root_options };

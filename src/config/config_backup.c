@@ -239,7 +239,7 @@ enum code config_backup_find(const struct config *config, const char *name, cons
 	if (config->n_backups == 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the server's configuration has no backup block; turn on backups with `" NAME
-			       " snapshot schedule` (docs/backup-restore.md)");
+			       " snapshot schedule` (docs/operate/backup-restore.md)");
 	for (size_t i = 0; i < config->n_backups; i++) {
 		*out = &config->backups[i];
 		if (name[0] == '\0' ? config->n_backups == 1 : strcmp((*out)->name, name) == 0)

@@ -110,7 +110,7 @@ static const struct option endpoint_options[] = {
 	    "about values below 1m, and of 24h or more"),
 	OPT(BOOL, raw_bundle_endpoint, oidc_discovery, "oidc_discovery", "false",
 	    "Also serve the OpenID Connect discovery document and the JWT keys, so that OIDC clients can verify "
-	    "JWT-SVIDs. `jwt_issuer` must be the https URL of this endpoint. See docs/integrations.md"),
+	    "JWT-SVIDs. `jwt_issuer` must be the https URL of this endpoint. See docs/use/integrations.md"),
 	BLOCK(BLOCK, raw_bundle_endpoint, acme, "acme", &section_endpoint_acme,
 	      "Deprecated: use `acme` in `profile \"https_web\"`"),
 	BLOCK(NODE, raw_bundle_endpoint, profile, "profile", &section_profile,
@@ -180,7 +180,7 @@ static const struct option server_options[] = {
 	    "use it at a time"),
 	OPT(STRING, raw_server, initial_entries, "initial_entries", NULL,
 	    "File or folder with entries that are created once, as the set `initial`, by the node that creates the "
-	    "state. See docs/apply.md"),
+	    "state. See docs/use/apply.md"),
 	OPT(STRING, raw_server, bind_address, "bind_address", "0.0.0.0",
 	    "IP address or DNS name on which the API listens for agents and remote administrators"),
 	OPT(INT, raw_server, bind_port, "bind_port", "8081", "TCP port of the API"),
@@ -188,10 +188,10 @@ static const struct option server_options[] = {
 	    "Unix socket of the local API, which the CLI uses. Anyone who can connect to it is an administrator"),
 	OPT(STRING, raw_server, plugin_dir, "plugin_dir", NULL,
 	    "Directory with the binaries of SPIRE plugins that are not built in, as `TYPE/NAME`. Default: "
-	    "`../lib/" NAME "/plugins`, relative to the server binary. See docs/plugins.md"),
+	    "`../lib/" NAME "/plugins`, relative to the server binary. See docs/use/plugins.md"),
 	OPT(STRINGS, raw_server, admin_ids, "admin_ids", NULL,
 	    "SPIFFE IDs that have admin rights on the API port without an admin entry. The cluster commands need "
-	    "`cluster.admin_ids`. See docs/access-control.md"),
+	    "`cluster.admin_ids`. See docs/operate/access-control.md"),
 	OPT(STRING, raw_server, agent_ttl, "agent_ttl", NULL,
 	    "Lifetime of agent X509-SVIDs. A longer lifetime lets agents survive a longer outage of the servers. "
 	    "Default: `default_x509_svid_ttl`"),
@@ -203,7 +203,7 @@ static const struct option server_options[] = {
 	    "Lifetime of JWT-SVIDs whose entry sets no TTL. The same limit applies as for `default_x509_svid_ttl`"),
 	OPT(STRING, raw_server, ca_ttl, "ca_ttl", "24h",
 	    "Lifetime of CA certificates and JWT keys. It also limits how long a backup stays usable. See "
-	    "docs/ca-rotation.md and docs/backup-restore.md"),
+	    "docs/operate/ca-rotation.md and docs/operate/backup-restore.md"),
 	OPT(STRING, raw_server, ca_key_type, "ca_key_type", "ec-p256",
 	    "Key type of new CAs: `rsa-2048`, `rsa-4096`, `ec-p256` or `ec-p384`"),
 	OPT(STRING, raw_server, jwt_key_type, "jwt_key_type", NULL,
@@ -215,7 +215,7 @@ static const struct option server_options[] = {
 	OPT(BOOL, raw_server, disable_jwt_svids, "disable_jwt_svids", "false",
 	    "Do not issue JWT-SVIDs or create JWT keys. Use the same value on all nodes (SPIRE 1.14)"),
 	OPT(BOOL, raw_server, audit_log_enabled, "audit_log_enabled", "false",
-	    "Log an audit record for each API call, regardless of `log_level`. See docs/audit-log.md"),
+	    "Log an audit record for each API call, regardless of `log_level`. See docs/operate/audit-log.md"),
 	OPT(BOOL, raw_server, audit_log_exclude_agent_sync, "audit_log_exclude_agent_sync", "false",
 	    "Omit the audit records of successful calls that fetch one bundle or an agent's entries (SPIRE 1.16)"),
 	OPT(BOOL, raw_server, audit_log_chain, "audit_log_chain", "false",
@@ -227,7 +227,7 @@ static const struct option server_options[] = {
 	    "Log format: `text` or `json`. Default: text, with timestamps in seconds instead of nanoseconds"),
 	OPT(STRING, raw_server, log_file, "log_file", NULL, "File to append the log to. Default: standard output"),
 	BLOCK(BLOCK, raw_server, log_rotation, "log_file_rotation", &section_log_rotation,
-	      "Rotate `log_file` by size, and on `SIGUSR2`. See docs/service.md (SPIRE 1.16)"),
+	      "Rotate `log_file` by size, and on `SIGUSR2`. See docs/operate/service.md (SPIRE 1.16)"),
 	BLOCK(BLOCK, raw_server, ratelimit, "ratelimit", &section_ratelimit,
 	      "Rate limits for each client. Agents behind a load balancer or NAT share the attestation rate of one "
 	      "address; for them, set `proxy_protocol_trusted_cidrs` or turn that limit off"),
@@ -247,7 +247,7 @@ static const struct option server_options[] = {
 	      "Restrict TLS on the API port, the bundle endpoint and the metrics endpoint. It does not apply to the "
 	      "peer port or to outgoing connections (SPIRE 1.16)"),
 	BLOCK(BLOCK, raw_server, federation, "federation", &section_federation,
-	      "Federation with other trust domains. See docs/federation.md"),
+	      "Federation with other trust domains. See docs/use/federation.md"),
 	BLOCK(BLOCK, raw_server, experimental, "experimental", &section_experimental,
 	      "Settings that a later release may change"),
 	END,
@@ -319,9 +319,9 @@ static const struct option telemetry_options[] = {
 	BLOCK(BLOCK, raw_telemetry, prometheus, "Prometheus", &section_prometheus,
 	      "Serve metrics for Prometheus over HTTP"),
 	BLOCK(BLOCKS, raw_telemetry, dog_statsd, "DogStatsd", &section_dog_statsd,
-	      "Send metrics to DogStatsD collectors, with labels as tags. See docs/monitoring.md"),
+	      "Send metrics to DogStatsD collectors, with labels as tags. See docs/operate/monitoring.md"),
 	BLOCK(BLOCKS, raw_telemetry, statsd, "Statsd", &section_statsd,
-	      "Send metrics to StatsD collectors, with label values appended to the names. See docs/monitoring.md"),
+	      "Send metrics to StatsD collectors, with label values appended to the names. See docs/operate/monitoring.md"),
 	UNSUPPORTED(BLOCKS, raw_telemetry, m3, "M3", &section_m3),
 	UNSUPPORTED(BLOCK, raw_telemetry, in_mem, "InMem", &section_in_mem),
 	OPT(STRING, raw_telemetry, metric_prefix, "MetricPrefix", "spire_server",
@@ -377,10 +377,10 @@ static const struct option cluster_options[] = {
 	    "the trust domain, which prevents a second cluster by mistake"),
 	OPT(STRINGS, raw_cluster, admin_ids, "admin_ids", NULL,
 	    "SPIFFE IDs in this trust domain that may run the cluster commands through the API port. See "
-	    "docs/access-control.md"),
+	    "docs/operate/access-control.md"),
 	OPT(STRING, raw_cluster, authority_spread, "authority_spread", "10m",
 	    "How long a new CA or JWT key is published in the trust bundle before it signs. Raise it if some clients "
-	    "refresh the bundle less often. See docs/ca-rotation.md"),
+	    "refresh the bundle less often. See docs/operate/ca-rotation.md"),
 	OPT(STRING, raw_cluster, drain, "drain", "5s",
 	    "How long a node keeps serving during a graceful shutdown after its readiness check starts to fail. "
 	    "Allow enough time for your load balancer to notice"),
@@ -389,7 +389,7 @@ static const struct option cluster_options[] = {
 	    "leader. Each path includes the paths below it. Use it where a stale entry is worse than an outage"),
 	OPT(STRINGS, raw_cluster, signer_permissions, "signer_permissions", NULL,
 	    "What administrators may change through a signer: any of `entries`, `agents`, `federation` and "
-	    "`authorities`. Use the same value on all nodes. Default: nothing. See docs/multi-site.md"),
+	    "`authorities`. Use the same value on all nodes. Default: nothing. See docs/deploy/multi-site.md"),
 	OPT(STRING, raw_cluster, max_staleness, "max_staleness", "1h",
 	    "How long this node keeps signing without contact with the leader. A higher value bridges longer "
 	    "outages, but the node may miss a ban or a deleted entry for that long. Capped at one third of `ca_ttl`, "
@@ -405,9 +405,9 @@ static const struct option cluster_options[] = {
 	    "The autopilot spreads voters across zones. Default in Kubernetes: the zone label of the pod's node"),
 	BLOCK(BLOCK, raw_cluster, autopilot, "autopilot", &section_autopilot,
 	      "Automatic replacement of failed voters. The leader's settings apply, so use the same block on all "
-	      "nodes. See docs/autopilot.md"),
+	      "nodes. See docs/operate/autopilot.md"),
 	BLOCK(NODE, raw_cluster, kubernetes, "kubernetes", &section_cluster_kubernetes,
-	      "Let the pods of a StatefulSet bootstrap and join the cluster automatically. See docs/kubernetes.md"),
+	      "Let the pods of a StatefulSet bootstrap and join the cluster automatically. See docs/kubernetes/install.md"),
 	END,
 };
 static const struct section section_cluster = { "cluster", ORDER_CLUSTER, sizeof(struct raw_cluster), cluster_options, true };
@@ -439,23 +439,23 @@ static const struct option root_options[] = {
 	BLOCK(BLOCK, raw_config, server, "server", &section_server, "General settings of the server. Required"),
 	OPT(NODE, raw_config, plugins, "plugins", NULL,
 	    "Plugins, such as the KeyManager and the NodeAttestors. Required"),
-	BLOCK(BLOCK, raw_config, telemetry, "telemetry", &section_telemetry, "Metrics. See docs/metrics.md"),
+	BLOCK(BLOCK, raw_config, telemetry, "telemetry", &section_telemetry, "Metrics. See docs/reference/metrics.md"),
 	BLOCK(BLOCK, raw_config, health_checks, "health_checks", &section_health,
-	      "HTTP liveness and readiness checks. See docs/monitoring.md"),
+	      "HTTP liveness and readiness checks. See docs/operate/monitoring.md"),
 	BLOCK(BLOCK, raw_config, cluster, "cluster", &section_cluster,
-	      "Run this server as a node of a cluster. Without this block it is a single server. See docs/cluster.md"),
+	      "Run this server as a node of a cluster. Without this block it is a single server. See docs/deploy/cluster.md"),
 	BLOCK(BLOCK, raw_config, naming, "naming", &section_naming,
 	      "Check trust domain names and SPIFFE IDs against naming conventions. Off without this block. See "
-	      "docs/naming.md"),
+	      "docs/use/naming.md"),
 	BLOCK(BLOCK, raw_config, history, "history", &section_history,
 	      "Limits of the change history, which is also recorded without this block. In a cluster, the leader's "
 	      "values apply"),
 	BLOCK(NODE, raw_config, registrar, "registrar", &section_registrar,
-	      "Create entries automatically for annotated Kubernetes pods. See docs/integrations.md"),
+	      "Create entries automatically for annotated Kubernetes pods. See docs/use/integrations.md"),
 	BLOCK(NODE, raw_config, istio, "istio", &section_istio,
-	      "Serve Istio's certificate API on the API port. See docs/integrations.md"),
+	      "Serve Istio's certificate API on the API port. See docs/use/integrations.md"),
 	BLOCK(LABELLED, raw_config, backups, "backup", &section_backup,
-	      "Write backups on a schedule. Each block has its own name and destination. See docs/backup-restore.md"),
+	      "Write backups on a schedule. Each block has its own name and destination. See docs/operate/backup-restore.md"),
 	END,
 };
 const struct section section_root = { "top-level", ORDER_TOP, sizeof(struct raw_config), root_options };
@@ -463,7 +463,7 @@ const struct section section_root = { "top-level", ORDER_TOP, sizeof(struct raw_
 static const struct option plugin_options[] = {
 	OPT(STRING, raw_plugin, plugin_cmd, "plugin_cmd", NULL,
 	    "Path of an external plugin's binary. Default: the built-in plugin of this name, or else a binary in "
-	    "`plugin_dir`. See docs/plugins.md"),
+	    "`plugin_dir`. See docs/use/plugins.md"),
 	OPT(STRINGS, raw_plugin, plugin_args, "plugin_args", NULL, "Command-line arguments for the plugin binary"),
 	OPT(STRING, raw_plugin, plugin_checksum, "plugin_checksum", NULL,
 	    "SHA-256 of the plugin binary, in hexadecimal. A binary with a different checksum is not started"),

@@ -50,7 +50,7 @@ extern const struct plugin *const plugin_table[]; /* ended by NULL */
 	{                                                                                                              \
 		.type = (type_), .name = (name_), .remark = (remark_), .refused = true                                 \
 	}
-#define BUILD_IT "install it as an external plugin (docs/plugins.md)"
+#define BUILD_IT "install it as an external plugin (docs/use/plugins.md)"
 
 /* Defines the plugin that a row names: PLUGIN(keys_disk) = { "KeyManager", "disk", ... }; */
 #define PLUGIN(row)                                                                                                    \

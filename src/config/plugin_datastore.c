@@ -24,7 +24,7 @@ static const struct option options[] = {
 	    "`aws_mysql`, `azure_postgres` or `azure_mysql`. Required. Used only to migrate from or to SPIRE"),
 	OPT(STRING, datastore, connection_string, "connection_string", NULL,
 	    "Connection string of SPIRE's database. Required. Used only to migrate from or to SPIRE. See "
-	    "docs/migrate-from-spire.md"),
+	    "docs/deploy/migrate-from-spire.md"),
 	OPT(STRING, datastore, ro_connection_string, "ro_connection_string", NULL, UNUSED_KEY),
 	OPT(STRING, datastore, root_ca_path, "root_ca_path", NULL, UNUSED_KEY),
 	OPT(STRING, datastore, client_cert_path, "client_cert_path", NULL, UNUSED_KEY),

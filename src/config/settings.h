@@ -5,7 +5,7 @@
 #include "base/buf.h"
 #include "config/config.h"
 
-/* The shared settings: configuration that the cluster stores for all of its members (docs/settings.md). config_load
+/* The shared settings: configuration that the cluster stores for all of its members (docs/operate/settings.md). config_load
  * adds them to the node's file. Only the keys of a fixed list can be shared, and none of them holds a secret or names
  * a program.
  *

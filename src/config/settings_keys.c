@@ -180,8 +180,10 @@ enum code setting_key_resolve(const char *key, struct arena *arena, struct setti
 	if (out->unit != NULL)
 		TRY(check_meaning(key, out, err));
 	if (walk.rest != NULL && !out->runs_program)
-		return REFUSE(err, "%s is not a key of the configuration; docs/settings.md lists the shared keys", key);
+		return REFUSE(err,
+			      "%s is not a key of the configuration; docs/operate/settings.md lists the shared keys",
+			      key);
 	if (out->unit == NULL)
-		return REFUSE(err, "%s is not a shared setting (docs/settings.md); " USE_THE_FILE, key);
+		return REFUSE(err, "%s is not a shared setting (docs/operate/settings.md); " USE_THE_FILE, key);
 	return CODE_OK;
 }

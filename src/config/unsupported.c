@@ -18,7 +18,7 @@
 #define NO_CACHE "each node reads entries and agents from its local state database and has no cache"
 #define NO_PROFILER "Trefoil does not include Go's profiler"
 #define NO_WIT "Trefoil does not issue WIT-SVIDs; workloads can use X509-SVIDs and JWT-SVIDs"
-#define FIXED_TIMEOUTS "the agent's timeouts are fixed (docs/agent-behavior.md)"
+#define FIXED_TIMEOUTS "the agent's timeouts are fixed (docs/reference/agent-behavior.md)"
 #define NO_PIPE "named pipes exist only on Windows; use socket_path or admin_socket_path"
 #define NO_BROKER                                                                                                      \
 	"the agent does not serve the SPIFFE Broker API, so brokers cannot connect; a trusted process can use the "    \
@@ -89,7 +89,7 @@ const struct unsupported_key unsupported_keys[] = {
 	/* Authorization and attestation */
 	SERVER(REFUSE, NODE, "experimental.auth_opa_policy_engine", "Custom OPA authorization policy for the API",
 	       "only the built-in authorization policy would apply to API calls; remove the block, and use roles "
-	       "to limit callers (docs/roles.md)"),
+	       "to limit callers (docs/operate/roles.md)"),
 	SERVER(WARN, BOOL, "experimental.allow_nonconforming_agent_ids", "Allow agent IDs outside `/spire/agent/TYPE`",
 	       "the server always accepts such an ID from an external attestor, and logs a warning"),
 	/* Release 0.3.0 starts with these two keys. */

@@ -7,7 +7,7 @@
 #include "base/gojson.h"
 #include "net/fetch.h"
 
-/* A Kubernetes API server and the credentials for it: the current context of a kubeconfig (docs/kubeconfig.md), or the
+/* A Kubernetes API server and the credentials for it: the current context of a kubeconfig (docs/reference/file-formats.md), or the
  * service account of this process's pod. Find it again for each use, because tokens and certificates are replaced on
  * disk. */
 struct kube;

@@ -43,6 +43,6 @@ enum code pod_check_single(const char *data_dir, struct err *err)
 	return err_set(
 		err, CODE_FAILED_PRECONDITION,
 		"pod %s would run as a single server that shares no data with the other pods of its StatefulSet: add "
-		"cluster { kubernetes {} } to form one cluster (see docs/kubernetes.md), or set replicas: 1",
+		"cluster { kubernetes {} } to form one cluster (see docs/kubernetes/install.md), or set replicas: 1",
 		name);
 }

@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 /* Divides the open file limit among the listeners of a process, so that the clients of one listener cannot take the
- * descriptors of another listener or of the data directory (docs/limits.md). Thread-safe. */
+ * descriptors of another listener or of the data directory (docs/reference/limits.md). Thread-safe. */
 enum conn_share {
 	SHARE_HEALTH,
 	SHARE_METRICS,

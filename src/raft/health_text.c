@@ -34,7 +34,7 @@ static const struct {
 	[HEALTH_LAGGING] = { "lagging", "lags behind the leader by", true,
 			     "Wait for it to catch up. If the lag grows, check its disk and its network." },
 	[HEALTH_OUT_OF_SERVICE] = { "out_of_service", "does not serve agents", false,
-				    "If it has just started, wait. Otherwise see docs/troubleshooting.md." },
+				    "If it has just started, wait. Otherwise see docs/incidents/troubleshooting.md." },
 	[HEALTH_LOG_STALLED] = { "log_stalled", "cannot write its log output, and may drop log lines", false,
 				 "Check the program that reads its output, or the volume of its log_file." },
 	[HEALTH_LOG_FAILING] = { "log_failing", "cannot write its log", false,

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Measures `trefoil console` with 100,000 entries on a single server (docs/console.md). Run `make` first."""
+"""Measures `trefoil console` with 100,000 entries on a single server (docs/operate/console.md). Run `make` first."""
 import os
 import shutil
 import sys

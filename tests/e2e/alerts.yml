@@ -71,7 +71,7 @@ tests:
               summary: "The number of registration entries changed by 600 in the last hour"
               remedy: >-
                 Run `trefoil history -since 1h` to see who changed the entries. If the change was not intended, revert
-                it with `trefoil history undo`. See docs/history.md.
+                it with `trefoil history undo`. See docs/use/history.md.
 
   # Time starts at 0. The series are a 24-hour CA that is never rotated, an old CA, and a 90-day upstream CA.
   - name: CAs that are about to expire
@@ -128,7 +128,7 @@ tests:
               remedy: >-
                 Run `trefoil cluster status` to see which members are unreachable and how long the node can keep
                 signing SVIDs. Restart or reconnect those members. If a majority is permanently lost, see
-                docs/disaster-recovery.md.
+                docs/incidents/disaster-recovery.md.
       - {eval_time: 20m, alertname: NextFailureStopsChanges, exp_alerts: []}
       - eval_time: 30m
         alertname: NextFailureStopsChanges
@@ -137,7 +137,7 @@ tests:
             exp_annotations:
               summary: "n1 reports that the cluster cannot tolerate another voter failure"
               remedy: >-
-                Restart the member that is down, or replace it. See docs/replace-node.md.
+                Restart the member that is down, or replace it. See docs/incidents/replace-node.md.
 
   - name: an unhealthy member, as the nodes with a quorum see it
     interval: 1m
@@ -157,7 +157,7 @@ tests:
             exp_annotations:
               summary: "Member n3 or one of its links has been unhealthy for 5 minutes"
               remedy: >-
-                Run `trefoil status` to see the problem and its remedy. See docs/health.md.
+                Run `trefoil status` to see the problem and its remedy. See docs/reference/health.md.
 
   - name: the log's reader stops
     interval: 1m
@@ -205,7 +205,7 @@ tests:
             exp_annotations:
               summary: "n1 has been rejecting anonymous callers for 10 minutes (limit: connections)"
               remedy: >-
-                Look in the node's log for the most recently rejected caller. See docs/limits.md for the limits.
+                Look in the node's log for the most recently rejected caller. See docs/reference/limits.md for the limits.
 
   - name: refused pods in one Kubernetes cluster, and no updates from another
     interval: 1m
@@ -294,7 +294,7 @@ tests:
             exp_annotations:
               summary: The newest backup offsite of cluster a is usable for only 50m 0s
               remedy: &unusable_remedy >-
-                Run `trefoil snapshot backup` now, and fix any error that it reports. See docs/backup-restore.md.
+                Run `trefoil snapshot backup` now, and fix any error that it reports. See docs/operate/backup-restore.md.
       - eval_time: 310m
         alertname: BackupBecomesUnusable
         exp_alerts:
@@ -340,5 +340,5 @@ tests:
               remedy: >-
                 Run `systemctl status trefoil` on each node, and start the servers. If they are running, check that
                 Prometheus can reach their metrics ports. If all nodes are permanently lost, see
-                docs/disaster-recovery.md.
+                docs/incidents/disaster-recovery.md.
       - {eval_time: 31m, alertname: AllNodesAreDown, exp_alerts: []}

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Types "Set up an agent" of docs/agent.md, and then follows the enrolled service through its later days."""
+"""Types "Set up an agent" of docs/deploy/agent.md, and then follows the enrolled service through its later days."""
 import re
 
 from dist import unpack_archive

@@ -6,7 +6,7 @@ import re
 from lib import ROOT, STOCK_AGENT, tool, until
 from pages import Page
 
-GUIDE, BY_HAND = "docs/cluster.md", "docs/cluster-by-hand.md"
+GUIDE, BY_HAND = "docs/deploy/cluster.md", "docs/deploy/cluster-by-hand.md"
 INIT, JOIN, VERIFY = "2. Create the cluster", "3. Join the other nodes", "4. Check the cluster"
 CONFIGURE, BOOTSTRAP, FINISH = "1. Configure each node", "2. Bootstrap the first node", "4. Finish"  # by hand
 WEB = "spiffe://example.org/web"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The agent's commands beside the stock ones, at either agent; and as `trefoil agent ...` (docs/using-the-cli.md)."""
+"""The agent's commands beside the stock ones, at either agent; and as `trefoil agent ...` (docs/operate/using-the-cli.md)."""
 from lib import *
 
 AS_SPIRE = os.path.join(os.path.dirname(SERVER), "spire-agent")

@@ -53,9 +53,9 @@ def of_spire(w):
 def refused(w):
     """What cannot work ends `validate` and `run`, which say why."""
     s = w.server()
-    for block, *why in (('NodeAttestor "sshpop" {}', 'NodeAttestor "sshpop"', "docs/plugins.md"),
+    for block, *why in (('NodeAttestor "sshpop" {}', 'NodeAttestor "sshpop"', "docs/use/plugins.md"),
                         ('WorkloadAttestor "unix" {} SVIDStore "gcp_secretmanager" {}',
-                         "cannot store SVIDs without this plugin", "docs/plugins.md"),
+                         "cannot store SVIDs without this plugin", "docs/use/plugins.md"),
                         ('KeyManager "own" { plugin_cmd = "/bin/true" }', 'KeyManager "own"', 'use KeyManager "disk" or "memory"'),
                         ('NodeAttestor "join_token" { plugin_cmd = "/bin/true" }', "cannot be overridden"),
                         ('WorkloadAttestor "own" { plugin_cmd = "%s/none" }' % w.dir, "no such file"),

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`diff` and `apply` at this version (docs/apply.md)."""
+"""`diff` and `apply` at this version (docs/use/apply.md)."""
 import json
 import os
 import random

@@ -16,7 +16,7 @@ from t_statsd import HOST, Collector
 
 SHORT = {"TREFOIL_SET": "backup.interval_min_s=1"}
 RARE, RARE_S = "10000h", 36000000  # no scheduled backup follows the first one
-NO_BLOCK = "Backup           : no node has a backup block (see docs/backup-restore.md)\n"
+NO_BLOCK = "Backup           : no node has a backup block (see docs/operate/backup-restore.md)\n"
 
 
 class Block:

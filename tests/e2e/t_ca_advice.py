@@ -13,7 +13,7 @@ from t_nesting import BELOW
 from t_offline_root import Pki, openssl_ca
 from workloads import served
 
-CALM = "No action is needed, unless a disk or its keys were stolen (docs/ca-rotation.md#"
+CALM = "No action is needed, unless a disk or its keys were stolen (docs/operate/ca-rotation.md#"
 
 
 def self_signed(w):

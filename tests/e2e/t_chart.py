@@ -115,7 +115,7 @@ def stock_release(datastore):
 
 @test("takeover-chart", cli=True, limit=500, soak=True)
 def takeover(w):
-    """The steps of docs/migrate-from-spire.md, "From Kubernetes"."""
+    """The steps of docs/deploy/migrate-from-spire.md, "From Kubernetes"."""
     with Machine(w) as machine:
         kube = machine.kube
         env = {**os.environ, "PATH": os.path.dirname(peer_tool("kubectl")) + ":" + os.environ["PATH"],

@@ -4,7 +4,7 @@ from page_setups import service
 from pages import types
 
 
-@types("docs-apply", "docs/apply.md")
+@types("docs-apply", "docs/use/apply.md")
 def apply(room, page):
     n1 = service(room.boot(1))
     n1.type("trefoil entry create -spiffeID spiffe://example.org/ns/payments/legacy/db "

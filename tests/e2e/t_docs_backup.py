@@ -38,7 +38,7 @@ def back_up_to_s3(room, page, nodes):
     host.type("trefoil snapshot restore %s -identity backup.key -dry-run -online -config %s" % (location, CONF))
 
 
-@types("docs-backup", "docs/backup-restore.md", needs="age", limit=600)
+@types("docs-backup", "docs/operate/backup-restore.md", needs="age", limit=600)
 def backup(room, page):
     nodes = n1, n2, _ = three(room, QUICK)
     agent = first_agent(room, n1)

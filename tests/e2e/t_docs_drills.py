@@ -4,7 +4,7 @@ from page_setups import first_agent, three
 from pages import types
 
 
-@types("docs-drills", "docs/drills.md", limit=600)
+@types("docs-drills", "docs/operate/drills.md", limit=600)
 def drills(room, page):
     n1, n2, _ = three(room)
     first_agent(room, n1)

@@ -12,7 +12,7 @@ def entry(name, uid):
             "parent_id": "spiffe://example.org/host", "selectors": [{"type": "unix", "value": "uid:%d" % uid}]}
 
 
-@types("docs-history", "docs/history.md")
+@types("docs-history", "docs/use/history.md")
 def history(room, page):
     node = installed(room.boot(1))
     node.run("trefoil init -trustDomain example.org")

@@ -13,7 +13,7 @@ def use_hsm(more=""):
             % more)
 
 
-@types("docs-hsm", "docs/hsm.md", needs="softhsm")
+@types("docs-hsm", "docs/deploy/hsm.md", needs="softhsm")
 def hsm(room, page):
     new = installed(room.boot(5))
     new.type("cp deploy/server.conf /etc/trefoil")

@@ -8,7 +8,7 @@ from pages import Page, types
 from t_packages import agent_package, needs_packages, packages
 
 PACKAGES, SINGLE = "Install the Debian packages", "Run a single server"
-BY_HAND = "docs/agent-by-hand.md"
+BY_HAND = "docs/deploy/agent-by-hand.md"
 CONFIGURE, TOKEN = "1. Install and configure the agent", "2. Save the trust bundle and create a join token"
 START, CHECK = "3. Start the agent", "4. Check the agent with a first entry"
 STOCK, REPLACE, ROLL_BACK = "Use spire-agent instead", "Replace spire-agent", "Roll back to spire-agent"
@@ -108,7 +108,7 @@ def install(room, page):
     host.run("ls /etc/trefoil/server.conf /var/lib/private/trefoil/keys.json")
 
 
-@types("docs-agent", "docs/agent.md", BY_HAND)
+@types("docs-agent", "docs/deploy/agent.md", BY_HAND)
 def agent(room, guide, page):
     build_packages(room)
     server = service(room.boot(1), 's/# (agent_ttl *= )"1h"/\\1"40s"/')

@@ -7,7 +7,7 @@ from pages import types
 CONF, ENCRYPT = "/etc/trefoil/server.conf", "Encrypt the key file"
 
 
-@types("docs-key-storage", "docs/key-storage.md")
+@types("docs-key-storage", "docs/deploy/key-storage.md")
 def key_storage(room, page):
     n1 = service(room.boot(1))
     show = "trefoil localauthority x509 show -output json | jq -r .active.authority_id"

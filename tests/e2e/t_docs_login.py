@@ -6,7 +6,7 @@ from page_setups import installed
 from pages import types
 
 
-@types("docs-login", "docs/login.md", limit=600)
+@types("docs-login", "docs/operate/login.md", limit=600)
 def login(room, page):
     n1, n2, n3, laptop = (installed(room.boot(n)) for n in (1, 2, 3, 4))
     join = re.search(r"trefoil join join1\.\S+", n1.run("trefoil init -trustDomain example.org"))[0]

@@ -5,7 +5,7 @@ from page_setups import AGENT_CONF, WEB, installed, is_served, new_node
 from pages import Page, types
 from spire import DISK, MEMORY
 
-PAGE = "docs/migrate-from-spire.md"
+PAGE = "docs/deploy/migrate-from-spire.md"
 SQLITE, DATABASE = "Migrate a server that uses SQLite", "Migrate servers that use PostgreSQL or MySQL"
 CLUSTER, FINISH, PUBLISH = "Turn the server into a cluster", "Finish the migration", "Publish new keys first"
 ROLL_BACK = "Roll back"
@@ -173,7 +173,7 @@ def migrate(room, page):
     from_postgres(room, page)
 
 
-@types("docs-compatibility", "docs/spire-compatibility.md")
+@types("docs-compatibility", "docs/reference/spire-compatibility.md")
 def compatibility(room, page):
     host, trial = spire_server(room, 1, "sqlite3"), "Try Trefoil without migrating"
 

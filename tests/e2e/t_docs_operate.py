@@ -19,7 +19,7 @@ def setting(sample):
     return r"s|^server \{|%s|" % " ".join(sample.split()).rstrip("}")
 
 
-@types("docs-membership", "docs/membership.md", "docs/replace-node.md", "docs/autopilot.md", limit=600)
+@types("docs-membership", "docs/operate/membership.md", "docs/incidents/replace-node.md", "docs/operate/autopilot.md", limit=600)
 def members(room, membership, replace, autopilot):
     room.fill["-revoke"] = "-revoke -renewIn 2s"
     n1, n2, n3 = three(room)
@@ -45,7 +45,7 @@ def members(room, membership, replace, autopilot):
     n1.type("trefoil status", "up 10.0.0.14:8082 10.0.0.14:8081")
     membership.type(n4, REMOVE, 0)
     membership.type(n1, REMOVE, 1)
-    Page("docs/cluster.md").type(n1, VERIFY, 0)
+    Page("docs/deploy/cluster.md").type(n1, VERIFY, 0)
 
     autopilot.type(n1, "Add a spare", 0)
     n4 = join(membership, room, 4)
@@ -59,7 +59,7 @@ def members(room, membership, replace, autopilot):
     is_served(agent, n4, "later")
 
 
-@types("docs-settings", "docs/settings.md")
+@types("docs-settings", "docs/operate/settings.md")
 def settings(room, page):
     """The restart keeps the process, and keeps what a reload has changed since systemd copied the file."""
     n1, n2, _ = three(room, '/^  agent_ttl/d; s/# (drain += )"5s"/\\1"1s"/')
@@ -73,7 +73,7 @@ def settings(room, page):
     n2.type("trefoil settings show", 'server.admin_ids = ["spiffe://example.org/admin"]')
 
 
-@types("docs-administration", "docs/access-control.md", "docs/using-the-cli.md", limit=600)
+@types("docs-administration", "docs/operate/access-control.md", "docs/operate/using-the-cli.md", limit=600)
 def administration(room, access, cli):
     remote, from_agent = "Administer from another machine", "Get the admin SVID from an agent"
     n1, _, _ = three(room, "s/# admin_ids/admin_ids/")
@@ -153,7 +153,7 @@ def check_log_files(host, page, audit):
               "the last record that the server wrote is missing", fails=True)
 
 
-@types("docs-service", "docs/service.md", "docs/audit-log.md")
+@types("docs-service", "docs/operate/service.md", "docs/operate/audit-log.md")
 def single_server(room, page, audit):
     host = room.boot(1)
     host.write("/etc/systemd/system/trefoil.service.d/soon.conf", "[Service]\nWatchdogSec=10\nWatchdogSignal=KILL\n")

@@ -30,7 +30,7 @@ def rejoin(page, first, others):
     first.type("trefoil status", "Voters : 3 (survives 1)")
 
 
-@types("docs-recovery", "docs/disaster-recovery.md", limit=600, needs="age")
+@types("docs-recovery", "docs/incidents/disaster-recovery.md", limit=600, needs="age")
 def recovery(room, page):
     n1, n2, n3 = three(room, QUICK)
     agent = first_agent(room, n1)

@@ -4,7 +4,7 @@ from page_setups import installed
 from pages import types
 
 
-@types("docs-roles", "docs/roles.md", limit=600)
+@types("docs-roles", "docs/operate/roles.md", limit=600)
 def roles(room, page):
     n1, laptop = (installed(room.boot(n)) for n in (1, 4))
     n1.run("trefoil init -trustDomain example.org")

@@ -20,7 +20,7 @@ def rotate_manually(page, node, agent):
     page.type(node, MANUAL, 3)
 
 
-@types("docs-ca-rotation", "docs/ca-rotation.md", limit=600)
+@types("docs-ca-rotation", "docs/operate/ca-rotation.md", limit=600)
 def ca_rotation(room, page):
     n1, n2, _ = three(room, QUICK)
     agent = first_agent(room, n1)

@@ -10,7 +10,7 @@ from pages import TYPED, types
 
 @test("docs-all-typed")
 def all_typed(w):
-    pages = ["README.md"] + glob.glob("docs/*.md", root_dir=ROOT)
+    pages = ["README.md"] + glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)
     untested = [path for path in pages if PageText(path).blocks and path not in TYPED]
     same("pages that have commands and no test", untested, [])
 

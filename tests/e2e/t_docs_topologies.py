@@ -100,7 +100,7 @@ def switch_to_own_root(room, page, workstation):
     is_served(agent, n1, "restored")
 
 
-@types("docs-upstream-ca", "docs/upstream-ca.md", limit=600)
+@types("docs-upstream-ca", "docs/deploy/upstream-ca.md", limit=600)
 def upstream_ca(room, page):
     workstation = installed(room.boot(8))
     nodes = new_cluster(room, page, workstation)
@@ -111,7 +111,7 @@ def upstream_ca(room, page):
     switch_to_own_root(room, page, workstation)
 
 
-@types("docs-multi-site", "docs/multi-site.md", limit=600)
+@types("docs-multi-site", "docs/deploy/multi-site.md", limit=600)
 def multi_site(room, page):
     n1, _, _ = three(room, QUICK)
     n4 = new_node(room, 4, QUICK)

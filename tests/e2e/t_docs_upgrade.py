@@ -77,7 +77,7 @@ def upgrade_agent(page, host):
     check(host.run("systemctl show -P MainPID trefoil-agent") != before, "the package has not restarted the agent")
 
 
-@for_each_release(types, "docs-upgrade", "docs/upgrade.md", limit=600, older_in_soak=True)
+@for_each_release(types, "docs-upgrade", "docs/operate/upgrade.md", limit=600, older_in_soak=True)
 def upgrade(room, page, release):
     needs_packages()
     new = packages(room.world)[0]

@@ -25,7 +25,7 @@ def is_valid(host, sample, block):
     host.type("trefoil validate -config /root/other.conf", "file is valid")
 
 
-@types("docs-workloads", "docs/workloads.md", "docs/integrations.md")
+@types("docs-workloads", "docs/use/workloads.md", "docs/use/integrations.md")
 def workloads(room, page, integrations):
     host = service(room.boot(1))
     host.type("trefoil agent token -name web1 | trefoil-agent enroll -")
@@ -56,7 +56,7 @@ def workloads(room, page, integrations):
     host.type("curl -sS https://spire.example.org/keys", '"alg": "RS256"...')  # what Azure accepts
 
 
-@types("docs-naming", "docs/naming.md")
+@types("docs-naming", "docs/use/naming.md")
 def naming(room, page):
     heading, host = "Turn on the policy", room.boot(1)
     host.write("/root/naming", page.samples[heading][0])
@@ -68,7 +68,7 @@ def naming(room, page):
     host.type(violation.text, "InvalidArgument ... naming: path", fails=True)
 
 
-@types("docs-federation", "docs/federation.md")
+@types("docs-federation", "docs/use/federation.md")
 def federation(room, page):
     names, hosts = ("aws", "gcp"), [room.boot(1), room.boot(2)]
     for name, host in zip(names, hosts):
@@ -97,7 +97,7 @@ def federation(room, page):
     is_valid(host, page.samples["Publish the bundle to external storage"][0], "plugins")
 
 
-@types("docs-plugins", "docs/plugins.md", needs="plugins")
+@types("docs-plugins", "docs/use/plugins.md", needs="plugins")
 def plugins(room, page):
     built = os.path.dirname(os.path.dirname(peer_tool("plugins")))
     host = service(room.boot(1))

@@ -31,7 +31,7 @@ def checklist(world):
     """The page and the command have the same items. Also the exit codes and -skip, on a single server."""
     server = world.server().start()
     report = json.loads(server.cli("doctor", "-output", "json"))
-    page = pathlib.Path(ROOT, "docs/production-checklist.md").read_text()
+    page = pathlib.Path(ROOT, "docs/deploy/production-checklist.md").read_text()
     items = re.findall(r"(?m)^- \[ \] `([a-z-]+)`( \(manual\))?:", page)
     same("items without a name", page.count("- [ ]"), len(items))
     same("checks", [c["name"] for c in report["checks"]], [name for name, manual in items if not manual])

@@ -265,7 +265,7 @@ def adopts(w):
     records, uid = CORE + "namespaces/spire/configmaps/trefoil", kube.call("GET", path)["metadata"]["uid"]
     kube.call("PATCH", records, {"data": {"cluster": "{}"}})
 
-    helm, page, heading = Helm(w, kube=kube, namespace="spire"), "docs/kubernetes-manifests.md", "Move to Helm"
+    helm, page, heading = Helm(w, kube=kube, namespace="spire"), "docs/kubernetes/manifests.md", "Move to Helm"
     helm.refuses("install --take-ownership", "", "set clusterName=demo")
     values = {**yaml.safe_load(PageText(page).samples[heading][0]), "trustDomain": TD, "clusterName": "demo"}
     files = {"CHART": helm.chart, "values.yaml": w.write("values.yaml", json.dumps(values))}

@@ -59,7 +59,7 @@ def generated(w):
 
     import yaml
     actual = dict(defaults(schema, load(CHART + "/values.yaml")))
-    tables = Path(ROOT, "docs/helm.md").read_text().split("\n## Values\n")[1]
+    tables = Path(ROOT, "docs/kubernetes/helm.md").read_text().split("\n## Values\n")[1]
     rows = re.findall(r"^\| (`.*?`) \|([^|]*)\|", tables, re.M)
     shown = {name: default.strip() for names, default in rows for name in re.findall("`(.*?)`", names)}
     same("values that only the page or only the schema has", set(shown) ^ set(actual), set())
@@ -137,9 +137,9 @@ def variants(w):
     tool(SERVER, "upstreamauthority", "init", "-trustDomain", TD, w.dir + "/pki")
     os.makedirs(w.dir + "/pod/config")
     os.rename(w.dir + "/pki/node", w.dir + "/pod/upstream")
-    examples = [text for samples in PageText("docs/helm.md").samples.values() for text in samples]
-    examples.append(PageText("docs/kubernetes-backup.md").samples["With Helm"][0])
-    examples.append(PageText("docs/kubernetes.md").samples["Install with Helm"][0])
+    examples = [text for samples in PageText("docs/kubernetes/helm.md").samples.values() for text in samples]
+    examples.append(PageText("docs/kubernetes/backup.md").samples["With Helm"][0])
+    examples.append(PageText("docs/kubernetes/install.md").samples["Install with Helm"][0])
     for text in examples:
         settings = ["server.config.server.plugin_dir=" + str(Path(peer_tool("plugins")).parents[1])] * ("vault" in text)
         validate(w, objects(helm.template(*settings, values=yaml.safe_load(text.replace("age1...", RECIPIENT)))))

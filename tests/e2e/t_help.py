@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The help of every command, and docs/cli.md, which both programs print from the same tables."""
+"""The help of every command, and docs/reference/cli.md, which both programs print from the same tables."""
 import glob
 import itertools
 import os
@@ -8,13 +8,13 @@ import shlex
 
 from lib import OUR_AGENT, ROOT, SERVER, check, has, run, same, test, tool
 
-PAGE = ROOT + "/docs/cli.md"
+PAGE = ROOT + "/docs/reference/cli.md"
 PROGRAMS = {"trefoil": SERVER, "trefoil-agent": OUR_AGENT}
 INTRO = """\
 # Command reference
 
 This page lists every command of `trefoil` and `trefoil-agent`. It is generated from the same tables as `-h` and the
-manual pages. For how to connect to a server and write scripts, see [Using the CLI](using-the-cli.md).
+manual pages. For how to connect to a server and write scripts, see [Using the CLI](../operate/using-the-cli.md).
 
 - `trefoil`: [commands](#commands), [common flags](#common-flags), [exit codes](#exit-codes),
   [environment variables](#environment-variables)
@@ -76,13 +76,13 @@ def check_parses(name, *words):
 
 @test("help-page")
 def help_page(w):
-    """docs/cli.md is up to date. RECORD=1 rewrites it."""
+    """docs/reference/cli.md is up to date. RECORD=1 rewrites it."""
     text = page()
     if os.environ.get("RECORD"):
         with open(PAGE, "w") as f:
             f.write(text)
     with open(PAGE) as f:
-        check(f.read() == text, "docs/cli.md is out of date: run RECORD=1 tests/e2e/run help-page")
+        check(f.read() == text, "docs/reference/cli.md is out of date: run RECORD=1 tests/e2e/run help-page")
     anchors = [heading.lower().replace(" ", "-") for heading in re.findall(r"(?m)^## (.*)", text)]
     same("duplicate anchors", len(anchors), len(set(anchors)))
     same("broken links", set(re.findall(r"\]\(#(.*?)\)", text)) - set(anchors), set())

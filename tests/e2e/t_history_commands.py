@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`history`, `history show`, `history diff` and `entry show -at` (docs/history.md)."""
+"""`history`, `history show`, `history diff` and `entry show -at` (docs/use/history.md)."""
 import json
 import os
 import re

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`history undo` (docs/history.md)."""
+"""`history undo` (docs/use/history.md)."""
 import json
 import signal
 import time

@@ -164,8 +164,8 @@ def istio_silent(w):
 
 
 def recipe(mesh):
-    """Follows the kubectl commands of docs/integrations.md. -> the page's server blocks, for the test's API server"""
-    page, heading = PageText("docs/integrations.md"), "Get certificates from the server"
+    """Follows the kubectl commands of docs/use/integrations.md. -> the page's server blocks, for the test's API server"""
+    page, heading = PageText("docs/use/integrations.md"), "Get certificates from the server"
     block = page.samples[heading][0]
     with open(ROOT + "/" + page.path) as f:
         steps = f.read().split("### " + heading)[1].split("```hcl")[0]

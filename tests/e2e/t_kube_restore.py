@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Backups in Kubernetes and the restore after all volumes are lost, as docs/kubernetes-backup.md describes them."""
+"""Backups in Kubernetes and the restore after all volumes are lost, as docs/kubernetes/backup.md describes them."""
 import glob
 import json
 import os
@@ -14,7 +14,7 @@ from s3_mock import KEY, QUIET, REGION, SECRET, S3Mock
 from t_chart import CHART, rendered
 from t_kubernetes import overlay, start_agent
 
-PAGE = PageText("docs/kubernetes-backup.md")
+PAGE = PageText("docs/kubernetes/backup.md")
 RESTORE = "Restore after all volumes are lost"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_EC2_METADATA_DISABLED": "true"}
 

@@ -59,7 +59,7 @@ def applied(w):
         same("%s: %s%s" % (conf, out, err), status, 0)
 
 
-def shown(heading, page="docs/kubernetes.md"):
+def shown(heading, page="docs/kubernetes/install.md"):
     """The first sample under a heading of the page."""
     return PageText(page).samples[heading][0]
 
@@ -68,7 +68,7 @@ def overlay(w):
     """The overlay of the page, next to a clone, with another namespace. -> its directory"""
     os.makedirs(w.dir + "/own/trefoil")
     shutil.copytree(ROOT + "/deploy", w.dir + "/own/trefoil/deploy")
-    text = shown("Install with the manifests", "docs/kubernetes-manifests.md")
+    text = shown("Install with the manifests", "docs/kubernetes/manifests.md")
     text = text.replace("\nnamespace: spire\n", "\nnamespace: identity\n")
     return os.path.dirname(w.write("own/kustomization.yaml", text.replace("VERSION", VERSION)))
 

@@ -228,7 +228,7 @@ def quantile(times, part):
 def besieged(w, s, goes_on):
     """While siege.py holds its connections to `s`, a stock agent renews, admin commands succeed, and memory is bounded.
 
-    For docs/performance.md, this also prints how long the commands take at `s` and at an idle server.
+    For docs/reference/performance.md, this also prints how long the commands take at `s` and at an idle server.
     """
     seconds = float(os.environ.get("SIEGE_SECONDS", 30 if LONG else 5))
     token = s.call("Agent.CreateJoinToken", {"ttl": 600, "agent_id": {"trust_domain": TD, "path": "/node"}})["value"]

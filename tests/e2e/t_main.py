@@ -224,7 +224,7 @@ def agent_evicted(w):
 
 @test("entries-moved", cli=True)
 def entries_moved(w):
-    """The way from a SPIRE server to ours that docs/spire-compatibility.md names: entry show, deploy/entries.jq, entry create -data."""
+    """The way from a SPIRE server to ours that docs/reference/spire-compatibility.md names: entry show, deploy/entries.jq, entry create -data."""
     if run(["jq", "--version"])[0] != 0:
         raise Skip("no jq")
     old = w.server("old", binary=STOCK_SERVER).start()

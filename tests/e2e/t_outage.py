@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What agents do after an outage that is longer than agent_ttl. docs/agents-after-outage.md has the results.
+"""What agents do after an outage that is longer than agent_ttl. docs/incidents/agents-after-outage.md has the results.
 
 Each test runs one agent for each attestor through the same outage, so that they share the wait.
 """

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What a person types without reading, sees on a terminal, and breaks off (docs/using-the-cli.md)."""
+"""What a person types without reading, sees on a terminal, and breaks off (docs/operate/using-the-cli.md)."""
 import glob, pty, select
 
 from cluster import *

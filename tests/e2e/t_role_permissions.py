@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Each permission works through each command that the table in docs/roles.md names for it, and through no other."""
+"""Each permission works through each command that the table in docs/operate/roles.md names for it, and through no other."""
 import itertools
 import json
 import re
@@ -65,7 +65,7 @@ EXIT_CODES = {"diff": 3, "explain": 1, "federation refresh": 1}
 
 def manual():
     """Permission -> (its commands with the implied ones, required flags, optional flags)."""
-    with open(ROOT + "/docs/roles.md") as page:
+    with open(ROOT + "/docs/operate/roles.md") as page:
         rows = re.search(r"^\| `-allow`.*?\n.*?\n(.*?)\n\n", page.read(), re.S | re.M)[1].splitlines()
     cells = [[re.findall("`([^`:][^`]*)`", cell) for cell in row.split("|")[1:5]] for row in rows]
     table = {name: rest for (name,), *rest in cells}

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""One trust domain at several sites, as docs/multi-site.md describes: signers at a remote site, and nested clusters."""
+"""One trust domain at several sites, as docs/deploy/multi-site.md describes: signers at a remote site, and nested clusters."""
 import json
 
 from cluster import Cluster

@@ -236,7 +236,7 @@ def least_privilege(w):
     named = {(o["kind"], o["metadata"]["name"]): o for o in objects}
     same("the CSI driver's labels", named["CSIDriver", "csi.spiffe.io"]["metadata"]["labels"],
          {"security.openshift.io/csi-ephemeral-volume-profile": "restricted"})
-    # The agent uses a quarter of its limit for calls, and docs/agent.md promises 64 MiB.
+    # The agent uses a quarter of its limit for calls, and docs/deploy/agent.md promises 64 MiB.
     agent = named["DaemonSet", "spire-agent"]["spec"]["template"]["spec"]["containers"][0]
     check(int(agent["resources"]["limits"]["memory"].removesuffix("Mi")) >= 4 * 64, "the agent's limit is too low")
     server = named["StatefulSet", "trefoil"]["spec"]["template"]["spec"]["containers"][0]

@@ -289,7 +289,7 @@ def attestor(w):
     for flags in ["-check"], []:
         refused(s, flags, "1 agent attested by k8s_psat", "2090-01-01T12:30:00Z", "-without-attestors")
     s.edit('"join_token"', '"azure_imds"')
-    refused(s, ["-check", "-without-attestors"], "entries 8", "would not start", "azure_imds", "docs/plugins.md")
+    refused(s, ["-check", "-without-attestors"], "entries 8", "would not start", "azure_imds", "docs/use/plugins.md")
     s.edit('"azure_imds"', '"join_token"')
     check("aws_iid" not in s.move("-without-attestors"), "agents that only renew need no attestor")
     check(s.accepts(s.renew(s.callers["plain"], "later")), "and go on")

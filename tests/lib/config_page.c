@@ -50,7 +50,7 @@ static void put_page_link(const char *name, int len, struct buf *out)
 		assert_non_null(fgets(title, sizeof title, file));
 	while (strncmp(title, "# ", 2) != 0);
 	fclose(file);
-	buf_printf(out, "[%.*s](%.*s.md)", (int)strcspn(title + 2, "\n"), title + 2, len, name);
+	buf_printf(out, "[%.*s](../%.*s.md)", (int)strcspn(title + 2, "\n"), title + 2, len, name);
 }
 
 /* If `text` starts with the path of a page, in backticks or not, appends a link and returns its length; else 0. */

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Follows "Run a server in a container" of docs/container-image.md with a real container engine.
+# Follows "Run a server in a container" of docs/deploy/container-image.md with a real container engine.
 
 # Keeps Podman's images and containers in the check's directory.
 private_podman() {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks that docs/agent-config.md matches the tables of configuration keys. RECORD=1 rewrites the page. */
+/* Checks that docs/reference/agent-config.md matches the tables of configuration keys. RECORD=1 rewrites the page. */
 #include "lib/test.h"
 
 #include "config/agent.h"
@@ -9,13 +9,13 @@ static const char intro[] =
 	"# Agent configuration reference\n"
 	"\n"
 	"This page lists every key of the configuration file of `trefoil-agent`. The agent accepts the keys of SPIRE\n"
-	"Agent 1.13.3 with the same meanings and defaults. To set up an agent, see the [agent guide](agent.md).\n"
+	"Agent 1.13.3 with the same meanings and defaults. To set up an agent, see the [agent guide](../deploy/agent.md).\n"
 	"\n"
 	"`deploy/agent.conf` is a commented sample. The Debian package installs it in `/usr/share/trefoil`.\n"
 	"\n"
 	"## File format\n"
 	"\n"
-	"The file has the same [format as the server's](server-config.md#file-format): HCL or JSON, with durations\n"
+	"The file has the same [format as the server's](#file-format): HCL or JSON, with durations\n"
 	"such as `\"90s\"`. This is a minimal configuration:\n"
 	"\n"
 	"```hcl\n"
@@ -74,13 +74,13 @@ static const char plugins[] =
 	"NodeAttestor, and at least one WorkloadAttestor.\n"
 	"\n"
 	"The following plugins are built in. Those without a link have no keys of their own. Other NodeAttestors\n"
-	"and WorkloadAttestors, and all SVIDStores, run as [external plugins](plugins.md). The KeyManager cannot\n"
+	"and WorkloadAttestors, and all SVIDStores, run as [external plugins](../use/plugins.md). The KeyManager cannot\n"
 	"be an external plugin.\n";
 
 TEST(the_agent_configuration_page_matches_the_tables)
 {
 	config_page_check(&(struct config_page){
-		.path = "docs/agent-config.md",
+		.path = "docs/reference/agent-config.md",
 		.unit = "agent_config_page",
 		.intro = intro,
 		.plugins = plugins,

@@ -116,7 +116,8 @@ TEST(status_without_backups_has_one_line_and_no_warning)
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__BackupOverview *overview = new_overview(arena);
 
-	shows(arena, overview, "Backup           : no node has a backup block (see docs/backup-restore.md)\n\nNAME ");
+	shows(arena, overview,
+	      "Backup           : no node has a backup block (see docs/operate/backup-restore.md)\n\nNAME ");
 	assert_null(strstr(printed(print_text, arena, overview), "BACKUP"));
 	assert_null(strstr(printed(print_json, arena, overview), "backup"));
 	CHECK_STR(codes(arena, overview), "");

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks that docs/server-config.md matches the tables of configuration keys. RECORD=1 rewrites the page. */
+/* Checks that docs/reference/server-config.md matches the tables of configuration keys. RECORD=1 rewrites the page. */
 #include "lib/test.h"
 
 #include "lib/config_page.h"
@@ -59,9 +59,9 @@ static const char intro[] =
 	"\n"
 	"## Apply a change\n"
 	"\n"
-	"A [reload](service.md#reload-the-configuration) applies `log_level`, both `admin_ids` lists and the\n"
+	"A [reload](../operate/service.md#reload-the-configuration) applies `log_level`, both `admin_ids` lists and the\n"
 	"`history` block.\n"
-	"**Every other key needs a [restart](service.md#restart-a-node).** In a cluster, each node has its own file.\n"
+	"**Every other key needs a [restart](../operate/service.md#restart-a-node).** In a cluster, each node has its own file.\n"
 	"\n"
 	"The following can change while the server runs:\n"
 	"\n"
@@ -75,7 +75,7 @@ static const char intro[] =
 	"| The files in `telemetry.Prometheus.tls` | Reloaded when they change. |\n"
 	"| The files of UpstreamAuthority `disk` | Reloaded each time the upstream CA signs a new CA. |\n"
 	"\n"
-	"For signals and the systemd unit, see the [service guide](service.md).\n";
+	"For signals and the systemd unit, see the [service guide](../operate/service.md).\n";
 
 static const char plugins[] =
 	"Each plugin is a block `TYPE \"NAME\" { ... }` inside `plugins`. The plugin's own keys go in its `plugin_data`\n"
@@ -83,12 +83,12 @@ static const char plugins[] =
 	"UpstreamAuthority. It needs no DataStore, because it keeps its state in `data_dir`.\n"
 	"\n"
 	"The following plugins are built in. Those without a link have no keys of their own. SPIRE's other plugins\n"
-	"run as [external plugins](plugins.md).\n";
+	"run as [external plugins](../use/plugins.md).\n";
 
 TEST(the_page_of_configuration_keys_is_the_table)
 {
 	config_page_check(&(struct config_page){
-		.path = "docs/server-config.md",
+		.path = "docs/reference/server-config.md",
 		.unit = "config_page",
 		.intro = intro,
 		.plugins = plugins,

@@ -1,4 +1,4 @@
-# docs/helm.md in Trefoil's manual describes each value, with examples.
+# docs/kubernetes/helm.md in Trefoil's manual describes each value, with examples.
 
 # Required, such as example.org. You cannot change it after the installation.
 trustDomain: ""

@@ -1,5 +1,5 @@
 # Values that make the chart `spire` from helm-charts-hardened run a Trefoil cluster of three servers.
-# They also need the post-renderer in this directory. See docs/kubernetes-manifests.md.
+# They also need the post-renderer in this directory. See docs/kubernetes/manifests.md.
 spire-server:
   image:
     registry: "" # Set this to your registry.

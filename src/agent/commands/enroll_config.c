@@ -119,7 +119,7 @@ static const char *generate(const struct enrollment *e)
 
 	buf_printf(
 		&text,
-		"# docs/agent-config.md describes every key. After a change, restart the agent.\n"
+		"# docs/reference/agent-config.md describes every key. After a change, restart the agent.\n"
 		"\n"
 		"agent {\n"
 		"  trust_domain    = %s\n"

@@ -72,9 +72,9 @@ static void check_rotation(struct arena *arena, const Pb__Authorities *all, bool
 		/* Members may still sign below a tainted root, so its revocation is left to the procedure. */
 		problem.remedy = orphaned > 0 ? "Finish the revocation; `" NAME " status -all` shows the commands."
 				 : old > 0    ? "Finish your manual rotation, or run `" NAME
-					     " ca rotate` (docs/ca-rotation.md)."
+					     " ca rotate` (docs/operate/ca-rotation.md)."
 				 : is_nested ? "Finish the rotation on the upstream server."
-					     : "Finish the rotation of the upstream CA (docs/upstream-ca.md).";
+					     : "Finish the rotation of the upstream CA (docs/deploy/upstream-ca.md).";
 	} else {
 		return;
 	}

@@ -223,7 +223,8 @@ static const char *no_quorum_remedy(const Pb__ClusterStatus *status)
 		return "A majority of the voters answers, so no recovery is needed. Repair their problems and the "
 		       "network between them, or wait for the election to end.";
 	return "Start the voters that are down. If they are running, repair the network between them and this node. "
-	       "Only if they are permanently lost, run `" NAME " cluster recover` (docs/disaster-recovery.md).";
+	       "Only if they are permanently lost, run `" NAME
+	       " cluster recover` (docs/incidents/disaster-recovery.md).";
 }
 
 /* This problem comes first, because a small screen shows only the first problems. */
@@ -276,7 +277,7 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_r
 		    cluster_write_remedy(arena, status, "Add a third member: run `" NAME " cluster token`."),
 		    "a cluster of two voters cannot survive a failure");
 	if (has_mixed_versions(status))
-		add(&findings, ADVICE, "mixed_versions", "Finish the upgrade (docs/upgrade.md).",
+		add(&findings, ADVICE, "mixed_versions", "Finish the upgrade (docs/operate/upgrade.md).",
 		    "the members run different versions");
 	strays_add_problems(arena, status);
 	if (!status->quorum)

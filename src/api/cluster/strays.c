@@ -69,7 +69,7 @@ Pb__ClusterProblem *strays_note(struct arena *arena, Pb__StrayAuthority *const *
 		strings_join(arena, note->members, note->n_members, ", "), n,
 		n == 1 ? "authority, which is" : "authorities, which are", go_time_rfc3339(last_s, when));
 	note->remedy = "No action is needed, unless a disk or its keys were stolen "
-		       "(docs/ca-rotation.md#revoke-the-keys-of-a-former-member).";
+		       "(docs/operate/ca-rotation.md#revoke-the-keys-of-a-former-member).";
 	return note;
 }
 

@@ -101,7 +101,7 @@ static enum code issue_and_write(struct cli *cli, struct creation *c, struct err
 	file_access_warn(path_of(cli, c, "node/ca.key"), FILE_SECRET); /* some file systems ignore modes */
 	if (c->intermediate.facts.not_after_s == c->root.facts.not_after_s)
 		terminal_say("Warning: the intermediate CA expires together with the root CA; replace the root before "
-			     "then (docs/upstream-ca.md)");
+			     "then (docs/deploy/upstream-ca.md)");
 	return CODE_OK;
 }
 
@@ -202,7 +202,7 @@ static void print_result(const struct cli *cli, const struct creation *c)
 	printf("For each node    : %s (ca.crt, ca.key, root.crt)\n", printable(path_of(cli, c, "node")));
 	if (c->is_init)
 		printf("For each agent   : %s\n", printable(path_of(cli, c, "agent/bundle.pem")));
-	printf("\nNext steps (docs/upstream-ca.md):\n"
+	printf("\nNext steps (docs/deploy/upstream-ca.md):\n"
 	       "1. Copy the node files to each node:\n\n    scp %s/* root@NODE:" INSTALLED "/\n\n",
 	       printable(setup_shell_word(cli->arena, path_of(cli, c, "node"))));
 	if (c->is_init)

@@ -47,7 +47,7 @@ const char *backup_describe(const Pb__BackupOverview *overview, struct arena *ar
 		return arena_printf(arena, "unknown: no report from %s", buf_text(&names));
 	if (overview->n_blocks > 0)
 		return "no backup has succeeded yet";
-	return "no node has a backup block (see docs/backup-restore.md)";
+	return "no node has a backup block (see docs/operate/backup-restore.md)";
 }
 
 /* --- the table --- */

@@ -282,7 +282,7 @@ void restore_warn_other_cluster(const struct snapshot_file *file)
 		     "agents, so the snapshot's agents get no access to this cluster.\n"
 		     "To recover a lost cluster with its keys and agents, restore offline instead, on a machine where "
 		     "no server runs: `" NAME " init -restore BACKUP -identity KEY`. See \"Restore from a "
-		     "backup\" in docs/disaster-recovery.md",
+		     "backup\" in docs/incidents/disaster-recovery.md",
 		     id[0] != '\0' ? "cluster, " : "server", printable(id));
 }
 

@@ -390,7 +390,7 @@ static void print_next_steps(const struct rebuild *r)
 		       " bundle show`.\n",
 		       ++step);
 	printf("  %u. Help the agents that must attest again, for example because their SVID has expired "
-	       "(docs/agents-after-outage.md).\n",
+	       "(docs/incidents/agents-after-outage.md).\n",
 	       ++step);
 	if (config != NULL ? config->cluster.enabled && !is_pod : r->file->authorities.n_members > 0)
 		printf("  %u. Join the other nodes, with empty data directories and a token from `" NAME

@@ -162,7 +162,7 @@ static void check_settings(struct assessment *a, const Pb__NodeFacts *facts)
 		check_setting(a, facts->shared_settings[i]);
 }
 
-/* The table of docs/sizing.md. The kernel and the unit's MemoryMax take a part of a machine's memory. */
+/* The table of docs/deploy/sizing.md. The kernel and the unit's MemoryMax take a part of a machine's memory. */
 static void check_resources(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	static const struct {
@@ -217,7 +217,7 @@ static void check_upstream(struct assessment *a, const Pb__NodeFacts *facts)
 		if (a->evidence->members[i]->facts != NULL &&
 		    a->evidence->members[i]->facts->upstream_authority[0] != '\0')
 			remedy =
-				"Give this node the other members' upstream CA (docs/settings.md), and rotate the CAs.";
+				"Give this node the other members' upstream CA (docs/operate/settings.md), and rotate the CAs.";
 	if (facts->upstream_authority[0] == '\0')
 		WARN(a, remedy,
 		     "there is no upstream CA, so a copy of the trust bundle, or a backup, is outdated within %s",
@@ -340,70 +340,70 @@ static void check_metrics(struct assessment *a, const Pb__NodeFacts *facts)
 
 /* clang-format off */
 const struct checklist_item checklist[] = {
-	{ "health", "The status reports no other problem", "health.md#problems", "*" },
-	{ "reports", "Every member reports its settings", "troubleshooting.md#create-a-support-bundle",
+	{ "health", "The status reports no other problem", "reference/health.md#problems", "*" },
+	{ "reports", "Every member reports its settings", "incidents/troubleshooting.md#create-a-support-bundle",
 	  .check_cluster = check_reports },
-	{ "voters", "The cluster has three or five voters", "cluster.md", "two_voters", check_voters },
-	{ "failure-domains", "No address or zone has too many voters", "autopilot.md", "zone_majority",
+	{ "voters", "The cluster has three or five voters", "deploy/cluster.md", "two_voters", check_voters },
+	{ "failure-domains", "No address or zone has too many voters", "operate/autopilot.md", "zone_majority",
 	  check_failure_domains },
-	{ "versions", "All members run the same version", "upgrade.md",
+	{ "versions", "All members run the same version", "operate/upgrade.md",
 	  "mixed_versions old_version autopilot_inactive" },
-	{ "settings", "Shared settings are equal on all members", "settings.md",
+	{ "settings", "Shared settings are equal on all members", "operate/settings.md",
 	  "autopilot_settings_differ settings_overridden settings_pending upstream_root_differs",
 	  .check_member = check_settings },
-	{ "resources", "The nodes have enough CPU, memory and disk", "sizing.md", "disk_low",
+	{ "resources", "The nodes have enough CPU, memory and disk", "deploy/sizing.md", "disk_low",
 	  .check_member = check_resources },
-	{ "clocks", "The members' clocks agree", "health.md#other-problems-and-advice", "clock_skew ca_not_yet_valid" },
-	{ "supervisor", "A supervisor restarts the server", "service.md", .check_member = check_supervisor },
-	{ "first-start", "No file of the first start is left", "production-checklist.md#cluster",
+	{ "clocks", "The members' clocks agree", "reference/health.md#other-problems-and-advice", "clock_skew ca_not_yet_valid" },
+	{ "supervisor", "A supervisor restarts the server", "operate/service.md", .check_member = check_supervisor },
+	{ "first-start", "No file of the first start is left", "deploy/production-checklist.md#cluster",
 	  .check_member = check_first_start },
-	{ "ntp", "NTP runs on all nodes and agents' machines", "production-checklist.md#cluster" },
-	{ "agent-address", "Agents can reach every node", "cluster.md" },
-	{ "known-members", "A second -bootstrap would be refused", "server-config.md#cluster" },
-	{ "spare", "You have decided whether to keep a spare", "autopilot.md" },
+	{ "ntp", "NTP runs on all nodes and agents' machines", "deploy/production-checklist.md#cluster" },
+	{ "agent-address", "Agents can reach every node", "deploy/cluster.md" },
+	{ "known-members", "A second -bootstrap would be refused", "reference/server-config.md#cluster" },
+	{ "spare", "You have decided whether to keep a spare", "operate/autopilot.md" },
 
-	{ "upstream-ca", "The nodes use an upstream CA", "upstream-ca.md", .check_member = check_upstream },
-	{ "ca-expiry", "No CA is about to expire", "ca-rotation.md", "ca_expires upstream_ca_expires",
+	{ "upstream-ca", "The nodes use an upstream CA", "deploy/upstream-ca.md", .check_member = check_upstream },
+	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md", "ca_expires upstream_ca_expires",
 	  check_ca_expiry },
-	{ "key-manager", "The keys survive a restart", "key-storage.md", .check_member = check_key_manager },
-	{ "lifetimes", "SVID lifetimes fit the CA's lifetime", "server-config.md#server",
+	{ "key-manager", "The keys survive a restart", "deploy/key-storage.md", .check_member = check_key_manager },
+	{ "lifetimes", "SVID lifetimes fit the CA's lifetime", "reference/server-config.md#server",
 	  .check_member = check_lifetimes },
-	{ "root-key", "The root key is offline, in two places", "upstream-ca.md" },
-	{ "agent-ttl", "agent_ttl covers the longest outage", "agents-after-outage.md" },
+	{ "root-key", "The root key is offline, in two places", "deploy/upstream-ca.md" },
+	{ "agent-ttl", "agent_ttl covers the longest outage", "incidents/agents-after-outage.md" },
 	{ "max-staleness", "max_staleness and fail_closed fit your needs", "architecture.md#without-quorum" },
 
-	{ "key-encryption", "The CA keys are encrypted, or in an HSM or KMS", "key-storage.md",
+	{ "key-encryption", "The CA keys are encrypted, or in an HSM or KMS", "deploy/key-storage.md",
 	  .check_member = check_key_encryption },
-	{ "socket", "The API socket is closed to other users", "access-control.md", .check_member = check_socket },
-	{ "signer-permissions", "Signers cannot create administrators", "multi-site.md",
+	{ "socket", "The API socket is closed to other users", "operate/access-control.md", .check_member = check_socket },
+	{ "signer-permissions", "Signers cannot create administrators", "deploy/multi-site.md",
 	  .check_member = check_signer_permissions },
-	{ "audit-log", "The audit log is on, with its hash chain", "audit-log.md", .check_member = check_audit_log },
-	{ "debug-flags", "Core dumps and fault injection are off", "service.md", .check_member = check_debug_flags },
-	{ "plugin-checksums", "Each external plugin has a checksum", "plugins.md",
+	{ "audit-log", "The audit log is on, with its hash chain", "operate/audit-log.md", .check_member = check_audit_log },
+	{ "debug-flags", "Core dumps and fault injection are off", "operate/service.md", .check_member = check_debug_flags },
+	{ "plugin-checksums", "Each external plugin has a checksum", "use/plugins.md",
 	  .check_member = check_plugin_checksums },
-	{ "firewall", "A firewall restricts the ports", "cluster.md#1-open-the-ports" },
-	{ "node-access", "Only administrators have root on the nodes", "security-model.md" },
-	{ "administrators", "You have reviewed logins and admin entries", "access-control.md" },
-	{ "agent-bootstrap", "No agent uses insecure_bootstrap", "agent.md" },
+	{ "firewall", "A firewall restricts the ports", "deploy/cluster.md#1-open-the-ports" },
+	{ "node-access", "Only administrators have root on the nodes", "reference/security-model.md" },
+	{ "administrators", "You have reviewed logins and admin entries", "operate/access-control.md" },
+	{ "agent-bootstrap", "No agent uses insecure_bootstrap", "deploy/agent.md" },
 
-	{ "backups", "Backups are scheduled, recent and usable", "backup-restore.md#schedule-backups",
+	{ "backups", "Backups are scheduled, recent and usable", "operate/backup-restore.md#schedule-backups",
 	  "backup_failing backup_warning backup_old backup_unusable", .check_member = check_backups },
-	{ "backup-location", "Backups are not only on the data disk", "backup-restore.md#schedule-backups",
+	{ "backup-location", "Backups are not only on the data disk", "operate/backup-restore.md#schedule-backups",
 	  .check_member = check_backup_location },
-	{ "backup-storage", "Backups are off the cluster's machines", "backup-restore.md#schedule-backups" },
-	{ "backup-key", "Two verified copies of the backup key exist", "backup-restore.md#verify-a-backup" },
-	{ "other-copies", "You have copies of what a backup lacks", "production-checklist.md#backups" },
-	{ "restore-time", "You can restore while a backup is usable", "backup-restore.md#how-old-a-backup-may-be" },
-	{ "volume-snapshots", "You do not rely on volume snapshots", "disaster-recovery.md" },
+	{ "backup-storage", "Backups are off the cluster's machines", "operate/backup-restore.md#schedule-backups" },
+	{ "backup-key", "Two verified copies of the backup key exist", "operate/backup-restore.md#verify-a-backup" },
+	{ "other-copies", "You have copies of what a backup lacks", "deploy/production-checklist.md#backups" },
+	{ "restore-time", "You can restore while a backup is usable", "operate/backup-restore.md#how-old-a-backup-may-be" },
+	{ "volume-snapshots", "You do not rely on volume snapshots", "incidents/disaster-recovery.md" },
 
-	{ "metrics", "The metrics of every node are collected", "monitoring.md#collect-metrics",
+	{ "metrics", "The metrics of every node are collected", "operate/monitoring.md#collect-metrics",
 	  .check_member = check_metrics },
-	{ "alerts", "The alerts are loaded, and reach somebody", "monitoring.md#install-the-alert-rules" },
-	{ "logs", "Logs are collected on another machine", "audit-log.md" },
+	{ "alerts", "The alerts are loaded, and reach somebody", "operate/monitoring.md#install-the-alert-rules" },
+	{ "logs", "Logs are collected on another machine", "operate/audit-log.md" },
 
-	{ "drills", "You have run a failover and a restore drill", "drills.md" },
-	{ "practice", "You have replaced a node, and upgraded", "replace-node.md" },
-	{ "on-call", "The people on call need no SVID", "disaster-recovery.md" },
+	{ "drills", "You have run a failover and a restore drill", "operate/drills.md" },
+	{ "practice", "You have replaced a node, and upgraded", "incidents/replace-node.md" },
+	{ "on-call", "The people on call need no SVID", "incidents/disaster-recovery.md" },
 };
 /* clang-format on */
 

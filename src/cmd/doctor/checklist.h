@@ -6,7 +6,7 @@
 #include "config/config.h"
 #include "diagnostics.pb-c.h"
 
-/* The items of docs/production-checklist.md, and their evaluation. Nothing here calls a server or prints. */
+/* The items of docs/deploy/production-checklist.md, and their evaluation. Nothing here calls a server or prints. */
 
 /* In the order of severity. */
 enum result { RESULT_OK, RESULT_SKIPPED, RESULT_UNKNOWN, RESULT_WARNING, RESULT_FAILURE, RESULTS };

@@ -169,7 +169,7 @@ static enum code add_readme(struct support_bundle *bundle, struct err *err)
 		   "Support bundle, written by " NAME " " VERSION " at %s.\n\n"
 		   "Secrets are replaced by " REDACTED ", and join tokens by the start of their SHA-256.\n"
 		   "The files still contain host names, addresses, paths and SPIFFE IDs.\n"
-		   "docs/troubleshooting.md describes each file.\n",
+		   "docs/incidents/troubleshooting.md describes each file.\n",
 		   go_time_rfc3339(bundle->time_s, time));
 	if (bundle->notes.len > 0)
 		buf_printf(&text, "\nMissing or incomplete:\n%s", buf_text(&bundle->notes));

@@ -9,7 +9,7 @@
 #include "types.pb-c.h"
 
 /* Reads the input of `diff`, `apply` and initial_entries: the entries and federation relationships that should exist.
- * docs/input-files.md describes the formats. Reading blocks the calling thread. */
+ * docs/reference/file-formats.md describes the formats. Reading blocks the calling thread. */
 
 struct desired_input {
 	struct strings paths; /* files, folders, and "-" for standard input */

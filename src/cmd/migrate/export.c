@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `export spire` (docs/migrate-from-spire.md). A datastore has its name only when it is whole. */
+/* `export spire` (docs/deploy/migrate-from-spire.md). A datastore has its name only when it is whole. */
 #include "takeover/export.h"
 
 #include "base/file.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `import spire` (docs/migrate-from-spire.md). All that can be refused is, before the first byte is written. */
+/* `import spire` (docs/deploy/migrate-from-spire.md). All that can be refused is, before the first byte is written. */
 #include "authority/slots.h"
 #include "base/gotime.h"
 #include "base/io_source.h"
@@ -157,7 +157,7 @@ static enum code judge_preflight(const struct import_report *report, struct err 
 static enum code judge(const struct import_options *o, const struct import_report *report, struct err *err)
 {
 	static const char *const missing =
-		"configure the attestor, or build it as an external plugin (docs/plugins.md)";
+		"configure the attestor, or build it as an external plugin (docs/use/plugins.md)";
 	const struct stranded *stranded = report->import.survey.stranded;
 
 	if (report->import.succession.by == SUCCESSION_NONE && !o->without_keys)

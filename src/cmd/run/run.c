@@ -218,7 +218,7 @@ static void warn_of_datastore(const struct config *config)
 {
 	if (config->datastore_path != NULL && access(config->datastore_path, F_OK) == 0 && !import_was_done(config->data_dir))
 		log_warn("Found a SPIRE datastore that has not been imported and is ignored; import it with `" NAME
-			 " import spire` (docs/migrate-from-spire.md) or remove the file",
+			 " import spire` (docs/deploy/migrate-from-spire.md) or remove the file",
 			 KV("path", config->datastore_path));
 }
 

@@ -140,7 +140,7 @@ static enum code check_same_upstream(const struct config *config, const struct j
 			err, CODE_INVALID_ARGUMENT,
 			"%s has UpstreamAuthority \"%s\" in its own configuration file, and without it this node "
 			"would add a root to the trust bundle; run `" NAME " settings import` on %s, or give this "
-			"node the same plugin (docs/settings.md)",
+			"node the same plugin (docs/operate/settings.md)",
 			offer->member, theirs->upstream, offer->member);
 	roots = settings_upstream_roots(config, arena);
 	if (config->upstream != NULL && roots[0] != '\0' && theirs->upstream_roots[0] != '\0' &&

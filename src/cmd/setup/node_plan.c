@@ -415,7 +415,7 @@ static enum code check_not_emptied(const struct node_plan *plan, const struct un
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "this machine was a member of a cluster, but %s has no data; if the cluster still has other "
-		       "members, see docs/replace-node.md; to create a new cluster, run `%s` first",
+		       "members, see docs/incidents/replace-node.md; to create a new cluster, run `%s` first",
 		       plan->config.data_dir, node_reset_command(plan));
 }
 

@@ -270,7 +270,7 @@ static void warn_of_settings(const struct restore *r, const Pb__SnapshotHead *he
 		if (block->s3 != NULL && block->s3->access_key_id == NULL && r->has_aws_keys)
 			terminal_say(
 				"Warning: the service does not get this shell's AWS keys. For its backups, put them "
-				"into " SETTINGS_ENVIRONMENT " on every node (docs/backup-restore.md)");
+				"into " SETTINGS_ENVIRONMENT " on every node (docs/operate/backup-restore.md)");
 	}
 }
 
@@ -392,7 +392,7 @@ void node_restore_print(const struct node_restored *restored)
 
 	if (restored->deadline_s == RESTORE_NEW_CA)
 		printf("\nThe cluster has a new CA, so agents need a new token or bundle "
-		       "(docs/agents-after-outage.md).\n");
+		       "(docs/incidents/agents-after-outage.md).\n");
 	else if (restored->deadline_s == RESTORE_NO_DEADLINE)
 		printf("\nNo agent that was online at the time of the backup depends on a token.\n");
 	else

@@ -6,6 +6,6 @@
  * know yet whether the node has other members to copy from. */
 #define DAMAGE_REMEDY                                                                                                  \
 	"remove this node from the cluster and rejoin it with an empty data directory; for a single server, restore "  \
-	"a backup (docs/disaster-recovery.md)"
+	"a backup (docs/incidents/disaster-recovery.md)"
 
 #endif

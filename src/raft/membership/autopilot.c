@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The decisions of the autopilot (docs/autopilot.md). A swap has three steps, and any leader can continue it:
+/* The decisions of the autopilot (docs/operate/autopilot.md). A swap has three steps, and any leader can continue it:
  *
  *   1. STEP_PLAN        the old voter is marked as a spare, and its successor's row names it in `replaces`
  *   2. STEP_TAKE_VOTE   the old voter loses its vote, but only while the successor works

@@ -11,7 +11,7 @@ nothing during `helm template`, and `helm rollback` renders no templates, so the
     {{- $wanted := get $.Values $name -}}
     {{- if and $wanted $installed (ne $wanted $installed) -}}
       {{- fail (printf (print "%s cannot change from %q to %q: set %s=%s. To start over in this namespace, follow "
-            "\"Uninstall\" in docs/kubernetes-operations.md") $name $installed $wanted $name $installed) -}}
+            "\"Uninstall\" in docs/kubernetes/operations.md") $name $installed $wanted $name $installed) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
@@ -27,7 +27,7 @@ nothing during `helm template`, and `helm rollback` renders no templates, so the
     {{- range $name, $value := $installed -}}
       {{- if ne $value (get $server.storage $name) -}}
         {{- fail (printf (print "server.storage.%s cannot change from %q to %q in an existing StatefulSet: keep the "
-              "value, or follow \"Change the storage\" in docs/kubernetes-operations.md")
+              "value, or follow \"Change the storage\" in docs/kubernetes/operations.md")
               $name $value (get $server.storage $name)) -}}
       {{- end -}}
     {{- end -}}
@@ -58,7 +58,7 @@ nothing during `helm template`, and `helm rollback` renders no templates, so the
     {{- $quorum := add1 (div $members 2) -}}
     {{- if lt $staying $quorum -}}
       {{- fail (printf (print "server.replicas=%d would keep %d of the cluster's %d members, but the quorum is %d: "
-            "keep more replicas, and see \"Scale the servers\" in docs/kubernetes-operations.md")
+            "keep more replicas, and see \"Scale the servers\" in docs/kubernetes/operations.md")
             $replicas $staying $members $quorum) -}}
     {{- else if lt (sub $staying (len $notReady)) $quorum -}}
       {{- fail (printf "server.replicas=%d would leave no quorum: first repair %s, which %s not ready"
