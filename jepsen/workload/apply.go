@@ -32,7 +32,8 @@ var setNames = []string{"a", "ab", "b"} // "a" must not own the entries of "ab"
 
 // applies runs the commands `apply -prune` and `history undo` concurrently on a few sets, and reads the sets meanwhile.
 // Half of the commands use a node's socket. The others use the API ports, where the CLI retries at the next node.
-// apply_check.go has the rules.
+// One command in eight gets SIGKILL or SIGINT. The workload does not test the pruning of the history, or plans that are
+// written in parts. apply_check.go has the rules.
 type applies struct {
 	cluster *cluster.Cluster
 	sets    []*entrySet

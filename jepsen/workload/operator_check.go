@@ -2,6 +2,21 @@
 
 package workload
 
+// The checker of the workloads `operator` and `remedies`. Each round injects one fault, runs commands through the CLI,
+// heals the fault, and restores the number of voters. These rules must hold:
+//
+//   - After each command, every healthy voter and spare acknowledges a write. mayLoseQuorum has the only exception.
+//   - A refused command changes no member and no role. A successful command has its effect.
+//   - A transfer to a voter that the status reports as faulty is refused. `ca rotate` does not advise stopping a voter
+//     that the quorum needs.
+//   - The cluster accepts a remedy's command, unless the state has changed. The remedies remove a lost member. None asks
+//     to stop or remove a healthy member, or advises a recovery after another member has reported a leader.
+//   - A workload always has a valid X509-SVID. It gets a new one after each fault, and during each fault other than a
+//     partition.
+//   - After each round, all members are up. At the end, no node reports a problem other than slowness or packet loss.
+//
+// The rules wait 45 s or more for each condition, so they also hold on a busy machine.
+
 import (
 	"fmt"
 	"slices"

@@ -1,5 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The part "scale" of bench: a large fleet of simulated agents, with ten entries each."""
+"""The part "scale" of bench: a large fleet of simulated agents, with ten entries each.
+
+With a low open file limit, signers join the three voters to hold the connections. Each member then chooses its
+intervals as if it held a third of the agents, so that the total load equals that of three nodes.
+
+The timed admin commands are `status`, `entry create`, `entry show -parentID`, `entry count`, `entry delete`,
+`agent show` and `agent count`.
+"""
 import os
 import statistics
 import sys
