@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The server's commands, sorted by words, and their help. -h, trefoil(1) and docs/reference/cli.md are printed from these tables.
- * After a change, record the page again: RECORD=1 tests/e2e/run help-page */
+/* The server's commands, sorted by words, and their help. -h, trefoil(1) and docs/reference/cli.md are printed from
+ * these tables. After a change, record the page again: RECORD=1 tests/e2e/run help-page */
 #include "cli/command.h"
 #include "cmd/commands.h"
 #include "cmd/run/run_flags.h"
@@ -528,11 +528,13 @@ static const struct command commands[] = {
 	{ "snapshot restore", "Restores a backup or snapshot file into a running or new cluster", &cmd_snapshot_restore,
 	  .ours = true,
 	  .description =
-		  "On a voter of a running cluster, replaces the entries, the federation relationships and the "
-		  "bundles that the server does not fetch with those in FILE; this restores no keys or agents, "
-		  "and asks for confirmation only on a terminal. With -config, it instead restores the whole "
-		  "state and the keys offline, as `trefoil init -restore` does, and FILE may be `latest` or a "
-		  "location from `snapshot list`. With only -dataDir, it restores the state offline without the keys.",
+		  "Restores FILE in one of three ways, depending on the flags.\n"
+		  "- Into a running cluster (the default). Run the command on a voter. It replaces the entries, the "
+		  "federation relationships and the bundles that the server does not fetch. It restores no keys or "
+		  "agents, and asks for confirmation only on a terminal.\n"
+		  "- Offline, with -config. It restores the whole state and the keys, as `trefoil init -restore` "
+		  "does. FILE may be `latest` or a location from `snapshot list`.\n"
+		  "- Offline, with only -dataDir. It restores the state without the keys.",
 	  .examples = "# Restore a server that has its own configuration\n"
 		      "snapshot restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
 		      "# Show what would change in the running cluster\n"
@@ -603,6 +605,18 @@ static const struct command commands[] = {
 			 "entry. Without -write, the command prints the SVID, its private key and the trust bundle.",
 	  .examples = "# Write credentials for remote administration into an existing directory\n"
 		      "x509 mint -spiffeID spiffe://example.org/admin -ttl 1h -write ./admin" },
+	{ 0 },
+};
+
+/* The test help-tasks checks that each command is in exactly one row. */
+static const struct term tasks[] = {
+	{ "Set up and run a node", "init join reload reset restart run validate" },
+	{ "Register agents and workloads", "agent apply diff entry history jwt token x509" },
+	{ "Monitor and troubleshoot", "bench console debug doctor explain healthcheck logger status" },
+	{ "Operate and back up the cluster", "cluster drill settings snapshot" },
+	{ "Manage CAs and trust", "bundle ca federation localauthority upstreamauthority" },
+	{ "Control access", "context login logout role" },
+	{ "Migrate", "export import" },
 	{ 0 },
 };
 
@@ -720,9 +734,12 @@ static const struct program program = {
 		"status\n"
 		"agent token -name web1\n"
 		"entry create -parentID spiffe://example.org/host/web1 -spiffeID spiffe://example.org/web -selector "
-		"unix:uid:1000",
+		"unix:uid:1000\n"
+		"# Turn on backups, which are off by default\n"
+		"snapshot schedule /var/backups/trefoil -identity backup.key",
 	.commands = commands,
 	.groups = groups,
+	.tasks = tasks,
 	.exit_codes = exit_codes,
 	.environment = environment,
 	.files = files,

@@ -157,8 +157,16 @@ static const char *group_summary(const struct line *line, const char *group, con
 	return NULL;
 }
 
-/* The names in a group, each once, as the table is sorted; what a command does beside its name. */
-static void list_children(const struct line *line, const char *group)
+static bool has_word(const char *words, const char *word)
+{
+	for (const char *at = words; (at = strstr(at, word)) != NULL; at++)
+		if ((at == words || at[-1] == ' ') && strcspn(at, " ") == strlen(word))
+			return true;
+	return false;
+}
+
+/* Prints each name in a group with its summary, in the table's order. `only` lists the names to print, or is NULL. */
+static void list_children(const struct line *line, const char *group, const char *only)
 {
 	char child[64], last[64] = "";
 	int width = 0;
@@ -168,6 +176,8 @@ static void list_children(const struct line *line, const char *group)
 			width = (int)strlen(child);
 	for (const struct command *command = line->commands; command->words != NULL; command++) {
 		if (!child_of(line, command, group, child) || strcmp(child, last) == 0)
+			continue;
+		if (only != NULL && !has_word(only, child))
 			continue;
 		if (is_leaf(command, group, child))
 			fprintf(stderr, "    %-*s    %s\n", width, child, command->summary);
@@ -185,6 +195,19 @@ static void point_to_help(const struct line *line)
 		line->words[0] != '\0' ? " " : "");
 }
 
+static void list_commands(const struct line *line)
+{
+	if (line->spire || line->about->tasks == NULL) {
+		fputs("\nAvailable commands are:\n", stderr);
+		list_children(line, "", NULL);
+		return;
+	}
+	for (const struct term *task = line->about->tasks; task->name != NULL; task++) {
+		fprintf(stderr, "\n%s:\n", task->name);
+		list_children(line, "", task->text);
+	}
+}
+
 /* After an unknown command, the introduction would only hide the error. */
 static void top_help(const struct line *line)
 {
@@ -199,9 +222,8 @@ static void top_help(const struct line *line)
 		help_put_examples(&after, "  ", line->program, line->about->examples, HELP_COLUMNS);
 		buf_put(&after, '\n');
 	}
-	fprintf(stderr, "%sUsage: %s [--version] [--help] <command> [<args>]\n\nAvailable commands are:\n",
-		buf_text(&before), line->program);
-	list_children(line, "");
+	fprintf(stderr, "%sUsage: %s [--version] [--help] <command> [<args>]\n", buf_text(&before), line->program);
+	list_commands(line);
 	fprintf(stderr, "\n%s", buf_text(&after));
 	if (!line->spire)
 		point_to_help(line);
@@ -218,7 +240,7 @@ static void spire_group_help(const struct line *line, const char *group)
 		if (child_of(line, command, group, child) && is_leaf(command, group, child) && command->client != NULL)
 			flags_usage(&command->client->flags, stderr);
 	fprintf(stderr, "This command is accessed by using one of the subcommands below.\n\nSubcommands:\n");
-	list_children(line, group);
+	list_children(line, group, NULL);
 }
 
 static void group_help(const struct line *line, const char *group)
@@ -232,7 +254,7 @@ static void group_help(const struct line *line, const char *group)
 	if (summary != NULL)
 		fprintf(stderr, "%s.\n\n", summary);
 	fprintf(stderr, "Usage: %s %s <command> [flags]\n\nSubcommands:\n", line->program, group);
-	list_children(line, group);
+	list_children(line, group, NULL);
 	fputc('\n', stderr);
 	point_to_help(line);
 }
@@ -285,7 +307,7 @@ static void command_help(const struct line *line, const struct command *command)
 	fputs(buf_text(&text), stderr);
 	if (find(line, line->words, true) != NULL) {
 		fprintf(stderr, "\nSubcommands:\n");
-		list_children(line, line->words);
+		list_children(line, line->words, NULL);
 	}
 }
 

@@ -70,16 +70,21 @@ static size_t word_length(const char *text)
 void help_put_wrapped(struct buf *out, const char *indent, const char *text, size_t columns)
 {
 	size_t column = 0;
+	bool in_list = false;
 
 	for (text += strspn(text, " \n"); *text != '\0'; text += strspn(text, " \n")) {
 		size_t len = word_length(text);
+		bool item = column > 0 && strncmp(text - 1, "\n- ", 3) == 0;
+		const char *hanging = "";
 
-		if (column > 0 && column + 1 + len > columns) {
-			buf_put(out, '\n');
+		if (item || (column > 0 && column + 1 + len > columns)) {
+			buf_puts(out, item && !in_list ? "\n\n" : "\n");
+			in_list |= item;
+			hanging = in_list && !item ? "  " : "";
 			column = 0;
 		}
-		buf_printf(out, "%s%.*s", column == 0 ? indent : " ", (int)len, text);
-		column += (column == 0 ? strlen(indent) : 1) + len;
+		buf_printf(out, "%s%s%.*s", column == 0 ? indent : " ", hanging, (int)len, text);
+		column += (column == 0 ? strlen(indent) + strlen(hanging) : 1) + len;
 		text += len;
 	}
 	buf_put(out, '\n');

@@ -4,8 +4,8 @@
 
 #include "cli/command.h"
 
-/* A command's help under the names trefoil and trefoil-agent, and the parts that -h, the manual pages and docs/reference/cli.md
- * share. `called` is the program's name as the user typed it. */
+/* A command's help under the names trefoil and trefoil-agent, and the parts that -h, the manual pages and
+ * docs/reference/cli.md share. `called` is the program's name as the user typed it. */
 
 enum { HELP_COLUMNS = 80 };
 
@@ -20,7 +20,8 @@ size_t help_flags(const struct command *command, unsigned kinds, const struct fl
 /* The same for the flags that all commands share that call a server. */
 size_t help_common_flags(const struct program *program, const struct flag *out[FLAGS_MAX]);
 
-/* Appends `text` broken into lines at spaces. Each line begins with `indent` and ends with a newline. */
+/* Appends `text` broken into lines at spaces. Each line begins with `indent` and ends with a newline. A line
+ * of `text` that begins with "- " is an item of a list, which must come last. */
 void help_put_wrapped(struct buf *out, const char *indent, const char *text, size_t columns);
 /* "trefoil cluster remove NAME [flags]", without a newline. */
 void help_put_usage(struct buf *out, const char *called, const struct command *command);

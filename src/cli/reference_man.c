@@ -18,6 +18,9 @@ void man_put_text(struct buf *out, const char *text)
 		if (*text == '`') {
 			bold = !bold;
 			buf_puts(out, bold ? "\\fB" : "\\fR");
+		} else if (strncmp(text, "\n- ", 3) == 0) {
+			buf_puts(out, "\n.IP \\(bu 2\n\\&");
+			text += 2;
 		} else if (at != NULL) {
 			buf_puts(out, written[at - special]);
 		} else {

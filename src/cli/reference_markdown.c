@@ -38,6 +38,8 @@ static void put_text(struct buf *out, const char *text)
 			len = 1;
 		if (closing != NULL) {
 			put_escaped(out, text, len, "|");
+		} else if (strncmp(text, "\n- ", 3) == 0) { /* an item of a list */
+			buf_put(out, '\n');
 		} else if (is_code(text, len)) {
 			buf_put(out, '`');
 			put_escaped(out, text, len, "|");

@@ -112,8 +112,18 @@ def help_commands(w):
         has("-h of " + command, text, "\nUsage: ", "\nSubcommands:\n" if command == "agent api" else "\nExamples:\n")
         check(max(map(len, text.splitlines())) <= 80, "the help of %s is too wide:\n%s" % (command, text))
     for name in PROGRAMS:
-        for line in examples(re.search(r"(?s)Where to begin:\n(.*?)\n\n", help_of(name, "-h"))[1]):
+        for line in examples(re.search(r"(?s)Where to begin:\n(.*?)\n\nRun ", help_of(name, "-h"))[1]):
             check_parses(*line)
+
+
+@test("help-tasks")
+def help_tasks(w):
+    """`trefoil -h` lists each command under exactly one task. Add a new command to `tasks` in src/main.c."""
+    text = help_of("trefoil", "-h")
+    completions = tool(SERVER, "complete", "--", "trefoil", "")
+    same("commands", sorted(re.findall(r"(?m)^    (\w+)", text)), re.findall(r"(?m)^\w+", completions))
+    has("-h", text, "\n\nControl access:\n    context ", "\n  trefoil snapshot schedule ")
+    has("a list", help_of("trefoil", "snapshot", "restore", "-h"), ".\n\n- Into a running", "\n- Offline, with -config")
 
 
 @test("help-layout")

@@ -144,7 +144,7 @@ def compare(name, now):
 def commands(*words):
     """{a command's words: its flags with type and default}, of all below these words."""
     text = run([SERVER, *words, "-help-all"])[2]
-    below = re.findall(r"^    (\w[\w-]*)", text.partition("commands are:" if not words else "Subcommands:")[2], re.M)
+    below = re.findall(r"^    (\w[\w-]*)", text.partition("Usage:" if not words else "Subcommands:")[2], re.M)
     if below:
         return {head: flags for word in below for head, flags in commands(*words, word).items()}
     flags, arguments = [], re.search(r"^Usage: .*?((?: \[?[A-Z]+\]?(?:\.{3})?)*) \[flags\]$", text, re.M)[1]
