@@ -77,6 +77,7 @@ OWN = [
     Step("layers", "make layers", single=True),
     Step("named", "tests/named", single=True),
     Step("links", "tests/links", single=True),
+    Step("words", "tests/words"),
     RELEASE,
     Step("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE),
     Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE),
