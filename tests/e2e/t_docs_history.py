@@ -23,5 +23,7 @@ def history(room, page):
     node.run("trefoil entry create -data /root/entries.json")
     node.run("trefoil entry update -data /root/db.json -note 'ticket 4711'")
     node.run("trefoil entry delete -file /root/ids.json -note cleanup")
-    for heading in "Undo a mistake", "Undo many changes", "Conflicts", "Find out who changed what":
+    for heading in "Undo a mistake", "Undo many changes", "Find out who changed what":
         page.type(node, heading)
+    node.run("sed s/600/300/ /root/db.json | trefoil entry update -data -")
+    node.type("trefoil history undo 2", "updated later in change 5 ... nothing was changed", fails=True)

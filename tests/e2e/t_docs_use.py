@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages about issuing identities: workloads, naming, integrations, federation and plugins."""
 import os
+import re
 
 from lib import check, has, peer_tool, until
 from page_setups import AGENT_CONF, WEB, fetches, service
+from page_text import PageText
 from pages import types
 
 CONF = "/etc/trefoil/server.conf"
@@ -34,16 +36,18 @@ def workloads(room, page, integrations):
         return host.run("runuser -u web -- trefoil-agent api fetch x509 -write /tmp %s 2>&1 && "
                         "openssl x509 -in /tmp/svid.0.pem -noout -subject" % AGENT_SOCKET, code=None)
 
-    page.type(host, "Register a workload", 0, 1, 2)
+    host.type("useradd --system web")
+    page.type(host, "Register a workload", 0, 1)
     until("the agent has the entry", lambda: WEB in fetch(), 30)
-    page.type(host, "Register a workload", 3)
-    page.type(host, "List entries")
+    page.type(host, "Register a workload", 2)
     page.type(host, "Change an entry")
     until("the DNS name is the common name", lambda: "CN=web.example.org" in fetch().replace(" = ", "="), 30)
     page.type(host, "Delete an entry")
     until("the workload is denied", lambda: "no identity issued" in fetch(), 30)
     host.type("journalctl -u trefoil-agent", "No identity issued ... user:web")
-    page.type(host, "Manage entries in a file")
+    host.write("entries.json", PageText("docs/reference/file-formats.md").samples["Entries"][0])
+    host.type("trefoil entry create -data entries.json; trefoil entry update -data entries.json", "Entry ID : db")
+    host.type("""echo '{"ids": ["db"]}' | trefoil entry delete -file -""", "Deleted entry with ID: db")
     page.type(host, "Choose a parent ID")
 
     # curl stands in for the Web PKI and for the load balancer at port 443.
@@ -62,10 +66,13 @@ def naming(room, page):
     host.write("/root/naming", page.samples[heading][0])
     service(host, "s/example.org/prod.example.org/; $r /root/naming")
     page.type(host, heading)
+    violation = ("trefoil entry create -entryID test -parentID spiffe://prod.example.org/host "
+                 "-spiffeID spiffe://prod.example.org/test -selector unix:user:nobody")
+    host.type(violation, "Warning: naming: path")
+    host.type("trefoil entry delete -entryID test")
     host.type("journalctl -u trefoil", "Name violates the naming policy")
     host.type("editor %s; systemctl restart trefoil" % CONF, edit='s/"warn"/"enforce"/')
-    violation = page.blocks[heading][1][0]
-    host.type(violation.text, "InvalidArgument ... naming: path", fails=True)
+    host.type(violation, "InvalidArgument ... naming: path", fails=True)
 
 
 @types("docs-federation", "docs/use/federation.md")
@@ -74,26 +81,31 @@ def federation(room, page):
     for name, host in zip(names, hosts):
         host.write("/root/endpoint", page.samples["1. Enable the bundle endpoints"][0])
         service(host, "s/example.org/%s.example.com/; /^server \\{/r /root/endpoint" % name)
+
+    def on_both_sides(heading):
+        page.type(hosts[0], heading)
+        exchanged = {"aws": "gcp", "gcp": "aws", "//b": "//a"}
+        for command in page.blocks[heading][0]:
+            hosts[1].type(re.sub("|".join(exchanged), lambda name: exchanged[name[0]], command.text))
+
+    on_both_sides("2. Exchange the bundles")
     for side, host in enumerate(hosts):
-        page.type(host, "2. Exchange the bundles", side)
         host.carry(names[side] + ".json", hosts[1 - side])
+    on_both_sides("3. Create the federation relationships")
+    on_both_sides("4. Give workloads the federated bundle")
     for side, host in enumerate(hosts):
         own, other = names[side] + ".example.com", names[1 - side] + ".example.com"
-        page.type(host, "3. Create the federation relationships", side)
-        page.type(host, "4. Give workloads the federated bundle", side)
         host.type("trefoil bundle show > bundle.pem; trefoil token generate -spiffeID spiffe://%s/host" % own)
         host.write("agent.conf", AGENT_CONF.replace("spire.example.org", "localhost").replace("example.org", own))
         host.type("spire-agent run -config agent.conf -joinToken TOKEN")
-        has("the workload", fetches(host, 1000), "spiffe://%s/service-" % own, "[spiffe://%s] CA #1" % other)
+        has("the workload", fetches(host, 1000), "spiffe://%s/web" % own, "[spiffe://%s] CA #1" % other)
     host = hosts[0]
     for heading in "5. Check the result", "Replace a federated bundle", "Stop federating":
         page.type(host, heading)
     check("gcp.example.com" not in host.type("trefoil entry show; trefoil bundle list"), "B is no longer trusted")
 
-    host.type(WEB_CERTIFICATE)
-    is_valid(host, "federation { %s }" % page.samples["Define a relationship in the configuration file"][0], "server")
-    for heading in "A certificate from files", "A certificate from ACME":
-        is_valid(host, "federation { bundle_endpoint { port = 8443\n%s } }" % page.samples[heading][0], "server")
+    heading = "Use a Web PKI certificate"
+    is_valid(host, "federation { bundle_endpoint { port = 8443\n%s } }" % page.samples[heading][0], "server")
     is_valid(host, page.samples["Publish the bundle to external storage"][0], "plugins")
 
 
@@ -103,7 +115,8 @@ def plugins(room, page):
     host = service(room.boot(1))
     host.type("mkdir -p /usr/lib/trefoil/plugins; mount --bind %s /usr/lib/trefoil/plugins" % built)
     host.type("ssh-keygen -q -t ed25519 -N '' -f /etc/trefoil/ssh_ca")
-    add(host, page.samples["Steps"][0], "plugins")
-    page.type(host, "Steps", 0)
+    heading = "Use one of SPIRE's other plugins"
+    add(host, page.samples[heading][0], "plugins")
+    page.type(host, heading, 0)
     host.type("systemctl restart trefoil")
-    page.type(host, "Steps", 1)
+    page.type(host, heading, 1)
