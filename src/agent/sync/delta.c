@@ -4,7 +4,11 @@
  *
  * A record or bundle has a hash only while its content is what a server sent with that hash. One without a hash is
  * sent again if it still exists, and is otherwise removed when the sync is complete. Hashes are not persisted, so a
- * new version of the agent receives the fields that an older one did not store. */
+ * new version of the agent receives the fields that an older one did not store.
+ *
+ * An agent that has lost its connection returns in one round trip: the first call also renews its own SVID and some
+ * X509-SVIDs. It needs more calls if it attests instead of renewing, if the workloads' keys are not ec-p256, if an
+ * entry is new, or if one of more than DIGEST_ABOVE entries has changed. */
 #include "agent/sync/inside.h"
 
 #include "base/limits.h"

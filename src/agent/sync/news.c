@@ -16,7 +16,8 @@ enum { HANDOVERS_MAX = 20 }; /* connections in about an hour */
 
 /* --- what the server has said --- */
 
-/* The whole fleet may be ahead in a server's handshake queue, and a new attempt would only add to the load. */
+/* The whole fleet may be ahead in a server's handshake queue, and a new attempt would only add to the load. So the
+ * handshake timeout grows with the fleet. The spread is stored with the agent's SVID, and applies after a restart. */
 void set_reconnect_spread(struct agent *agent, uint32_t spread_ms)
 {
 	agent->reconnect_spread_ms = spread_ms;

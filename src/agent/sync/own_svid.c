@@ -186,6 +186,7 @@ static enum code note_payload(struct attestation *attestation, struct span bytes
 	return CODE_OK;
 }
 
+/* A server may have rejected credentials that another program is replacing. If they change, the agent tries again. */
 static bool credentials_change_soon(struct agent *agent, uint64_t payload_sum)
 {
 	for (int i = 0; i < REREADS && task_sleep(REREAD_MS) == CODE_OK; i++) {
