@@ -10,7 +10,7 @@ from t_packages import agent_package, needs_packages, packages
 PACKAGES, SINGLE = "Install the Debian packages", "Run a single server"
 BY_HAND = "docs/deploy/agent-by-hand.md"
 CONFIGURE, TOKEN = "1. Install and configure the agent", "2. Save the trust bundle and create a join token"
-START, CHECK = "3. Start the agent", "4. Check the agent with a first entry"
+START = "3. Start the agent"
 STOCK, REPLACE, ROLL_BACK = "Use spire-agent instead", "Replace spire-agent", "Roll back to spire-agent"
 TO_N1 = "s/spire.example.org/a.example.com/"
 STOCK_CONF = "/opt/spire/conf/agent/agent.conf"
@@ -35,12 +35,16 @@ def create_token(page, server, host):
         server.carry("bundle.pem", host)
 
 
+def register_root(server):
+    server.type("trefoil entry create -parentID spiffe://example.org/host -spiffeID spiffe://example.org/test "
+                "-selector unix:uid:0")
+
+
 def start_agent(page, server, host):
-    page.type(host, CONFIGURE, 2, edit=TO_N1)
+    page.type(host, CONFIGURE, 1, edit=TO_N1)
     create_token(page, server, host)
     page.type(host, START)
-    page.type(server, CHECK, 0)
-    page.type(host, CHECK, 1)
+    host.type("trefoil-agent api fetch x509", "spiffe://example.org/test")
 
 
 def cluster_from_archives(room, page):
@@ -79,6 +83,7 @@ def install(room, page):
     is_not_started(host)
     page.type(host, "The install script")
     page.type(host, SINGLE, 1, 2)
+    register_root(host)
     start_agent(agent_page, host, host)
     agent_package(host, "example.org")  # purges both packages
 
@@ -102,7 +107,7 @@ def install(room, page):
     host.type("trefoil status", "prod.example.org")
     host.type("useradd -G trefoil alice; runuser -u alice trefoil entry count", "0 registration entries")
     same("the backup directory", host.run("stat -c '%U %a' /var/backups/trefoil"), "trefoil 700\n")
-    page.type(host, "Remove an installation from an archive or from source")
+    page.type(host, "Remove an installation from an archive or from source", expected="backups were kept")
     same("the server's processes", host.run("ps -o pid= -C trefoil", code=None), "")
     same("the files in /usr/local", host.run(files), before)
     host.run("ls /etc/trefoil/server.conf /var/lib/private/trefoil/keys.json")
@@ -115,14 +120,14 @@ def agent(room, guide, page):
     enroll_by_page(room, guide, server)
     from_source = room.boot(8)
     from_source.type("make install")
-    page.type(from_source, CONFIGURE, 1)
+    page.type(from_source, CONFIGURE, 0)
+    register_root(server)
     start_agent(page, server, from_source)
-    page.type(server, CHECK, 2)
     from_source.off()
 
     host = room.boot(9)
     host.type("cp build/deb/trefoil-agent_*.deb .")
-    page.type(host, CONFIGURE, 0)
+    host.type("apt-get install ./trefoil-agent_*.deb")
     start_agent(page, server, host)
     host.type("systemctl stop trefoil-agent")
 
