@@ -168,8 +168,17 @@ static enum code add_readme(struct support_bundle *bundle, struct err *err)
 	buf_printf(&text,
 		   "Support bundle, written by " NAME " " VERSION " at %s.\n\n"
 		   "Secrets are replaced by " REDACTED ", and join tokens by the start of their SHA-256.\n"
-		   "The files still contain host names, addresses, paths and SPIFFE IDs.\n"
-		   "docs/incidents/troubleshooting.md describes each file.\n",
+		   "The files still contain host names, addresses, paths and SPIFFE IDs.\n\n"
+		   "doctor.txt and doctor.json have the results of the production checklist.\n"
+		   "Each member's directory has these files:\n"
+		   "  status.json   Its own view of the cluster (not for a single server)\n"
+		   "  tasks.json    Its tasks\n"
+		   "  metrics.txt   Its metrics\n"
+		   "  system.json   Its version, kernel and resource limits, and the input of the checks\n"
+		   "  server.conf   Its configuration as read at startup, without comments\n"
+		   "  log.txt       The last 256 KiB of its log since startup\n"
+		   "  warnings.txt  The last 64 KiB of its warnings and errors\n"
+		   "Log lines are cut at 4 KiB. Audit records and the output of external plugins are left out.\n",
 		   go_time_rfc3339(bundle->time_s, time));
 	if (bundle->notes.len > 0)
 		buf_printf(&text, "\nMissing or incomplete:\n%s", buf_text(&bundle->notes));
