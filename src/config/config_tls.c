@@ -19,7 +19,9 @@ static const struct option options[] = {
 	OPT(STRINGS, raw_tls, curves, "curve_preferences", NULL,
 	    "Key exchange groups to accept, by name or IANA number: `X25519`, `secp256r1`, `secp384r1`, `secp521r1`, "
 	    "and with OpenSSL 3.5 `X25519MLKEM768`, `SecP256r1MLKEM768` and `SecP384r1MLKEM1024`. TLS 1.2 needs one of "
-	    "the first four. `require_pq_kem` overrides this key and the version. Default: all"),
+	    "the first four. The order has no effect, and post-quantum groups are preferred. A group that OpenSSL "
+	    "lacks is skipped with a warning, but at least one must remain. "
+	    "`require_pq_kem` overrides this key and the version. Default: all"),
 	END,
 };
 const struct section section_tls = { NULL, 0, sizeof(struct raw_tls), options };
