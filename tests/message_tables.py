@@ -70,7 +70,7 @@ def missing_parts(message: str, known: str) -> list[str]:
 
 def problems() -> list[str]:
     known = known_text()
-    found = [] if quoted("docs/incidents/troubleshooting.md") else ["docs/incidents/troubleshooting.md: no table quotes a message"]
+    found = [] if quoted("docs/reference/messages.md") else ["docs/reference/messages.md: no table quotes a message"]
     for page in sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)):
         for message in quoted(page):
             found += ["%s: the sources lack %r, of `%s`" % (page, part, message)

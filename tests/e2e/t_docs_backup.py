@@ -54,10 +54,11 @@ def backup(room, page):
          n1.run("id -u trefoil") * 2)
     check(int(n1.run("id -u trefoil")) < 1000, "the service still has a dynamic user")
     page.type(n1, "Check that backups run")
+    n1.type("trefoil status", "Backup : ... ago by ... usable until")
 
     room.fill["FILE"] = n1.run("cp %s /root/copy.tar.age; printf /root/copy.tar.age" % take_backup(n1, "local"))
     page.type(n1, "Verify a backup")
-    page.type(n1, "What a backup contains")
+    n1.type("age -d -i backup.key FILE | tar -t", "manifest.json keys.json state.snap")
 
     n1.type("trefoil entry delete -entryID $(trefoil entry show -spiffeID %s -output json | jq -r '.entries[0].id')"
             % WEB)

@@ -11,31 +11,33 @@ from pages import types
 NEW_TOKEN, NO_SVID = "Give an agent a new token and trust bundle", "A workload gets no SVID"
 FETCH = "setpriv --reuid 1000 trefoil-agent api fetch x509 -socketPath /run/trefoil-agent/public/api.sock"
 AGENTS = "trefoil-agent", "spire-agent"
-# A mistake in the agent's configuration, as a sed script, and words from the row of the page that explains it.
+# A mistake in the agent's configuration, as a sed script, and the page's message for both agents or for each of them.
 MISTAKES = {
-    's/"example.org"/"other.org"/': "differs from the server's",
-    "s,/etc/trefoil/bundle.pem,/root/unrelated.pem,": "The bootstrap bundle is outdated",
-    "s/8081/8082/": "`server_port` is the peer port",
-    "s/8081/8089/": "No server listens at that address",
-    "": "A join token works for only one attempt",
+    's/"example.org"/"other.org"/': ["expected a server of trust_domain",
+                                     "no X.509 bundle found for trust domain|expected server SPIFFE ID"],
+    "s,/etc/trefoil/bundle.pem,/root/unrelated.pem,": ["certificate signed by unknown authority"],
+    "s/8081/8082/": ["this looks like the peer port", "tls: no application protocol"],
+    "s/8081/8089/": ["connection refused"],
+    "": ["join token does not exist or has already been used"],
 }
+SELF_EXPLANATORY = ["Health", "Trust domain", "Node", "Leader", "Spares", "Entries", "Agents connected", "NAME", "ROLE",
+                    "PEER ADDRESS", "API ADDRESS", "VERSION"]
 
 
-def messages_on_page(page, cause, agent):
-    """A pattern for the messages that the row with this cause gives for an agent."""
+def messages_on_page(page, messages, agent):
+    """Returns a pattern for this agent's messages, which the page must quote."""
+    alternatives = messages[min(AGENTS.index(agent), len(messages) - 1)].split("|")
     with open(ROOT + "/" + page.path) as f:
-        row, = [line for line in f if line.startswith("|") and cause in line]
-    messages = row.split(" | ")[:-2]  # one cell for both agents, or one for each
-    cell = messages[min(AGENTS.index(agent), len(messages) - 1)]
-    return re.compile("|".join(map(text_pattern, re.findall("`([^`]+)`", cell))))
+        has(page.path, f.read(), *["`%s`" % message for message in alternatives])
+    return re.compile("|".join(map(text_pattern, alternatives)))
 
 
 def make_mistakes(page, host):
     """Both agents log what the page says. The token in the configuration has already been used."""
     host.run("openssl req -x509 -newkey ed25519 -nodes -subj /CN=unrelated -keyout /dev/null -out /root/unrelated.pem")
     for agent in AGENTS:
-        for number, (edit, cause) in enumerate(MISTAKES.items()):
-            name, expected = "%s-%d" % (agent, number), messages_on_page(page, cause, agent)
+        for number, (edit, messages) in enumerate(MISTAKES.items()):
+            name, expected = "%s-%d" % (agent, number), messages_on_page(page, messages, agent)
             host.type("sed -E 's,/(var/lib|run)/trefoil-agent,/root/%s,; /^ *join_token_file/d' deploy/agent.conf > "
                       "/root/wrong.conf; editor /root/wrong.conf; mkdir /root/%s" % (name, name), edit=edit)
             host.run("systemd-run -u %s %s run -config /root/wrong.conf -joinToken $(cat /etc/trefoil/agent.token)"
@@ -55,16 +57,14 @@ def attest(page, node, host):
 
 
 def monitor(page, node, host):
-    page.type(node, "A healthy cluster")
+    node.type("trefoil status -check", "Health : healthy ... Voters : 3 (survives 1)")
     page.type(node, "Follow a node's state in the log")
     page.type(host, "Set up health checks")
     page.type(host, "Collect metrics")
     host.type("curl -s http://10.0.0.1:9988/any/path", "trefoil_state_bytes")
 
-    health, = page.samples["Set up health checks"]
-    tls = page.samples["Protect the metrics with TLS"][1]
-    telemetry = page.samples["Collect metrics"][0].replace("9988\n", "9988\n" + tls)
-    host.write("samples.conf", host.type("sed '/^health_checks/,$d' deploy/server.conf") + health + telemetry)
+    telemetry, = page.samples["Collect metrics"]
+    host.write("samples.conf", host.type("sed '/^health_checks/,$d' deploy/server.conf") + telemetry)
     host.type("trefoil validate -config samples.conf", "is valid")
 
     rules, configuration = page.samples["Install the alert rules"]
@@ -75,9 +75,9 @@ def monitor(page, node, host):
 
 
 def explains_status(page, node):
-    """The page describes every field and column of the real output."""
+    """The page describes every field and column of the real output whose name does not explain it."""
     with open(ROOT + "/" + page.path) as f:
-        described = re.findall(r"^\| `([^`]+)` \|", f.read(), re.M)
+        described = SELF_EXPLANATORY + re.findall(r"`([^`\n]+)`", f.read())
     status = node.type("trefoil status")
     names = re.findall(r"^(\w[\w ]*?) +: ", status, re.M) + re.split(" {2,}", re.search("^NAME.*", status, re.M)[0])
     check(len(names) > 20, "too few fields and columns in " + status)
@@ -112,7 +112,8 @@ def monitoring(room, page, trouble, server_config, agent_config):
     attest(trouble, n1, host)
 
     n3.type("systemctl stop trefoil")
-    page.type(n1, "A degraded cluster")
+    page.type(n1, "Read the status")
+    n1.type("trefoil status -check", "Error: health check failed: degraded")
     n2.type("systemctl stop trefoil")
     trouble.type(n1, "The cluster has no leader")
     n1.type("journalctl -u trefoil -o cat", "Node is leaderless ... state=alone")
