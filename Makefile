@@ -5,6 +5,7 @@
 # make compile_commands.json, for clangd and other editor tools
 # make agent           the agent alone, which needs fewer libraries (docs/install.md)
 # make dist            archives for amd64 and arm64, the image and the chart (deploy/dist/README.md)
+# make site            the manual as a web site with search, in build/site
 # make install DESTDIR= PREFIX=/usr/local, and make uninstall with the same variables
 # V=1 shows the commands. What the build needs: deploy/deps installs it.
 
@@ -156,7 +157,7 @@ endif
 
 # The flags of the last build. If they have changed, everything is compiled again.
 FLAGS   := $(B)/flags
-ifneq ($(if $(AS_OWNER),,$(filter-out uninstall,$(or $(MAKECMDGOALS),all))),)
+ifneq ($(if $(AS_OWNER),,$(filter-out uninstall site,$(or $(MAKECMDGOALS),all))),)
 ifneq ($(strip $(file < $(FLAGS))),$(strip $(CFLAGS)))
 $(shell mkdir -p $(B))$(file > $(FLAGS),$(CFLAGS))
 endif
@@ -372,12 +373,17 @@ image:
 	$(Q)deploy/dist/image $(if $(PLUGINS),-p $(PLUGINS)) $(if $(TAG),-t $(TAG)) $(IMAGE) $(ARCHS)
 .PHONY: dist image
 
+site:
+	@command -v mkdocs > /dev/null || { echo "site: install the packages mkdocs and mkdocs-material" >&2; exit 1; }
+	$(Q)mkdocs build
+.PHONY: site
+
 # Formats the lines that you have changed.
 format:
 	$(Q)tests/format -fix
 
 clean:
-	rm -rf build/release build/asan build/tsan build/libfuzzer build/coverage build/gen build/portable
+	rm -rf build/release build/asan build/tsan build/libfuzzer build/coverage build/gen build/portable build/site
 
 -include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)
 -include $(wildcard $(GEN)/*.proto.d)
