@@ -98,7 +98,8 @@ static enum code restart_service(struct restart *restart, struct err *err)
 	}
 	if (await_return(restart, err) != CODE_OK)
 		return err_set(err, CODE_UNAVAILABLE,
-			       "the service is not ready after the restart: %s; see journalctl -u %s",
+			       "the service is not ready after the restart: %s; see journalctl -u %s, "
+			       "and do not restart another node yet",
 			       arena_strdup(restart->arena, err->text), restart->unit.name);
 	terminal_say(NAME ": version %s is running", restart->turn.version);
 	return CODE_OK;

@@ -215,8 +215,9 @@ static enum code decide(const struct restart_turn *turn, struct progress *progre
 		*progress = (struct progress){ arena_strdup(turn->unit->setup->arena, now.summary), now_ms, 0 };
 	if (now.self == NULL) {
 		*wait = arena_printf(arena, "cannot get the cluster status: %s", now.error);
-		return now_ms - progress->changed_ms < SILENT_MS ? CODE_OK
-								 : err_set(err, CODE_UNAVAILABLE, "%s", *wait);
+		if (now_ms - progress->changed_ms < SILENT_MS)
+			return CODE_OK;
+		return err_set(err, CODE_UNAVAILABLE, "%s (`systemctl restart " NAME "` makes no checks)", *wait);
 	}
 	TRY(restart_check_members(now.status, now_ms - progress->changed_ms, arena, wait, err));
 	if (*wait != NULL)
