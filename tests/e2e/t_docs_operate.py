@@ -76,12 +76,13 @@ def settings(room, page):
 @types("docs-administration", "docs/operate/access-control.md", "docs/operate/using-the-cli.md", limit=600)
 def administration(room, access, cli):
     remote, from_agent = "Administer from another machine", "Get the admin SVID from an agent"
-    n1, _, _ = three(room, "s/# admin_ids/admin_ids/")
+    n1, _, _ = three(room)
     agent = first_agent(room, n1)
-    access.type(n1, remote, 0)
+    access.type(n1, remote, 0, 1)
     n1.carry("admin", agent)
     agent.type("install build/release/trefoil /usr/bin")
-    access.type(agent, remote, 1)
+    access.type(agent, remote, 2)
+    agent.type("trefoil login list")  # needs cluster.admin_ids
     for heading in cli.blocks:
         cli.type(agent, heading)
 
@@ -122,8 +123,10 @@ def check_reload(host, page):
 
     heading, pid = "Reload the configuration", unit(host, "MainPID")
     host.run("chmod 600 /etc/trefoil/server.conf; cp /etc/trefoil/server.conf /root/original.conf")
-    edit(setting(page.samples[heading][0]))
+    edit(setting('server { admin_ids = ["spiffe://example.org/deployer"] }'))
     page.type(host, heading)
+    host.type("systemctl reload trefoil")
+    host.type("journalctl -u trefoil", 'msg="Configuration reloaded"')
 
     edit('s/(ca_ttl += )"24h"/\\1"oops"/')
     host.run("systemctl reload trefoil", code=1)
@@ -147,7 +150,7 @@ def check_log_files(host, page, audit):
     page.type(host, "Rotate the log file")
     until("the server has opened a new file", lambda: "server.log\n" in host.run("ls /var/log/trefoil/"), 30)
     host.type("trefoil entry count")
-    audit.type(host, "Verify the hash chain", 1)
+    host.type("trefoil logger verify /var/log/trefoil/server.log.1 /var/log/trefoil/server.log", "Records")
     audit.type(host, "Detect a truncated or rewritten log")
     host.type("trefoil logger verify -dataDir /var/lib/trefoil /var/log/trefoil/server.log.1",
               "the last record that the server wrote is missing", fails=True)
@@ -157,12 +160,12 @@ def check_log_files(host, page, audit):
 def single_server(room, page, audit):
     host = room.boot(1)
     host.write("/etc/systemd/system/trefoil.service.d/soon.conf", "[Service]\nWatchdogSec=10\nWatchdogSignal=KILL\n")
-    service(host, setting(audit.samples["Enable the audit log"][0]))
+    service(host)
     page.type(host, "Check the service")
     audit.type(host, "Enable the audit log")
     selectors = "$(seq -f '-selector unix:user:%0200g' 600)"  # journald splits this record into three lines
     host.run("trefoil entry create -parentID spiffe://example.org/a -spiffeID spiffe://example.org/b " + selectors)
-    audit.type(host, "Verify the hash chain", 0)
+    audit.type(host, "Verify the hash chain")
     check_supervision(host)
     check_reload(host, page)
     page.type(host, "Logs")  # a reload has logged a warning
