@@ -15,7 +15,8 @@
 #define ATTESTOR(name, verdict, type, key, help, remark)                                                               \
 	KEY(FOR_AGENT, verdict, type, "plugins.WorkloadAttestor." name ".plugin_data." key, help, remark)
 
-#define NO_CACHE "each node reads entries and agents from its local state database and has no cache"
+#define NO_CACHE                                                                                                       \
+	"each node reads entries and agents from its local state, and each write invalidates the affected caches"
 #define NO_PROFILER "Trefoil does not include Go's profiler"
 #define NO_WIT "Trefoil does not issue WIT-SVIDs; workloads can use X509-SVIDs and JWT-SVIDs"
 #define FIXED_TIMEOUTS "the agent's timeouts are fixed (docs/reference/agent-behavior.md)"
