@@ -12,6 +12,38 @@ from page_text import PageText
 
 MONITORING = ["--api-versions=monitoring.coreos.com/v1/" + kind for kind in ("PodMonitor", "PrometheusRule")]
 TEXT = 'a "b" \\ $HOME ${X} $$ {{ .Values }} #: é\n\t\x7f\x85}'
+MERGED_VALUES = """
+clusterName: eu-1
+server:
+  config:
+    server:
+      ca_ttl: 72h
+      ca_subject: { organization: [Example], country: [US] }
+    registrar:
+      kubernetes:
+        allow: { payments: [/payments/] }
+    plugins:
+      NodeAttestor:
+        join_token: { plugin_data: {} }
+        k8s_psat:
+          plugin_data:
+            clusters:
+              eu-1: { allowed_node_label_keys: [topology.kubernetes.io/zone] }
+agent:
+  config:
+    agent: { log_level: DEBUG }
+    plugins:
+      WorkloadAttestor:
+        k8s: { plugin_data: { enable_namespace_labels: true } }
+initialEntries: |
+  apiVersion: spire.spiffe.io/v1alpha1
+  kind: ClusterStaticEntry
+  metadata: { name: all-nodes }
+  spec:
+    spiffeID: spiffe://example.org/nodes
+    parentID: spiffe://example.org/spire/server
+    selectors: ["k8s_psat:cluster:kubernetes"]
+"""
 
 
 def load(path):
@@ -38,7 +70,7 @@ def validate(w, rendered):
 
 @test("helm-generated", needs="helm helm3")
 def generated(w):
-    """The generated files, the versions and the reference of the values agree with the chart."""
+    """The generated files and the versions agree with the chart, and each value has a comment."""
     status, out, err = run([ROOT + "/deploy/helm/generate", "-check"], env={**os.environ, "HELM": peer_tool("helm")})
     same(out + err, status, 0)
     chart = load(CHART + "/Chart.yaml")
@@ -47,26 +79,26 @@ def generated(w):
         Helm(w, program).run("lint", "--strict", CHART, "--set=trustDomain=" + TD)
 
     schema = json.loads(Path(CHART, "values.schema.json").read_text())
+    text = Path(CHART, "values.yaml").read_text()
+    lines = text.splitlines()
 
-    def defaults(node, values, prefix=""):
-        for name, child in node["properties"].items():
+    def check_comments(node, mapping, prefix=""):
+        values = {key.value: (key.start_mark.line, value) for key, value in mapping.value}
+        parent_only = set() if prefix else {"global", "enabled"}
+        same("names below '%s' that only values.yaml or only the schema has" % prefix,
+             set(values) ^ set(node["properties"]), parent_only)
+        for name, (line, value) in values.items():
+            child = node["properties"][name]
             if child.get("$ref", "").endswith("/service"):
                 child = schema["definitions"]["service"]
             if "properties" in child:
-                yield from defaults(child, values[name], prefix + name + ".")
-            elif prefix + name not in ("global", "enabled"):  # only a parent chart uses these
-                yield prefix + name, values[name]
+                check_comments(child, value, prefix + name + ".")
+            else:
+                check(" # " in lines[line] or lines[line - 1].lstrip().startswith("# "),
+                      "%s%s has no comment in values.yaml" % (prefix, name))
 
     import yaml
-    actual = dict(defaults(schema, load(CHART + "/values.yaml")))
-    tables = Path(ROOT, "docs/kubernetes/helm.md").read_text().split("\n## Values\n")[1]
-    rows = re.findall(r"^\| (`.*?`) \|([^|]*)\|", tables, re.M)
-    shown = {name: default.strip() for names, default in rows for name in re.findall("`(.*?)`", names)}
-    same("values that only the page or only the schema has", set(shown) ^ set(actual), set())
-    for name, default in shown.items():
-        if default != "see `values.yaml`":
-            same("the default of " + name, yaml.safe_load(default.strip("`")) if default else None,
-                 None if actual[name] in ("", [], {}) else actual[name])
+    check_comments(schema, yaml.compose(text))
 
 
 @test("helm-subchart", needs="helm helm3")
@@ -140,7 +172,7 @@ def variants(w):
     examples = [text for samples in PageText("docs/kubernetes/helm.md").samples.values() for text in samples]
     examples.append(PageText("docs/kubernetes/backup.md").samples["With Helm"][0])
     examples.append(PageText("docs/kubernetes/install.md").samples["Install with Helm"][0])
-    for text in examples:
+    for text in examples + [MERGED_VALUES]:
         settings = ["server.config.server.plugin_dir=" + str(Path(peer_tool("plugins")).parents[1])] * ("vault" in text)
         validate(w, objects(helm.template(*settings, values=yaml.safe_load(text.replace("age1...", RECIPIENT)))))
 
