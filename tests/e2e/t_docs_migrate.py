@@ -96,10 +96,10 @@ def from_sqlite(room):
 
     add_cluster_block(page, host, 1)
     others = [new_node(room, n) for n in (2, 3)]
-    page.type(host, CLUSTER, 1, 2)
+    page.type(host, CLUSTER, 1)
     for other in others:
         other.type("trefoil join join1...", "has joined")
-    page.type(host, CLUSTER, 4)
+    page.type(host, CLUSTER, 3)
     is_served(agent, others[0], "cluster")
 
     for other in others:
@@ -146,10 +146,10 @@ def from_postgres(room, page):
 
     for n, host in enumerate(hosts, 1):
         add_cluster_block(page, host, n)
-    page.type(first, CLUSTER, 1, 2)
+    page.type(first, CLUSTER, 1)
     for host in others:
-        page.type(host, CLUSTER, 3)
-    page.type(first, CLUSTER, 4)
+        page.type(host, CLUSTER, 2)
+    page.type(first, CLUSTER, 3)
     until("each new node has published a CA", lambda: count_cas(first) == 5, 30)
     is_served(agent, others[0], "here")
 
