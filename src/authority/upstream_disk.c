@@ -184,10 +184,11 @@ static const char *trouble(void *self, struct arena *arena)
 
 	pthread_mutex_lock(&disk->lock);
 	if (disk->trouble != NULL)
-		text = arena_printf(arena,
-				    "cannot reload the upstream CA files, so the previously loaded upstream CA is used "
-				    "until it expires: %s",
-				    disk->trouble);
+		text = arena_printf(
+			arena,
+			"cannot reload the upstream CA files, so the previously loaded upstream CA is used "
+			"until it expires: %s; correct the files, because the node cannot restart with them",
+			disk->trouble);
 	pthread_mutex_unlock(&disk->lock);
 	return text;
 }

@@ -315,8 +315,10 @@ static enum code run_everywhere(struct cli *cli, const struct action *action, co
 				? "; run `prepare` again before you activate, or those nodes keep their current keys"
 				: "");
 	if (done == 0)
-		return err_set(err, CODE_NOT_FOUND, "no node has %s %s authority to %s",
-			       id[0] == '\0' ? "any" : "a matching", action->kind, action->verb);
+		return err_set(
+			err, CODE_NOT_FOUND,
+			"no node has %s %s authority to %s; the order of the steps is prepare, activate, taint, revoke",
+			id[0] == '\0' ? "any" : "a matching", action->kind, action->verb);
 	return CODE_OK;
 }
 
