@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Attacks of docs/reference/security-model.md that need real processes: what the ports offer, forged callers, a fleet that comes
+"""Attacks of tests/threats.md that need real processes: what the ports offer, forged callers, a fleet that comes
 back at once, the local socket; and each published fix of SPIRE, by its name."""
 import collections, concurrent.futures, itertools, math, stat, threading
 
@@ -609,8 +609,8 @@ def key_files(w):
 # --- the table --------------------------------------------------------------
 @test("threat-table")
 def table(w):
-    """docs/reference/security-model.md has its 35 threats, and each row names tests that exist."""
-    with open(ROOT + "/docs/reference/security-model.md") as f:
+    """tests/threats.md has its 35 threats, and each row names tests that exist."""
+    with open(ROOT + "/tests/threats.md") as f:
         same("threats", [int(n) for n in re.findall(r"^\| (\d+) \|", f.read(), re.M)], list(range(1, 36)))
     status, said, err = run([ROOT + "/tests/named"])
     same("tests/named: " + said + err, status, 0)

@@ -40,7 +40,7 @@ static enum code key_of_csr(struct span sent, struct arena *arena, struct span *
 	return CODE_OK;
 }
 
-/* docs/reference/security-model.md says why an agent need not prove that it has the private key. */
+/* tests/threats.md says why an agent need not prove that it has the private key. */
 static enum code bare_key(struct span sent, struct arena *arena, struct span *spki, struct err *err)
 {
 	struct pubkey key;
