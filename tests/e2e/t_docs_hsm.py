@@ -4,6 +4,7 @@ from page_setups import first_agent, installed, is_served, service
 from pages import types
 
 PREPARE, NEW, MOVE = "Prepare the token", "Start a new server", "Move a server to the HSM"
+EDIT = "editor /etc/trefoil/server.conf"
 
 
 def use_hsm(more=""):
@@ -18,13 +19,16 @@ def hsm(room, page):
     new = installed(room.boot(5))
     new.type("cp deploy/server.conf /etc/trefoil")
     page.type(new, PREPARE)
-    page.type(new, NEW, edit=use_hsm())
+    new.type(EDIT, edit=use_hsm())
+    page.type(new, NEW)
     new.type("systemctl restart trefoil; trefoil x509 mint -spiffeID spiffe://example.org/web", "BEGIN CERTIFICATE")
     new.off()
 
     n1 = service(room.boot(1))
     agent = first_agent(room, n1)
     page.type(n1, PREPARE)
-    page.type(n1, MOVE, edit=use_hsm('previous_keys_path = "/var/lib/trefoil/keys.json"'))
+    n1.type(EDIT, edit=use_hsm('previous_keys_path = "/var/lib/trefoil/keys.json"'))
+    page.type(n1, MOVE)
+    n1.type("journalctl -u trefoil -o cat", "Using a key from a file until a key in the HSM replaces it")
     n1.type("trefoil localauthority x509 prepare")
     is_served(agent, n1, "moved")

@@ -14,9 +14,9 @@ def key_storage(room, page):
     authority = n1.type(show)
     setting = next(line for line in page.samples[ENCRYPT][0].splitlines() if "encryption_key" in line)
 
-    page.type(n1, ENCRYPT, 0, 1)
+    page.type(n1, ENCRYPT, 0)
     n1.type("editor " + CONF, edit="/^ *keys_path/a " + setting)
-    page.type(n1, ENCRYPT, 2)
+    page.type(n1, ENCRYPT, 1)
     page.type(n1, "Rotate the encryption key")
     n1.type("systemctl restart trefoil; cmp /run/credentials/trefoil.service/trefoil-keys /etc/credstore/trefoil-keys")
 

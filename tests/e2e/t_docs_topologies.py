@@ -68,10 +68,10 @@ def rotate_root(page, workstation, nodes, agent):
         hand_out(workstation, host, "new-pki")
     page.type(n1, ROTATE, 2)
     is_served(agent, n1, "prepared")  # the agent has synced, which the 10 minutes of the page ensure
-    page.type(n1, ROTATE, 3, 4)
+    page.type(n1, ROTATE, 3)
     until("the agent has renewed", lambda: n1.type("trefoil localauthority x509 show -cluster").count(
         "no agent has an SVID") == 3, 90)
-    page.type(n1, ROTATE, 5, 6)
+    page.type(n1, ROTATE, 4)
     same("the trust bundle", n1.type("trefoil bundle show"), workstation.type("cat new-pki/agent/bundle.pem"))
     is_served(agent, n1, "rotated")
     agent.write("/root/root.crt", workstation.type("cat new-pki/agent/bundle.pem"))
@@ -116,7 +116,7 @@ def multi_site(room, page):
     n1, _, _ = three(room, QUICK)
     n4 = new_node(room, 4, QUICK)
     page.type(n1, "Add a signer", 0)
-    page.type(n4, "Add a signer", 1, 2)
+    page.type(n4, "Add a signer", 1)
     n4.type("trefoil token generate", "Error: ... 'n4' is a signer and has restricted admin rights")
     add_to_block(n4, "cluster", page.samples["Permit administration at signers"][0])
     n4.type("trefoil validate -config /etc/trefoil/server.conf")
@@ -126,15 +126,15 @@ def multi_site(room, page):
 
     nested, retire = "Set up a nested cluster", "Retire a nested cluster"
     east = new_node(room, 5, QUICK + 's/(known_members = ).*/\\1["10.0.0.5:8082"]/')
-    page.type(n1, nested, 0, 1)
+    page.type(n1, nested, 0)
     east.type("trefoil-agent enroll TOKEN")
     add_to_block(east, "plugins", page.samples[nested][0])
     init(east)
-    page.type(east, nested, 2)
+    page.type(east, nested, 1)
 
     page.type(east, retire, 0)
     key = room.fill["Xk3v9QaB7tLm2RzYw5HcN8dFe1JpU4sG"]
     n1.type("trefoil bundle show -format spiffe", key)
     east.off()
-    page.type(n1, retire, 1, 2)
+    page.type(n1, retire, 1)
     check(key not in n1.type("trefoil bundle show -format spiffe"), "the revoked key is still in the trust bundle")
