@@ -407,7 +407,6 @@ static void set_request(struct transfer *t)
 static void set_options(struct transfer *t, const char *url)
 {
 	CURL *easy = t->easy;
-	int64_t left = t->end_ms - clock_mono_ms();
 
 	curl_easy_setopt(easy, CURLOPT_URL, url);
 	curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
@@ -420,9 +419,7 @@ static void set_options(struct transfer *t, const char *url)
 			 1L); /* a proxy's name that is being looked up does not hold the loop */
 	curl_easy_setopt(easy, CURLOPT_USERAGENT, NAME "/" VERSION);
 	curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, t->error);
-	if (t->stream == NULL)
-		curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)(left > 0 ? left : 1));
-	else
+	if (t->stream != NULL)
 		curl_easy_setopt(easy, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L); /* a proxy's yes is not the head of the answer */
 	if (t->stream != NULL) /* asks for no compression, and makes libcurl undo one that comes anyway */
 		curl_easy_setopt(easy, CURLOPT_ACCEPT_ENCODING, "identity");
@@ -526,7 +523,8 @@ static enum code carry_out(struct fetcher *f, struct transfer *t, const char *te
 		out_of_memory(0);
 	set_options(t, text);
 	curl_multi_add_handle(f->multi, t->easy);
-	rc = task_wait(&t->wait, t->stream == NULL ? INT64_MAX : t->end_ms); /* else libcurl keeps the time */
+	/* Not CURLOPT_TIMEOUT_MS: libcurl 7.88 drops a timer that is due within 1 ms after another one. */
+	rc = task_wait(&t->wait, t->end_ms);
 	if (rc == CODE_DEADLINE_EXCEEDED)
 		return too_late(t, err);
 	if (rc != CODE_OK)

@@ -411,3 +411,51 @@ TEST(a_stream_holds_no_more_than_a_line_may_have)
 	buf_done(&pages[1].body);
 	free(text);
 }
+
+struct crowd {
+	struct fetcher *fetcher;
+	struct fetch_request request;
+	int started, running, timed_out;
+};
+
+static void ask_in_crowd(void *arg)
+{
+	struct crowd *crowd = arg;
+	int64_t limit_ms =
+		clock_mono_ms() + 20000; /* before libcurl's timer for connecting would hide a lost timeout */
+	struct fetch_request request = crowd->request;
+	struct fetch_answer answer = { 0 };
+	struct err err;
+
+	request.timeout_ms = 200 + crowd->started % 4;
+	(void)task_sleep(7L * crowd->started++);
+	task_limit(limit_ms);
+	crowd->timed_out +=
+		fetch(crowd->fetcher, &request, &answer, &err) == CODE_DEADLINE_EXCEEDED && clock_mono_ms() < limit_ms;
+	fetch_answer_done(&answer);
+	if (--crowd->running == 0)
+		loop_stop(loop_self());
+}
+
+/* libcurl has a timer of its own after 200 ms. */
+TEST(hung_requests_time_out_beside_another_timer)
+{
+	enum { REQUESTS = 200 };
+	const struct page pages[] = { { "/silent", NULL, { 0 }, true }, { NULL } };
+	struct loop *loop = loop_new("fetch");
+	struct crowd crowd = { fetcher_new(loop), .running = REQUESTS };
+	struct site site;
+	char url[100];
+
+	open_site(&site, pages);
+	snprintf(url, sizeof url, "http://127.0.0.1:%d/silent", site.port);
+	crowd.request = get(url);
+	CHECK_NUM(listen(site.fd, REQUESTS), 0);
+	for (int i = 0; i < REQUESTS; i++)
+		CHECK(task_spawn(loop, "fetch", ask_in_crowd, &crowd) != NULL);
+	loop_run(loop);
+	loop_free(loop);
+	fetcher_free(crowd.fetcher);
+	close_site(&site);
+	CHECK_NUM(crowd.timed_out, REQUESTS);
+}
