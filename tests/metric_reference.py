@@ -25,6 +25,10 @@ class Metric(NamedTuple):
     help: str
 
 
+def link_to_page(path):
+    return "[%s](../%s)" % (re.search(r"(?m)^# (.*)", (ROOT / path[0]).read_text())[1], path[1])
+
+
 def unquote(literal):
     return ("trefoil" if literal.startswith("NAME") else "") + "".join(re.findall(r'"([^"]*)"', literal))
 
@@ -72,7 +76,7 @@ def alert_rows():
         condition = " ".join(comment.replace("#", "").split()).partition("Fires when ")[2]
         if not condition:
             sys.exit('%s: %s needs a comment that begins with "Fires when"' % (ALERTS, name))
-        remedy = re.sub(r"docs/([\w/-]+\.md)", r"[\1](../\1)", " ".join(remedy.split()))
+        remedy = re.sub(r"docs/([\w/-]+\.md)", link_to_page, " ".join(remedy.split()))
         rows.append(["`%s`" % name, condition[0].upper() + condition[1:], remedy])
     if len(rows) != text.count("- alert:"):
         sys.exit('%s: every alert needs a remedy in the form "remedy: >-"' % ALERTS)

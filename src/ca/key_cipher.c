@@ -98,12 +98,12 @@ static enum code load(const struct key_cipher *cipher, const char *path, struct 
 		return CODE_OK;
 	}
 	if (cipher->path == NULL)
-		return err_set(
-			err, CODE_UNAUTHENTICATED,
-			"the key file \"%s\" is encrypted, but no encryption key is configured; set "
-			"encryption_key_file or encryption_key_credential in the KeyManager's plugin_data; "
-			"to turn encryption off, keep that setting and add encrypt = false (docs/deploy/key-storage.md)",
-			path);
+		return err_set(err, CODE_UNAUTHENTICATED,
+			       "the key file \"%s\" is encrypted, but no encryption key is configured; set "
+			       "encryption_key_file or encryption_key_credential in the KeyManager's plugin_data; "
+			       "to turn encryption off, keep that setting and add encrypt = false "
+			       "(docs/deploy/key-storage.md)",
+			       path);
 	rc = decrypt(cipher, path, buf_span(&stored), text, identity, err);
 	if (rc == CODE_PERMISSION_DENIED)
 		return err_set(err, rc,

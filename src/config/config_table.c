@@ -321,7 +321,8 @@ static const struct option telemetry_options[] = {
 	BLOCK(BLOCKS, raw_telemetry, dog_statsd, "DogStatsd", &section_dog_statsd,
 	      "Send metrics to DogStatsD collectors, with labels as tags. See docs/operate/monitoring.md"),
 	BLOCK(BLOCKS, raw_telemetry, statsd, "Statsd", &section_statsd,
-	      "Send metrics to StatsD collectors, with label values appended to the names. See docs/operate/monitoring.md"),
+	      "Send metrics to StatsD collectors, with label values appended to the names. See "
+	      "docs/operate/monitoring.md"),
 	UNSUPPORTED(BLOCKS, raw_telemetry, m3, "M3", &section_m3),
 	UNSUPPORTED(BLOCK, raw_telemetry, in_mem, "InMem", &section_in_mem),
 	OPT(STRING, raw_telemetry, metric_prefix, "MetricPrefix", "spire_server",
@@ -407,7 +408,8 @@ static const struct option cluster_options[] = {
 	      "Automatic replacement of failed voters. The leader's settings apply, so use the same block on all "
 	      "nodes. See docs/operate/autopilot.md"),
 	BLOCK(NODE, raw_cluster, kubernetes, "kubernetes", &section_cluster_kubernetes,
-	      "Let the pods of a StatefulSet bootstrap and join the cluster automatically. See docs/kubernetes/install.md"),
+	      "Let the pods of a StatefulSet bootstrap and join the cluster automatically. See "
+	      "docs/kubernetes/install.md"),
 	END,
 };
 static const struct section section_cluster = { "cluster", ORDER_CLUSTER, sizeof(struct raw_cluster), cluster_options, true };
@@ -443,7 +445,8 @@ static const struct option root_options[] = {
 	BLOCK(BLOCK, raw_config, health_checks, "health_checks", &section_health,
 	      "HTTP liveness and readiness checks. See docs/operate/monitoring.md"),
 	BLOCK(BLOCK, raw_config, cluster, "cluster", &section_cluster,
-	      "Run this server as a node of a cluster. Without this block it is a single server. See docs/deploy/cluster.md"),
+	      "Run this server as a node of a cluster. Without this block it is a single server. "
+	      "See docs/deploy/cluster.md"),
 	BLOCK(BLOCK, raw_config, naming, "naming", &section_naming,
 	      "Check trust domain names and SPIFFE IDs against naming conventions. Off without this block. See "
 	      "docs/use/naming.md"),
@@ -455,7 +458,8 @@ static const struct option root_options[] = {
 	BLOCK(NODE, raw_config, istio, "istio", &section_istio,
 	      "Serve Istio's certificate API on the API port. See docs/use/integrations.md"),
 	BLOCK(LABELLED, raw_config, backups, "backup", &section_backup,
-	      "Write backups on a schedule. Each block has its own name and destination. See docs/operate/backup-restore.md"),
+	      "Write backups on a schedule. Each block has its own name and destination. See "
+	      "docs/operate/backup-restore.md"),
 	END,
 };
 const struct section section_root = { "top-level", ORDER_TOP, sizeof(struct raw_config), root_options };

@@ -5,9 +5,9 @@
 #include "base/buf.h"
 #include "config/config.h"
 
-/* The shared settings: configuration that the cluster stores for all of its members (docs/operate/settings.md). config_load
- * adds them to the node's file. Only the keys of a fixed list can be shared, and none of them holds a secret or names
- * a program.
+/* The shared settings: configuration that the cluster stores for all of its members (docs/operate/settings.md).
+ * config_load adds them to the node's file. Only the keys of a fixed list can be shared, and none of them holds a
+ * secret or names a program.
  *
  * The log, snapshots, peer messages and DATA_DIR/settings all have the same text, with one sorted line for each key:
  *

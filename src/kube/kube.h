@@ -7,9 +7,9 @@
 #include "base/gojson.h"
 #include "net/fetch.h"
 
-/* A Kubernetes API server and the credentials for it: the current context of a kubeconfig (docs/reference/file-formats.md), or the
- * service account of this process's pod. Find it again for each use, because tokens and certificates are replaced on
- * disk. */
+/* A Kubernetes API server and the credentials for it: the current context of a kubeconfig
+ * (docs/reference/file-formats.md), or the service account of this process's pod. Find it again for each use, because
+ * tokens and certificates are replaced on disk. */
 struct kube;
 
 /* `kubeconfig` NULL: the pod's service account. The result is in the arena. A task waits for a worker thread.

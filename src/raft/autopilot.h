@@ -7,8 +7,8 @@
 #include "peer.pb-c.h"
 
 /* The autopilot lets a cluster repair itself: the leader gives the vote of a failed voter to a spare or to a waiting
- * learner (docs/operate/autopilot.md). It is inactive until every member's row announces FEATURE_THIRD, because an older member
- * would drop the role `spare` and promote that member. */
+ * learner (docs/operate/autopilot.md). It is inactive until every member's row announces FEATURE_THIRD, because an
+ * older member would drop the role `spare` and promote that member. */
 
 /* From any thread: */
 int64_t autopilot_paused_until_ms(struct replica *replica);            /* Unix time; 0: not paused */

@@ -6,8 +6,8 @@
 
 #include <stdbool.h>
 
-/* The API's limits for each caller (base/limits.h, docs/reference/limits.md). A client without a certificate is anonymous and
- * identified by its address, and other TCP clients by their SPIFFE ID. A client of the UNIX socket is
+/* The API's limits for each caller (base/limits.h, docs/reference/limits.md). A client without a certificate is
+ * anonymous and identified by its address, and other TCP clients by their SPIFFE ID. A client of the UNIX socket is
  * identified by its process, and TCP clients cannot use the socket's quota. Thread-safe. */
 enum quota_kind { QUOTA_LOCAL, QUOTA_ANONYMOUS, QUOTA_KNOWN, QUOTA_KINDS };
 

@@ -84,7 +84,8 @@ def explains_status(page, node):
     same("fields and columns that the page does not explain", [name for name in names if name not in described], [])
 
 
-@types("docs-monitoring", "docs/operate/monitoring.md", "docs/incidents/troubleshooting.md", "docs/reference/server-config.md",
+@types("docs-monitoring", "docs/operate/monitoring.md", "docs/incidents/troubleshooting.md",
+       "docs/reference/server-config.md",
        "docs/reference/agent-config.md", limit=600, needs="promtool")
 def monitoring(room, page, trouble, server_config, agent_config):
     promtool = peer_tool("promtool")

@@ -19,7 +19,8 @@ def setting(sample):
     return r"s|^server \{|%s|" % " ".join(sample.split()).rstrip("}")
 
 
-@types("docs-membership", "docs/operate/membership.md", "docs/incidents/replace-node.md", "docs/operate/autopilot.md", limit=600)
+@types("docs-membership", "docs/operate/membership.md", "docs/incidents/replace-node.md", "docs/operate/autopilot.md",
+       limit=600)
 def members(room, membership, replace, autopilot):
     room.fill["-revoke"] = "-revoke -renewIn 2s"
     n1, n2, n3 = three(room)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Each permission works through each command that the table in docs/operate/roles.md names for it, and through no other."""
+"""Each permission works through each command that docs/operate/roles.md names for it, and through no other."""
 import itertools
 import json
 import re

@@ -9,7 +9,8 @@ static const char intro[] =
 	"# Agent configuration reference\n"
 	"\n"
 	"This page lists every key of the configuration file of `trefoil-agent`. The agent accepts the keys of SPIRE\n"
-	"Agent 1.13.3 with the same meanings and defaults. To set up an agent, see the [agent guide](../deploy/agent.md).\n"
+	"Agent 1.13.3 with the same meanings and defaults. To set up an agent, see the\n"
+	"[agent guide](../deploy/agent.md).\n"
 	"\n"
 	"`deploy/agent.conf` is a commented sample. The Debian package installs it in `/usr/share/trefoil`.\n"
 	"\n"
@@ -74,7 +75,8 @@ static const char plugins[] =
 	"NodeAttestor, and at least one WorkloadAttestor.\n"
 	"\n"
 	"The following plugins are built in. Those without a link have no keys of their own. Other NodeAttestors\n"
-	"and WorkloadAttestors, and all SVIDStores, run as [external plugins](../use/plugins.md). The KeyManager cannot\n"
+	"and WorkloadAttestors, and all SVIDStores, run as [external plugins](../use/plugins.md). "
+	"The KeyManager cannot\n"
 	"be an external plugin.\n";
 
 TEST(the_agent_configuration_page_matches_the_tables)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `console`: serves a read-only web page on loopback (docs/operate/console.md). It changes and stores nothing, so a signal
- * needs no handler. It opens no browser, because the token would be visible in the arguments of that process. */
+/* `console`: serves a read-only web page on loopback (docs/operate/console.md). It changes and stores nothing, so a
+ * signal needs no handler. It opens no browser, because the token would be visible in the arguments of that process. */
 #include "base/rand.h"
 #include "cli/client.h"
 #include "cli/terminal.h"

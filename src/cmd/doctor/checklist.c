@@ -216,8 +216,8 @@ static void check_upstream(struct assessment *a, const Pb__NodeFacts *facts)
 	for (size_t i = 0; i < a->evidence->n_members; i++)
 		if (a->evidence->members[i]->facts != NULL &&
 		    a->evidence->members[i]->facts->upstream_authority[0] != '\0')
-			remedy =
-				"Give this node the other members' upstream CA (docs/operate/settings.md), and rotate the CAs.";
+			remedy = "Give this node the other members' upstream CA (docs/operate/settings.md), and rotate "
+				 "the CAs.";
 	if (facts->upstream_authority[0] == '\0')
 		WARN(a, remedy,
 		     "there is no upstream CA, so a copy of the trust bundle, or a backup, is outdated within %s",
@@ -353,7 +353,8 @@ const struct checklist_item checklist[] = {
 	  .check_member = check_settings },
 	{ "resources", "The nodes have enough CPU, memory and disk", "deploy/sizing.md", "disk_low",
 	  .check_member = check_resources },
-	{ "clocks", "The members' clocks agree", "reference/health.md#other-problems-and-advice", "clock_skew ca_not_yet_valid" },
+	{ "clocks", "The members' clocks agree", "reference/health.md#other-problems-and-advice",
+	  "clock_skew ca_not_yet_valid" },
 	{ "supervisor", "A supervisor restarts the server", "operate/service.md", .check_member = check_supervisor },
 	{ "first-start", "No file of the first start is left", "deploy/production-checklist.md#cluster",
 	  .check_member = check_first_start },
@@ -374,11 +375,14 @@ const struct checklist_item checklist[] = {
 
 	{ "key-encryption", "The CA keys are encrypted, or in an HSM or KMS", "deploy/key-storage.md",
 	  .check_member = check_key_encryption },
-	{ "socket", "The API socket is closed to other users", "operate/access-control.md", .check_member = check_socket },
+	{ "socket", "The API socket is closed to other users", "operate/access-control.md",
+	  .check_member = check_socket },
 	{ "signer-permissions", "Signers cannot create administrators", "deploy/multi-site.md",
 	  .check_member = check_signer_permissions },
-	{ "audit-log", "The audit log is on, with its hash chain", "operate/audit-log.md", .check_member = check_audit_log },
-	{ "debug-flags", "Core dumps and fault injection are off", "operate/service.md", .check_member = check_debug_flags },
+	{ "audit-log", "The audit log is on, with its hash chain", "operate/audit-log.md",
+	  .check_member = check_audit_log },
+	{ "debug-flags", "Core dumps and fault injection are off", "operate/service.md",
+	  .check_member = check_debug_flags },
 	{ "plugin-checksums", "Each external plugin has a checksum", "use/plugins.md",
 	  .check_member = check_plugin_checksums },
 	{ "firewall", "A firewall restricts the ports", "deploy/cluster.md#1-open-the-ports" },
@@ -393,7 +397,8 @@ const struct checklist_item checklist[] = {
 	{ "backup-storage", "Backups are off the cluster's machines", "operate/backup-restore.md#schedule-backups" },
 	{ "backup-key", "Two verified copies of the backup key exist", "operate/backup-restore.md#verify-a-backup" },
 	{ "other-copies", "You have copies of what a backup lacks", "deploy/production-checklist.md#backups" },
-	{ "restore-time", "You can restore while a backup is usable", "operate/backup-restore.md#how-old-a-backup-may-be" },
+	{ "restore-time", "You can restore while a backup is usable",
+	  "operate/backup-restore.md#how-old-a-backup-may-be" },
 	{ "volume-snapshots", "You do not rely on volume snapshots", "incidents/disaster-recovery.md" },
 
 	{ "metrics", "The metrics of every node are collected", "operate/monitoring.md#collect-metrics",
