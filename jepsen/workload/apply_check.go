@@ -5,6 +5,9 @@ package workload
 // The checker of the workload "apply". The cluster's history claims an order of all writes. The checker replays it, and
 // verifies that this order explains the final entries, every read, and every command's exit code and printed plan.
 //
+// All nodes must return the same records, without a gap. A command that exits with 0 made exactly the change that it
+// printed. A command that exits with 1 made no change, and any other command made at most one.
+//
 // A command reads first and writes later, and the server compares only the entries that the command writes. So an entry
 // that the command leaves alone must have had the wanted content at some moment during the command, but a concurrent
 // undo may have changed it since. A concurrent apply may not: the server refuses a plan that is older than the set's

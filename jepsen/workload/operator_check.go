@@ -10,8 +10,8 @@ package workload
 //   - A transfer to a voter that the status reports as faulty is refused. `ca rotate` does not advise stopping a voter
 //     that the quorum needs.
 //   - The cluster accepts a remedy's command, unless the state has changed. The remedies remove a lost member.
-//     None asks
-//     to stop or remove a healthy member, or advises a recovery after another member has reported a leader.
+//     None asks to stop or remove a healthy member, or advises a recovery after another member has reported a
+//     leader.
 //   - A workload always has a valid X509-SVID. It gets a new one after each fault, and during each fault other than a
 //     partition.
 //   - After each round, all members are up. At the end, no node reports a problem other than slowness or packet loss.
