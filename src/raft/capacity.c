@@ -52,7 +52,9 @@ uint64_t capacity_free_mb(const struct replica *r)
 {
 	int64_t bytes = capacity_free_bytes(r);
 
-	return bytes < 0 ? 0 : (uint64_t)bytes >> 20;
+	if (bytes < 0)
+		return 0;
+	return bytes < 1 << 20 ? 1 : (uint64_t)bytes >> 20; /* 0 means unknown, and would hide a full disk */
 }
 
 static uint64_t usable_bytes(struct replica *r)

@@ -266,6 +266,15 @@ def disk_full_of_one(w):
     w.note = "%d writes acknowledged" % load.acknowledged
 
 
+@test("disk-nearly-full-status", needs="root")
+def disk_nearly_full_status(w):
+    """Less than 1 MiB of free space degrades the cluster, and does not count as an unknown amount."""
+    small_disks(w, w.dir + "/n1")
+    node = cluster.Cluster(w, n=1).nodes[0]
+    blow_up(w.dir + "/n1", 700_000)
+    until("the status reports the disk", lambda: any(p["code"] == "disk_low" and p["degrades"] for p in node.status()["problems"]), 10)
+
+
 def failing_disk(w):
     """-> a server, and what makes its disk fail in a way of faultio.c."""
     shim = w.preload("faultio")
