@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "lib/free_port.h"
 #include "lib/test.h"
 #include "net/listener.h"
 
@@ -140,10 +141,9 @@ TEST(what_is_left_of_localhost_has_to_do)
 {
 	struct fixture first = { .loop = loop_new("listener") }, second = { .loop = loop_new("listener") };
 	struct listener *third;
-	int port;
+	int port = free_port(); /* a port that the kernel chooses for ::1 may be in use on 127.0.0.1 */
 
-	CHECK_CODE(listener_tcp(first.loop, "::1", 0, &first.listener, &err), CODE_OK);
-	port = listener_port(first.listener);
+	CHECK_CODE(listener_tcp(first.loop, "::1", port, &first.listener, &err), CODE_OK);
 	CHECK_CODE(listener_tcp(second.loop, "localhost", port, &second.listener, &err), CODE_OK);
 	CHECK_CODE(listener_tcp(second.loop, "localhost", port, &third, &err), CODE_UNAVAILABLE);
 	CHECK(strstr(err.text, ": bind: address already in use") != NULL);
