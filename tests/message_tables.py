@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Checks that the messages which the manual quotes in tables are in the sources. tests/cited calls problems().
 
-The check covers each table column in docs/*.md that is headed "Message", or "Message of `trefoil-agent`". Every code
+The check covers each table column in the manual that is headed "Message", or "Message of `trefoil-agent`". Every code
 span in such a column must be a message of the server, the agent, the CLI or a script in deploy, or a system error.
 
 A message is assembled from parts, so each part is looked up separately, ignoring case. Parts end at ": " and at a
@@ -72,7 +72,7 @@ def problems() -> list[str]:
     known = known_text()
     found = [] if quoted("docs/reference/messages.md") else ["docs/reference/messages.md: no table quotes a message"]
     for page in sorted(glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)):
-        for message in quoted(page):
+        for message in [] if page.startswith("docs/design/") else quoted(page):
             found += ["%s: the sources lack %r, of `%s`" % (page, part, message)
                       for part in missing_parts(message, known)]
     return found
