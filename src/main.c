@@ -27,6 +27,9 @@ static const struct command commands[] = {
 	  .description = "Deletes an agent's record, so that the agent must attest again. An agent that attested "
 			 "with a join token needs a new token.",
 	  .examples = "agent evict -spiffeID spiffe://example.org/spire/agent/k8s_psat/prod/node-1" },
+	{ "agent files", "Keeps an SVID of the local agent current in files", .of_agent = true, .ours = true,
+	  .description = "Keeps an SVID and its bundles current in a directory. The same as `trefoil-agent files`.",
+	  .examples = "agent files -dir /run/app -- ./server" },
 	{ "agent healthcheck", "Checks the health of the local agent", .of_agent = true, .ours = true,
 	  .description = "Checks whether the agent on this machine is healthy. The same as `trefoil-agent "
 			 "healthcheck`.",

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's commands, sorted by words, and their help. -h, trefoil-agent(1) and docs/reference/cli.md are printed from these
- * tables. After a change, record the page again: RECORD=1 tests/e2e/run help-page */
+/* The agent's commands, sorted by words, and their help. -h, trefoil-agent(1) and docs/reference/cli.md are printed
+ * from these tables. After a change, record the page again: RECORD=1 tests/e2e/run help-page */
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
+#include "agent/files/files.h"
 #include "agent/run.h"
 #include "cli/command.h"
 
@@ -13,12 +14,14 @@ static const struct command commands[] = {
 	{ "api fetch jwt", "Fetches the caller's JWT-SVIDs", &cmd_fetch_jwt,
 	  .description = "Fetches a JWT-SVID for each of the caller's identities from the local agent, and prints "
 			 "the tokens and the JWT bundles. Run it as the workload's user.",
-	  .examples = "api fetch jwt -audience vault" },
+	  .examples = "api fetch jwt -audience vault\n"
+		      "# Only the token, for a script\n"
+		      "api fetch jwt -audience vault -raw" },
 	{ "api fetch x509", "Fetches the caller's X509-SVIDs", &cmd_fetch_x509,
 	  .description = "Fetches the caller's X509-SVIDs from the local agent. Run it as the workload's user, "
 			 "because the agent attests the calling process. With `-output json`, the output includes "
 			 "the private keys.",
-	  .examples = "# Save the SVIDs, keys and bundles in an existing directory\n"
+	  .examples = "# Save the SVIDs, keys and bundles once; `files` keeps them current\n"
 		      "api fetch x509 -write ./svids" },
 	{ "api validate jwt", "Validates a JWT-SVID", &cmd_validate_jwt,
 	  .description = "Asks the local agent to validate a JWT-SVID. Prints the token's SPIFFE ID and claims, or "
@@ -34,6 +37,14 @@ static const struct command commands[] = {
 			 "it as root, with the token that `trefoil agent token` prints on a server. It is safe to "
 			 "run it again.",
 	  .examples = "enroll agent1.Cg0xMC4wLjAuMTo4" },
+	{ "files", "Keeps an SVID and its bundles current in files", &cmd_files, .ours = true,
+	  .description = "Writes the caller's X509-SVID, trust bundles and JWT-SVIDs into a directory, and replaces "
+			 "them atomically whenever they change. If the identity is withdrawn, the key and token files "
+			 "become empty. PROGRAM starts after the first write and receives the command's signals; its "
+			 "exit status becomes the command's. See docs/use/files.md.",
+	  .examples = "files -dir /run/nginx-svid -reload 'systemctl reload nginx'\n"
+		      "files -dir /run/app -signal HUP -- ./server\n"
+		      "files -dir /run/job -once -jwt aws.token=sts.amazonaws.com" },
 	{ "healthcheck", "Checks the health of the agent", &cmd_agent_healthcheck,
 	  .description = "Checks whether the agent on this machine is healthy, and exits with 0 if it is.",
 	  .examples = "healthcheck" },
@@ -73,15 +84,17 @@ static const struct term exit_codes[] = {
 	       "also exits with 1 after Ctrl-C." },
 	{ "3", "`status`: the agent is degraded. It serves workloads, but its calls to the servers fail." },
 	{ "4", "`status`: the agent is unhealthy. It has no valid SVID to serve." },
-	{ "127", "The command is missing or unknown." },
+	{ "126", "`files`: the program cannot be run." },
+	{ "127", "The command is missing or unknown. `files`: the program does not exist." },
 	{ 0 },
 };
 
 static const struct term environment[] = {
 	{ ASK_SOCKET_VARIABLE,
-	  "Address of the agent's socket as unix:///PATH, for `api`, `healthcheck` and `status`. -socketPath overrides "
-	  "it." },
-	{ "TREFOIL_FLAGS", "Additional flags for `run`. The systemd unit reads this variable; the program does not." },
+	  "Address of the agent's socket as unix:///PATH, for `api`, `files`, `healthcheck` and `status`. "
+	  "-socketPath overrides it." },
+	{ "TREFOIL_FLAGS",
+	  "Additional flags for `run` or `files`. The systemd unit reads this variable; the program does not." },
 	{ "RUNTIME_DIRECTORY",
 	  "Directory in which the agent keeps its cache across restarts. systemd sets it; the default is /dev/shm." },
 	{ "HOST_PROC", "Replaces /proc for workload attestation, for an agent in a container." },
@@ -104,6 +117,7 @@ static const struct term environment[] = {
 static const struct term files[] = {
 	{ "/etc/trefoil/agent.conf", "Configuration file of trefoil-agent.service." },
 	{ "/etc/trefoil/agent.env", "Optional environment file of trefoil-agent.service." },
+	{ "/etc/trefoil/files-NAME.env", "Optional environment file of trefoil-files@NAME.service." },
 	{ "/run/trefoil-agent/public/api.sock", "Workload API socket in the sample configuration." },
 	{ "/run/trefoil-agent/status.sock",
 	  "Socket of the service for `status`. It is open before the agent has attested." },

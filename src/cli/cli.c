@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "bundle.pb-c.h"
 #include "cli/client.h"
+#include "cli/file_set.h"
 #include "cli/input.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
@@ -50,6 +51,18 @@ static bool parse(const struct cli_command *command, struct cli *cli, void *opti
 	int before = 0;
 	char **words;
 
+	if (command->program) {
+		if (!flags_parse(&command->flags, options, cli->arena, argc, argv, &cli->rest, status))
+			return false;
+		before = argc - cli->rest.argc;
+		if (before == argc || (before > 0 && strcmp(argv[before - 1], "--") == 0))
+			return true;
+		/* Otherwise, `-reload systemctl reboot` without its quotes would run a program. */
+		terminal_say("Error: unexpected argument %s; quote a flag's value, and put -- before a program",
+			     go_quoted(cli->arena, argv[before]));
+		*status = 1;
+		return false;
+	}
 	if (!command->words) {
 		struct flag_rest rest = { 0 };
 		bool good = flags_parse(&command->flags, options, cli->arena, argc, argv, &rest, status);
@@ -338,14 +351,6 @@ enum code cli_print_json(const void *message, struct err *err)
 
 /* ---- files ---- */
 
-static void close_fd(int *fd)
-{
-	if (*fd > STDERR_FILENO)
-		close(*fd);
-}
-
-#define OWN_FD __attribute__((cleanup(close_fd))) int
-
 enum code cli_read_file(const char *path, struct arena *arena, struct span *out, struct err *err)
 {
 	OWN_STRUCT(input) input = NULL;
@@ -367,28 +372,10 @@ enum code cli_read_file(const char *path, struct arena *arena, struct span *out,
 
 enum code cli_write_file(const char *path, struct span data, unsigned mode, struct err *err)
 {
-	OWN_FD fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
-	size_t done = 0;
-	struct stat st;
-	int held;
+	OWN_FILE_SET set = { 0 };
 
-	if (fd < 0)
-		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	/* A device such as /dev/null or a terminal keeps its mode. */
-	if (fstat(fd, &st) != 0 || (S_ISREG(st.st_mode) && fchmod(fd, mode) != 0))
-		return err_errno(err, CODE_INTERNAL, errno, "chmod", path);
-	while (done < data.len) {
-		ssize_t n = write(fd, data.data + done, data.len - done);
-
-		if (n < 0 && errno != EINTR)
-			return err_errno(err, CODE_INTERNAL, errno, "write", path);
-		done += n > 0 ? (size_t)n : 0;
-	}
-	held = fd;
-	fd = -1;
-	if (close(held) != 0)
-		return err_errno(err, CODE_INTERNAL, errno, "close", path);
-	return CODE_OK;
+	file_set_add(&set, path, mode, data);
+	return file_set_write(&set, err);
 }
 
 /* ---- numbers and words ---- */

@@ -155,6 +155,7 @@ struct cli_command {
 	bool words; /* takes words, before its flags or behind them */
 	bool bare;  /* no "Error: " before its errors, as with spire-agent */
 	enum cli_scope scope;
+	bool program; /* takes a command line after "--"; cli->rest then ends with NULL */
 };
 
 /* Reads the flags argv[0..argc), runs, prints the error. The exit code. */
@@ -200,7 +201,7 @@ enum code cli_print_json(const void *message, struct err *err); /* the message, 
 
 /* A whole file, "-" is standard input (cli/input.h). */
 enum code cli_read_file(const char *path, struct arena *arena, struct span *out, struct err *err);
-/* Made or overwritten, with that mode in any case. */
+/* file_set_write for one file. */
 enum code cli_write_file(const char *path, struct span data, unsigned mode, struct err *err);
 
 /* seconds from a duration in ns, rounded up, as an int32; and a number: `overflow converting int(2147483648) to int32`.

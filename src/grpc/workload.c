@@ -62,13 +62,21 @@ void workload_wipe(Pb__WorkloadX509SVIDResponse *response)
 		OPENSSL_cleanse(response->svids[i]->x509_svid_key.data, response->svids[i]->x509_svid_key.len);
 }
 
-struct channel_stream *workload_watch(struct channel *channel, int64_t deadline_ms)
+struct channel_stream *workload_call(struct channel *channel, const char *method, const void *request,
+				     int64_t deadline_ms)
 {
 	static const struct header metadata = { NULL, "workload.spiffe.io", "true" };
-	const struct channel_call call = { "/SpiffeWorkloadAPI/FetchX509SVID", &metadata, deadline_ms };
+	const struct channel_call call = { method, &metadata, deadline_ms };
 	struct channel_stream *stream = channel_stream_open(channel, &call);
 
-	channel_stream_send(stream, &(Pb__WorkloadX509SVIDRequest)PB__WORKLOAD_X509_SVIDREQUEST__INIT);
+	channel_stream_send(stream, request);
 	channel_stream_close_send(stream);
 	return stream;
+}
+
+struct channel_stream *workload_watch(struct channel *channel, int64_t deadline_ms)
+{
+	static const Pb__WorkloadX509SVIDRequest request = PB__WORKLOAD_X509_SVIDREQUEST__INIT;
+
+	return workload_call(channel, "/SpiffeWorkloadAPI/FetchX509SVID", &request, deadline_ms);
 }

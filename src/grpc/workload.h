@@ -22,6 +22,9 @@ OWNABLE_STRUCT(own_svid, own_svid_free)
 /* Starts FetchX509SVID on a channel to an agent's socket. channel_stream_recv then returns a
  * Pb__WorkloadX509SVIDResponse at once, and another after each change. `deadline_ms` is that of struct channel_call. */
 struct channel_stream *workload_watch(struct channel *channel, int64_t deadline_ms);
+/* The same for any method of the Workload API. */
+struct channel_stream *workload_call(struct channel *channel, const char *method, const void *request,
+				     int64_t deadline_ms);
 
 /* Copies and checks one SVID of a response. INVALID_ARGUMENT: it is malformed, or not in trust domain `td` (NULL:
  * any). */

@@ -73,10 +73,11 @@ def mistypes(w):
         'Warning: ignoring the unexpected argument "web"')
     commands = all_commands()
     same("commands without -output", [words for words, flags in commands.items() if "-output" not in flags],
-         [("agent", "api", "watch"), ("agent", "run"), ("agent", "validate"), ("reload",), ("restart",), ("run",)])
+         [("agent", "api", "watch"), ("agent", "files"), ("agent", "run"), ("agent", "validate"), ("reload",),
+          ("restart",), ("run",)])
     for group in {words[:-1] for words in commands}:
         code, _, err = run([SERVER, "help", *group])
-        check(code == 0 and err.count("\n") < (45 if group else 57) and max(map(len, err.splitlines())) <= 80,
+        check(code == 0 and err.count("\n") < (45 if group else 72) and max(map(len, err.splitlines())) <= 80,
               "the help of %s is no screenful:\n%s" % (group, err))
         same("groups without a summary", re.findall(r"(?m)^    \w+ *$", err), [])
     for line, want in ("spire-server entry cr", "create\n"), ("spire-server token ", "generate\n"), ("spire-server entry show -pa", "-parentID\n"):

@@ -14,16 +14,13 @@ enum { TIMEOUT_MS = 20 * 1000 };
 static enum code first_response(const char *socket_path, const char *method, const ProtobufCMessageDescriptor *type,
 				struct arena *arena, void *reply, struct err *err)
 {
-	static const struct header metadata = { NULL, "workload.spiffe.io", "true" };
-	const struct channel_call call = { method, &metadata, clock_mono_ms() + TIMEOUT_MS };
+	static const Pb__WorkloadX509SVIDRequest empty = PB__WORKLOAD_X509_SVIDREQUEST__INIT; /* as both requests are */
 	OWN_STRUCT(channel) channel = NULL;
 	OWN_STRUCT(channel_stream) stream = NULL;
 	void *message;
 
 	TRY(channel_new(&(struct channel_options){ .unix_path = socket_path }, &channel, err));
-	stream = channel_stream_open(channel, &call);
-	channel_stream_send_bytes(stream, (struct span){ (const uint8_t *)"", 0 }); /* both requests are empty */
-	channel_stream_close_send(stream);
+	stream = workload_call(channel, method, &empty, clock_mono_ms() + TIMEOUT_MS);
 	TRY(channel_stream_recv(stream, type, arena, &message, err));
 	if (message == NULL)
 		return err_set(err, CODE_UNAVAILABLE, "the stream ended without a response");

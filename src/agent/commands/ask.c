@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/commands/ask.h"
 
+#include "base/blocking.h"
 #include "cli/client.h"
 #include "cli/terminal.h"
 
@@ -8,7 +9,10 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+#define SPIRE_DIRECTORY "/tmp/spire-agent" /* of CONFIG_AGENT_SOCKET */
 
 enum { PROBE_MS = 2000 };
 
@@ -59,6 +63,21 @@ static const char *usual_socket(void)
 			     "; set " ASK_SOCKET_VARIABLE " to choose");
 	discovery.warned = true;
 	return CONFIG_AGENT_SOCKET;
+}
+
+const char *ask_trusted_socket(struct cli *cli)
+{
+	BLOCKING_ALLOWED; /* connecting looks up the same paths */
+	struct stat st;
+
+	if (discovery.named == NULL)
+		discovery.named = named_socket(cli);
+	if (discovery.named[0] != '\0')
+		return discovery.named;
+	if (access(ASK_SERVICE_SOCKET, F_OK) != 0 && lstat(SPIRE_DIRECTORY, &st) == 0 &&
+	    (st.st_uid == 0 || st.st_uid == geteuid()))
+		return CONFIG_AGENT_SOCKET;
+	return ASK_SERVICE_SOCKET;
 }
 
 /* `is_early`: the command has also tried the socket that an agent opens before it has attested. */

@@ -32,6 +32,10 @@ enum code ask_or_fall_back(struct cli *cli, const char *fallback, struct rpc rpc
 /* The next one of that call. Its end is an error, too. */
 enum code ask_next(struct cli *cli, struct rpc rpc, struct err *err);
 
+/* The socket for a command that runs unattended. Any user can create SPIRE's default path in /tmp, and could serve a
+ * trust bundle there. So that path counts only if root or the current user owns it. */
+const char *ask_trusted_socket(struct cli *cli);
+
 /* After an error has been printed: if the last connection attempt failed, prints the remedy, once. */
 void ask_print_advice(void);
 

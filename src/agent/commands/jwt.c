@@ -2,6 +2,7 @@
 /* `api fetch jwt` and `api validate jwt`. */
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
+#include "agent/commands/svids.h"
 #include "cli/print_json.h"
 #include "proto/pb.h"
 #include "proto/struct_json.h"
@@ -13,7 +14,8 @@ enum { CLAIMS_MAX = 64 << 10 }; /* pb_parse follows any depth: this bounds it */
 struct fetch_options {
 	struct cli_flags cli;
 	struct strings audience;
-	const char *spiffe_id;
+	struct svid_choice choice;
+	bool raw;
 };
 
 static enum code set_audience(void *field, const char *text, struct arena *arena, struct err *err __attribute__((unused)))
@@ -56,14 +58,24 @@ static enum code fetch(struct cli *cli, const void *options, struct err *err)
 
 	if (o->audience.n == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "audience must be specified");
+	if (o->raw && cli_json(cli))
+		return err_set(err, CODE_INVALID_ARGUMENT, "use either -raw or -output json");
 	rc = ask(cli, RPC(FetchJWTBundles, &nothing, &bundles), err);
 	if (rc != CODE_OK)
 		return cli->sent ? rc : err_wrap(err, rc, "failed to receive JWT bundles");
 	sort_bundles(bundles->bundles, bundles->n_bundles);
 	request.audience = o->audience.items;
 	request.n_audience = o->audience.n;
-	request.spiffe_id = o->spiffe_id;
+	request.spiffe_id = o->choice.spiffe_id;
 	TRY(ask(cli, RPC(FetchJWTSVID, &request, &tokens), err));
+	if (o->raw || o->choice.hint[0] != '\0') {
+		TRY(svid_choose_jwt(&o->choice, tokens, err));
+		tokens->n_svids = 1;
+	}
+	if (o->raw) {
+		puts(printable(tokens->svids[0]->svid));
+		return CODE_OK;
+	}
 	if (!cli_json(cli)) {
 		print_tokens(tokens, bundles, cli->arena);
 		return CODE_OK;
@@ -79,7 +91,11 @@ static const struct flag fetch_flags[] = {
 	FLAG_VALUE(struct fetch_options, cli.output, "format", cli_set_output, "Deprecated: use -output"),
 	FLAG_VALUE(struct fetch_options, audience, "audience", set_audience,
 		   "Comma-separated audiences of the JWT-SVIDs (required)"),
-	FLAG_STRING(struct fetch_options, spiffe_id, "spiffeID", "", "Fetch only the JWT-SVID of this SPIFFE ID"),
+	CLI_OURS(struct fetch_options, raw, "raw", FLAG_TYPE_BOOL, NULL, 0,
+		 "Print only the token. Fails if several SVIDs match"),
+	SVID_HINT_FLAG(struct fetch_options),
+	FLAG_STRING(struct fetch_options, choice.spiffe_id, "spiffeID", "",
+		    "Fetch only the JWT-SVID of this SPIFFE ID"),
 	FLAG_END,
 };
 const struct cli_command cmd_fetch_jwt = { { "fetch jwt", fetch_flags }, sizeof(struct fetch_options), fetch, .bare = true };

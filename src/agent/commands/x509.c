@@ -3,10 +3,11 @@
 #include "ca/x509.h"
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
+#include "agent/commands/svids.h"
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/gotime.h"
 #include "base/path.h"
-#include "bundle/pem.h"
 #include "ca/svid.h"
 #include "grpc/workload.h"
 #include "proto/pb.h"
@@ -22,6 +23,7 @@ static const Pb__WorkloadX509SVIDRequest request = PB__WORKLOAD_X509_SVIDREQUEST
 
 struct options {
 	struct cli_flags cli;
+	struct svid_choice choice;
 	const char *folder;
 	bool silent;
 };
@@ -90,35 +92,74 @@ static enum code print_svids(const Pb__WorkloadX509SVIDResponse *reply, int64_t 
 
 /* --- files --- */
 
-static enum code write_pem(const char *folder, const char *name, const char *what, ProtobufCBinaryData der, bool is_key, struct arena *arena,
-			   struct err *err)
-{
-	const char *path = path_join(arena, folder, name);
-	struct span whole = pb_span(der), *blocks = &whole;
-	size_t n = is_key ? 1 : 0;
-	OWN_BUF pem = { 0 };
+#define CHAIN_FILE "svid.%zu.pem"
+#define KEY_FILE "svid.%zu.key"
+#define BUNDLE_FILE "bundle.%zu.pem"
+#define FEDERATED_FILE "federated_bundle.%zu.%zu.pem"
 
-	printf("Writing %s to file %s.\n", printable(what), path);
-	if (!is_key && der.len > 0)
-		TRY(x509_split(whole, arena, &blocks, &n, err));
-	for (size_t i = 0; i < n; i++)
-		pem_write(&pem, is_key ? "PRIVATE KEY" : "CERTIFICATE", blocks[i]);
-	return cli_write_file(path, buf_span(&pem), is_key ? 0600 : 0644, err);
+struct writing {
+	const struct options *options;
+	struct arena *arena;
+	struct file_set *set;
+};
+#define PATH_OF(w, ...) path_join((w)->arena, (w)->options->folder, arena_printf((w)->arena, __VA_ARGS__))
+
+static enum code add_pem(const struct writing *w, const char *path, const char *what, const ProtobufCBinaryData *key,
+			 const ProtobufCBinaryData *certificates, struct err *err)
+{
+	if (!w->options->silent || flags_are_spires())
+		printf("Writing %s to file %s.\n", printable(what), path);
+	if (access(w->options->folder, F_OK) != 0) /* spire-agent fails at its first file */
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
+	return svid_add_pem(w->set, path, key != NULL ? 0600 : 0644, key, certificates, err);
 }
 
-static enum code write_svid(const char *folder, const Pb__WorkloadX509SVIDResponse *reply, size_t i, struct arena *arena, struct err *err)
+static enum code add_svid(const struct writing *w, const Pb__WorkloadX509SVIDResponse *reply, size_t i, struct err *err)
 {
 	const Pb__WorkloadX509SVID *svid = reply->svids[i];
+	struct arena *arena = w->arena;
 
-	TRY(write_pem(folder, arena_printf(arena, "svid.%zu.pem", i), arena_printf(arena, "SVID #%zu", i), svid->x509_svid, false, arena, err));
-	TRY(write_pem(folder, arena_printf(arena, "svid.%zu.key", i), arena_printf(arena, "key #%zu", i), svid->x509_svid_key, true, arena, err));
-	TRY(write_pem(folder, arena_printf(arena, "bundle.%zu.pem", i), arena_printf(arena, "bundle #%zu", i), svid->bundle, false, arena, err));
+	TRY(add_pem(w, PATH_OF(w, CHAIN_FILE, i), arena_printf(arena, "SVID #%zu", i), NULL, &svid->x509_svid, err));
+	TRY(add_pem(w, PATH_OF(w, KEY_FILE, i), arena_printf(arena, "key #%zu", i), &svid->x509_svid_key, NULL, err));
+	TRY(add_pem(w, PATH_OF(w, BUNDLE_FILE, i), arena_printf(arena, "bundle #%zu", i), NULL, &svid->bundle, err));
 	for (size_t k = 0; k < reply->n_federated_bundles; k++) {
 		const Pb__WorkloadBundle *bundle = reply->federated_bundles[k];
 		const char *what = arena_printf(arena, "federated bundle #%zu for trust domain %s", k, bundle->key);
 
-		TRY(write_pem(folder, arena_printf(arena, "federated_bundle.%zu.%zu.pem", i, k), what, bundle->value, false, arena, err));
+		TRY(add_pem(w, PATH_OF(w, FEDERATED_FILE, i, k), what, NULL, &bundle->value, err));
 	}
+	return CODE_OK;
+}
+
+/* An earlier run may have written identities and bundles that have since been withdrawn. */
+static void remove_surplus(const struct writing *w, const Pb__WorkloadX509SVIDResponse *reply)
+{
+	for (size_t i = 0; i < reply->n_svids || unlink(PATH_OF(w, KEY_FILE, i)) == 0; i++) {
+		size_t k = reply->n_federated_bundles;
+
+		if (i >= reply->n_svids) {
+			unlink(PATH_OF(w, CHAIN_FILE, i));
+			unlink(PATH_OF(w, BUNDLE_FILE, i));
+			k = 0;
+		}
+		while (unlink(PATH_OF(w, FEDERATED_FILE, i, k)) == 0)
+			k++;
+	}
+}
+
+static enum code write_svids(const struct options *options, const Pb__WorkloadX509SVIDResponse *reply,
+			     struct arena *arena, struct err *err)
+{
+	OWN_FILE_SET set = { 0 };
+	const struct writing w = { options, arena, &set };
+
+	if (!flags_are_spires())
+		TRY(file_make_folders(options->folder, 0755, err));
+	for (size_t i = 0; i < reply->n_svids; i++)
+		TRY(add_svid(&w, reply, i, err));
+	TRY(file_set_write(&set, err));
+	if (!flags_are_spires())
+		remove_surplus(&w, reply);
 	return CODE_OK;
 }
 
@@ -133,6 +174,10 @@ static enum code fetch(struct cli *cli, const void *options, struct err *err)
 	TRY(ask(cli, RPC(FetchX509SVID, &request, &reply), err));
 	took_us = clock_mono_us() - begin_us;
 	sort_bundles(reply->federated_bundles, reply->n_federated_bundles);
+	if (o->choice.spiffe_id[0] != '\0' || o->choice.hint[0] != '\0') {
+		TRY(svid_choose_x509(&o->choice, reply, err));
+		reply->n_svids = 1;
+	}
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
 	if (reply->n_svids == 0)
@@ -141,13 +186,12 @@ static enum code fetch(struct cli *cli, const void *options, struct err *err)
 		TRY(verify(reply->svids[i], i, err));
 	if (!o->silent)
 		TRY(print_svids(reply, took_us, false, cli->arena, err));
-	for (size_t i = 0; o->folder[0] != '\0' && i < reply->n_svids; i++)
-		TRY(write_svid(o->folder, reply, i, cli->arena, err));
-	return CODE_OK;
+	return o->folder[0] == '\0' ? CODE_OK : write_svids(o, reply, cli->arena, err);
 }
 
 static const struct flag fetch_flags[] = {
 	ASK_FLAGS(struct options),
+	SVID_CHOICE_FLAGS(struct options),
 	FLAG_BOOL(struct options, silent, "silent", "Do not print the SVIDs"),
 	FLAG_STRING(struct options, folder, "write", "",
 		    "Write the SVIDs, private keys and bundles to this directory; ignored with -output json"),

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_FILES_FILES_H
+#define AGENT_FILES_FILES_H
+
+#include "agent/commands/svids.h"
+#include "agent/files/directory.h"
+#include "base/task.h"
+
+/* `trefoil-agent files` (docs/use/files.md). Its tasks share one loop and this state:
+ *
+ *   agent --> watch.c --> x509, tokens --> files.c --> directory.c
+ *                                             '------> application.c --> reload command, wrapped program
+ *
+ * Each stage is a task that acts on the latest state. So a hung reload command delays no write, and a JWT-SVID that
+ * no server can sign delays no X509-SVID. */
+
+extern const struct cli_command cmd_files;
+
+struct files_options {
+	struct cli_flags cli;
+	struct svid_choice choice;
+	const char *directory, *group, *reload;
+	struct strings jwts;
+	int signal; /* 0: none */
+	bool split, once;
+};
+
+struct token_file {
+	struct files *files;
+	const char *name, *audience;
+	struct buf text; /* empty: withdrawn */
+	bool is_known;   /* if not, the file is left as it is */
+	struct wait wake;
+};
+
+struct files {
+	const struct files_options *options;
+	struct cli *cli; /* cli->rest is the wrapped program */
+	struct svid_directory directory;
+	mode_t secret_mode;
+
+	/* What the directory should contain */
+	struct buf spiffe_id, hint; /* of the chosen SVID; empty before the first one */
+	struct file_set x509;
+	bool is_withdrawn;
+	struct token_file *tokens; /* one for each of options->jwts */
+
+	struct wait wake_writer, wake_reloader;
+	uint64_t changes, reloaded; /* the number of writes that need a reload, and of those that have had one */
+	bool is_ready;              /* each file has been written */
+	struct err problem;         /* the latest failure of any task */
+
+	int signal_fd;
+	uv_poll_t signal_poll;
+	pid_t program, reload_command; /* 0: not running */
+	int64_t first_signal_ms;       /* the program gets no -signal before this time */
+	uint64_t signaled;             /* `changes` when the program started or got its last -signal */
+
+	bool is_stopped;
+	struct err result;
+};
+
+/* --- files.c --- */
+
+/* Ends the command. `why` may be NULL. Only the first call counts. */
+void files_stop(struct files *files, int exit_code, const struct err *why);
+/* Waits for wait_done(wake), which may have been called already, or until the deadline. False: the command ends. */
+bool files_wait(struct wait *wake, int64_t deadline_ms);
+
+struct files_retry {
+	int64_t pause_ms, logged_ms;
+	const char *logged;
+};
+/* Logs a failure, but repeats a message only once a minute. Returns the time for the next attempt. Zero `retry` after
+ * a success. */
+int64_t files_failed(struct files *files, struct files_retry *retry, const char *message, const struct err *err);
+
+/* --- watch.c --- */
+
+bool files_watch(struct files *files, struct loop *loop); /* false: a task could not start */
+
+/* --- application.c --- */
+
+enum code files_catch_signals(struct files *files, struct loop *loop, struct err *err);
+enum code files_start_program(struct files *files, struct err *err);
+void files_reload_task(void *arg);
+
+#endif

@@ -1,0 +1,353 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`trefoil-agent files`, and the flags of `api fetch` for scripts. t_docs_files.py runs the recipes."""
+import base64
+import concurrent.futures
+import json
+import os
+import re
+import shutil
+import signal
+import ssl
+import sys
+import threading
+from pathlib import Path
+
+from lib import (OUR_AGENT, OWN_UID, SANITIZED, TD, Process, check, claims, create_entry, has, run, same, test, tool,
+                 until)
+
+CREDENTIALS, BUNDLE = "credential-bundle.private-key.x509.pem", "%s.spiffe-trust-bundle.x509.pem"
+WEB, PARENT = "spiffe://example.org/web", "spiffe://example.org/host"
+
+
+class Setup:
+    def __init__(self, w, *entry_flags):
+        self.w, self.dir, self.count = w, Path(w.dir, "new/svid"), 0
+        self.server = w.server().start()
+        token = self.server.cli("token", "generate", "-spiffeID", PARENT).split()[1]
+        self.entry = self.add("web", *entry_flags)
+        self.agent = w.agent(self.server, binary=OUR_AGENT).start(token)
+        self.argv = [OUR_AGENT, "files", "-socketPath", self.agent.sock, "-dir", str(self.dir)]
+        self.counting = "-reload", "echo >> " + w.write("reloads", "")
+
+    def add(self, name, *flags):
+        return create_entry(self.server, name, PARENT, OWN_UID, more=flags)
+
+    def update(self, *flags):
+        self.server.cli("entry", "update", "-entryID", self.entry, "-parentID", PARENT, "-spiffeID", WEB,
+                        "-selector", OWN_UID, *flags)
+
+    def renew(self):
+        self.count += 1
+        self.update("-dns", "n%d.example.org" % self.count)
+
+    def start(self, *flags, env=None):
+        self.count += 1
+        process = Process(self.w, "files%d" % self.count, self.argv + list(flags), env).spawn()
+        self.w.servers.append(process)
+        return process
+
+    def read(self, name=CREDENTIALS):
+        return (self.dir / name).read_text() if (self.dir / name).exists() else None
+
+    def changed(self, old=None, name=CREDENTIALS):
+        until(name + " changes", lambda: self.read(name) not in (old, None), 30)
+        return self.read(name)
+
+    def reloads(self):
+        """The count, once no reload is pending."""
+        until("no reload is pending", lambda: self.read(".lock") == "", 30)
+        return os.path.getsize(self.w.dir + "/reloads")
+
+    def inodes(self):
+        return {path.name: (path.stat().st_ino, path.stat().st_ctime_ns) for path in self.dir.glob("[!.]*")}
+
+    def fetch(self, *words):
+        return run([OUR_AGENT, "api", "fetch", *words, "-socketPath", self.agent.sock])
+
+    def wait_for_svids(self, count):
+        until("the agent has %d SVIDs" % count, lambda: self.fetch("x509")[1].count("SPIFFE ID") == count, 30)
+
+
+def names_in(path):
+    return tool("openssl", "x509", "-in", str(path), "-noout", "-ext", "subjectAltName")
+
+
+def load_pair(path):
+    """Raises an exception if the key does not fit the certificate. Returns the text."""
+    with open(path) as file:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain("/proc/self/fd/%d" % file.fileno())
+        return file.read()
+
+
+@test("svid-files-layout")
+def layout(w):
+    s = Setup(w)
+    once = s.argv + ["-once", "-split", "-jwt", "a.token=a=b", *s.counting]
+    same("standard output", tool(*once), "")
+    modes = {CREDENTIALS: 0o600, BUNDLE % TD: 0o644, "svid.pem": 0o644, "key.pem": 0o600, "bundle.pem": 0o644,
+             "a.token": 0o600, ".lock": 0o600}
+    same("files", {path.name: path.stat().st_mode & 0o777 for path in s.dir.iterdir()}, modes)
+    same("the combined file", load_pair(s.dir / CREDENTIALS), s.read("key.pem") + s.read("svid.pem"))
+    same("the bundles", {s.read("bundle.pem"), s.read(BUNDLE % TD)}, {s.server.cli("bundle", "show")})
+    check(re.fullmatch(r"[\w.-]+", s.read("a.token")), "the file has more than the token")
+    same("the audience", claims(s.read("a.token"))["aud"], ["a=b"])
+    before = s.inodes()
+    tool(*once)
+    same("after a second run", (s.inodes(), s.reloads()), (before, 0))
+
+    victim = Path(w.write("victim", "text"))
+    for name, plant in ("key.pem", lambda path: path.symlink_to(victim)), ("svid.pem", os.mkfifo):
+        (s.dir / name).unlink()
+        plant(s.dir / name)
+    tool(*once, "-group", str(os.getgid()))
+    same("a link's target", victim.read_text(), "text")
+    same("modes with -group", [(s.dir / name).lstat().st_mode for name in ("key.pem", "a.token", "svid.pem")],
+         [0o100640, 0o100640, 0o100644])
+    same("reloads", s.reloads(), 1)
+
+
+@test("svid-files-bad-input")
+def bad_input(w):
+    s = Setup(w, "-hint", "one")
+    s.add("db", "-hint", "two")
+    s.wait_for_svids(2)
+    shared = Path(w.dir, "shared")
+    shared.mkdir()
+    shared.chmod(0o1777)
+    s.start("-hint", "one", "-dir", w.dir + "/taken").wait_log("Updated the files", 30)
+    for status, flags, text in (
+            (1, "", WEB + ' (hint "one")'), (1, "-dir=", "-dir is required"),
+            (1, "-dir %s" % shared, "other users can write"), (1, "-dir %s/taken" % w.dir, "another `trefoil-agent"),
+            (1, "-dir %s/reloads" % w.dir, "not a directory"),
+            *((1, "-jwt " + flag, "FILE=AUDIENCE") for flag in ("a/b=c", "a", "a=", "=a", "..=a", "key.pem=a")),
+            (1, "-jwt a=b -jwt a=c", "twice"), (1, "-signal NOPE -- true", "unknown signal"),
+            (1, "-signal HUP", "needs a program"), (1, "-once -- true", "omit -once"),
+            (1, "-reload systemctl true", "put -- before a program"), (1, "-group no-such-group", "no group"),
+            (1, "-spiffeID web", "-spiffeID"), (1, "-timeout -1s", "negative"),
+            (1, "-hint three -timeout 1s", "not ready after 1s"),
+            (1, "-socketPath %s/none -timeout 100ms" % w.dir, "not ready after 100ms"),
+            (127, "-hint one -- no-such-program", "no such file"), (126, "-hint one -- /dev/null", "permission denied"),
+            (1, "-hint two -once -reload false", "exit status 1")):
+        code, _, err = run(s.argv + flags.split())
+        has(flags, err, text)
+        same("exit status of " + flags, code, status)
+    same("files in the shared directory", os.listdir(shared), [])
+
+
+@test("svid-files-renewals")
+def renewals(w):
+    """A reader always sees a key with its certificate, and the process does not grow."""
+    s, done = Setup(w), threading.Event()
+    files = s.start("-split", "-jwt", "token=a")
+    text = s.changed()
+
+    def read():
+        seen = set()
+        while not done.wait(0.0005):
+            seen.add(load_pair(s.dir / CREDENTIALS))
+        return len(seen)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        reader = pool.submit(read)
+        try:
+            for _ in range(100):
+                s.renew()
+                text = s.changed(text)
+        finally:
+            done.set()
+    check(reader.result() > 1, "the reader saw no renewal")
+    w.note = "%d KiB" % files.rss(peak=True)
+    check(SANITIZED or files.rss(peak=True) < 10 * 1024, "the command used " + w.note)
+    same("exit status", files.stop(), 0)
+
+
+@test("svid-files-killed")
+def killed(w):
+    """The next start removes temporary files, and makes up for a missed reload."""
+    s = Setup(w)
+    tool(*s.argv, "-once", "-split")
+    for step in 1, 2, 3, "reload":
+        before = s.reloads()
+        files = (s.start("-split", "-reload", "kill -9 $PPID") if step == "reload" else
+                 s.start("-split", env={"TREFOIL_FAULT": "file_set.rename:%d:kill" % step}))
+        s.renew()
+        same("exit status", files.exit_code(), -signal.SIGKILL)
+        load_pair(s.dir / CREDENTIALS)
+        check(step == "reload" or list(s.dir.glob(".trefoil-tmp.*")), "the kill left no temporary file")
+        tool(*s.argv, "-once", "-split", *s.counting)
+        same("after a kill at %s" % step, (list(s.dir.glob(".trefoil-tmp.*")), s.reloads()), ([], before + 1))
+        same("the pair", s.read("key.pem") + s.read("svid.pem"), s.read())
+
+
+@test("svid-files-withdrawal")
+def withdrawal(w):
+    s = Setup(w)
+    s.start("-split", "-jwt", "token=a", *s.counting)
+    secrets = CREDENTIALS, "key.pem", "token"
+    s.changed(name="token")
+    for has_other in False, True:  # another entry must not take the place of the deleted one
+        if has_other:
+            s.add("a", "-entryID", "0")
+            s.wait_for_svids(2)
+        before = s.reloads()
+        s.server.cli("entry", "delete", "-entryID", s.entry)
+        until("the secrets are empty", lambda: all(s.read(name) == "" for name in secrets), 30)
+        check(s.reloads() > before and s.read(BUNDLE % TD), "no reload, or no bundle")
+        s.server.cli("history", "undo", s.server.cli("history").splitlines()[1].split()[0], "-yes")
+        until("the secrets are back", lambda: all(map(s.read, secrets)), 30)
+        has("the certificate", names_in(s.dir / CREDENTIALS), WEB)
+        same("the token", claims(s.read("token"))["sub"], WEB)
+    old = s.read()
+    s.update("-hint", "new", "-dns", "new.example.org")
+    check(s.changed(old), "a new hint withdrew the identity")
+
+
+@test("svid-files-bundles")
+def bundles(w):
+    s = Setup(w)
+    files = s.start(*s.counting)
+    credentials, own = s.changed(), s.read(BUNDLE % TD)
+    s.server.cli("localauthority", "x509", "prepare")
+    both = s.changed(own, BUNDLE % TD)
+    same("after a change of only the bundle", (s.reloads(), s.read()), (1, credentials))
+
+    too_long = ".".join(["x" * 59] * 4)
+    for name in "other.org", too_long:
+        s.server.cli("bundle", "set", "-id", "spiffe://" + name, stdin=own)
+    s.update("-federatesWith", "other.org", "-federatesWith", too_long)
+    same("the bundles", (s.changed(name=BUNDLE % "other.org"), s.read(BUNDLE % TD)), (own, both))
+    files.wait_log("too long for a file name", 30)
+    s.update()
+    same("a removed bundle", s.changed(own, BUNDLE % "other.org"), "")
+
+
+@test("svid-files-revoked-jwt-key")
+def revoked_jwt_key(w):
+    s = Setup(w, "-jwtSVIDTTL", "3600")
+    s.start("-jwt", "token=a")
+    token, old = s.changed(name="token"), s.server.active_authority("jwt")["authority_id"]
+    new = json.loads(s.server.cli("localauthority", "jwt", "prepare", "-output", "json"))
+    new = new["prepared_authority"]["authority_id"]
+    for step, key in ("activate", new), ("taint", old), ("revoke", old):
+        s.server.cli("localauthority", "jwt", step, "-authorityID", key)
+    same("the key", json.loads(base64.urlsafe_b64decode(s.changed(token, "token").split(".")[0] + "=="))["kid"], new)
+
+
+@test("svid-files-agent-outage")
+def agent_outage(w):
+    s = Setup(w)
+    files = s.start("-jwt", "token=a", *s.counting)
+    s.changed(name="token")
+    before = s.reloads(), s.inodes()
+    s.agent.stop()
+    files.wait_log("The agent is unavailable", 30)
+    written = (s.dir / ".lock").stat().st_mtime_ns
+    s.agent.start()
+    until("the command has compared the files", lambda: (s.dir / ".lock").stat().st_mtime_ns != written, 30)
+    same("after the agent's restart", (s.reloads(), s.inodes()), before)
+
+    os.rename(s.dir, w.dir + "/gone")
+    s.update("-x509SVIDTTL", "16", "-dns", "short.example.org")
+    until("the directory is back", lambda: s.read() and "short" in names_in(s.dir / CREDENTIALS), 30)
+    s.agent.freeze()
+    files.wait_log("about to expire", 60)
+    text = load_pair(s.dir / CREDENTIALS)
+    os.kill(s.agent.pid, signal.SIGCONT)
+    s.changed(text)
+
+
+@test("svid-files-hung-reload")
+def hung_reload(w):
+    s = Setup(w)
+    command = "-reload", "test -e repaired || { echo hanging; sleep 600; }; " + s.counting[1]
+    files = s.start(*command, env={"TREFOIL_SET": "files.reload_ms=600000"})
+    text = s.changed()
+    for _ in range(2):  # the second write does not wait for the first reload
+        s.renew()
+        text = s.changed(text)
+        files.wait_log("hanging", 30)
+    same("exit status", files.stop(), 0)
+    s.start(*command, env={"TREFOIL_SET": "files.reload_ms=1000"}).wait_log("was killed after 1 s", 30)
+    w.write("repaired", "")
+    check(s.reloads() > 0, "the reload was not repeated")
+
+
+PROGRAM = """
+import os, signal, sys
+assert os.path.getsize(sys.argv[1]) and sys.argv[2] == "-h"
+signals = {signal.SIGHUP, signal.SIGUSR1, signal.SIGTERM}
+assert not signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+print("started", flush=True)
+while (number := signal.sigwait(signals)) != signal.SIGTERM:
+    print(number.name, flush=True)
+print("stopped", flush=True)
+sys.exit(7)
+"""
+
+
+@test("svid-files-program")
+def program(w):
+    s = Setup(w)
+    flags = "-jwt", "token=a", "-signal", "HUP", "--", sys.executable, "-c", PROGRAM, str(s.dir / "token"), "-h"
+    files = s.start(*flags)
+    files.wait_log("started", 30)
+    s.renew()
+    files.wait_log("SIGHUP", 30)
+    os.kill(files.pid, signal.SIGUSR1)
+    files.wait_log("SIGUSR1", 30)
+    same("exit status", files.stop(), 7)
+
+    files = s.start(*flags)
+    files.wait_log("started", 30)
+    files.kill()
+    until("the program ends with the command", lambda: "stopped" in files.log(), 30)
+    same("standard streams", run(s.argv + ["--", "cat"], stdin="\x1b[0m")[:2], (0, "\x1b[0m"))
+    same("a killed program", run(s.argv + ["--", "sh", "-c", "kill -9 $$"])[0], 137)
+
+
+@test("svid-files-full-disk", needs="root")
+def full_disk(w):
+    s = Setup(w)
+    s.dir.mkdir(parents=True)
+    tool("mount", "-t", "tmpfs", "-o", "size=64k,mode=755", "tmpfs", str(s.dir))
+    try:
+        files = s.start("-split")
+        text, filler = s.changed(), s.dir / ".filler"
+        same("-write", s.fetch("x509", "-write", str(s.dir))[0], 0)
+        before = s.inodes()
+        filler.write_bytes(bytes(shutil.disk_usage(s.dir).free - 4096))  # the key fits, but not its certificate
+        s.renew()
+        files.wait_log("no space left", 30)
+        has("-write", s.fetch("x509", "-write", str(s.dir))[2], "no space left")
+        same("the files", s.inodes(), before)
+        filler.unlink()
+        text = s.changed(text)
+        filler.write_bytes(bytes(shutil.disk_usage(s.dir).free))
+        s.server.cli("entry", "delete", "-entryID", s.entry)
+        same("the withdrawn key", s.changed(text), "")
+    finally:
+        tool("umount", "-l", str(s.dir))
+
+
+@test("svid-files-fetch")
+def fetch(w):
+    s = Setup(w)
+    s.add("db", "-hint", "db")
+    s.wait_for_svids(2)
+    write, jwt = ("x509", "-silent", "-write", str(s.dir)), ("jwt", "-audience", "a", "-raw")
+    same("-silent", s.fetch(*write), (0, "", ""))
+    same("files", len(s.inodes()), 6)
+    (s.dir / "bundle.0.pem").unlink()
+    (s.dir / "bundle.0.pem").symlink_to(w.write("target", ""))
+    for choice, name in (("-spiffeID", WEB), WEB), (("-hint", "db"), "spiffe://example.org/db"):
+        with open(s.dir / "svid.0.key") as held:
+            same("exit status", s.fetch(*write, *choice)[0], 0)
+            same("names of the replaced key", os.fstat(held.fileno()).st_nlink, 0)
+        same("files", sorted(os.listdir(s.dir)), ["bundle.0.pem", "svid.0.key", "svid.0.pem"])
+        has("the certificate", names_in(s.dir / "svid.0.pem"), name)
+        token, = s.fetch(*jwt, *choice)[1].splitlines()
+        same("the token", claims(token)["sub"], name)
+    has("the user's link", Path(w.dir, "target").read_text(), "CERTIFICATE")
+    for words, text in (jwt, "several SVIDs match"), ((*write, "-hint", "x"), 'no SVID with hint "x"'):
+        status, out, err = s.fetch(*words)
+        same("result", (status, out), (1, ""))
+        has("the error", err, text, WEB)
