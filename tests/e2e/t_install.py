@@ -167,7 +167,8 @@ def one_program(w):
     archive.install("--agent")
     agent_only = contents(archive.prefix)
     same("programs", files(archive.prefix / "bin"), ["spire-agent", "trefoil-agent"])
-    same("units", files(archive.prefix / "lib"), ["systemd/system/trefoil-agent.service"])
+    same("units", files(archive.prefix / "lib"),
+         ["systemd/system/trefoil-agent.service", "systemd/system/trefoil-files@.service"])
     archive.install()
     same("what an upgrade adds", differences(contents(archive.prefix), agent_only), [])
     archive.refuses("trefoil is not installed", args=["--uninstall", "--server"])
