@@ -93,12 +93,16 @@ void help_put_wrapped(struct buf *out, const char *indent, const char *text, siz
 void help_put_usage(struct buf *out, const char *called, const struct command *command)
 {
 	const struct flag_set *set = command_flags(command);
+	bool has_words = set != NULL && set->words != NULL;
+	bool words_are_last = has_words && strstr(set->words, "-- ") != NULL;
 
 	buf_printf(out, "%s %s", called, command->words);
-	if (set != NULL && set->words != NULL)
+	if (has_words && !words_are_last)
 		buf_printf(out, " %s", set->words);
 	if (command->about == NULL)
 		buf_puts(out, " [flags]");
+	if (words_are_last)
+		buf_printf(out, " %s", set->words);
 }
 
 /* Breaks only before a flag, so that each flag stays with its value. */

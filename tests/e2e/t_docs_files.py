@@ -3,7 +3,7 @@
 import json
 import os
 
-from lib import check, claims, has, peer_tool, same, until
+from lib import claims, has, peer_tool, same, until
 from page_setups import AGENT_CONF, installed, service
 from pages import Page, types
 from t_docs_use import WEB_CERTIFICATE, add
@@ -130,7 +130,9 @@ def recipes(room, page):
     # nginx has port 443 of this machine.
     issuer = room.fill["https://spire.example.org"] = "https://spire.example.org:8443"
     oidc = Page("docs/use/integrations.md").samples["OpenID Connect"][0].replace("https://spire.example.org", issuer)
-    add(host, SHORT + oidc, "server")
+    add(host, SHORT, "server")
+    host.run("cp /etc/trefoil/server.conf /root/without-oidc")
+    add(host, oidc, "server")
     host.type("systemctl restart trefoil; trefoil agent token -name web1 | trefoil-agent enroll -")
     set_up_servers(room, host, page)
     host.write("/etc/cron.d/report", page.samples[CRON][1])
@@ -146,6 +148,8 @@ def recipes(room, page):
     see_renewals(host, PORTS, 5)
     vault(host, page)
     aws(room, host, page)
+    # A rotation would give the clients of the bundle endpoint ten minutes.
+    host.type("cat /root/without-oidc > /etc/trefoil/server.conf; systemctl restart trefoil")
     no_request_failed(host)
     host.type("trefoil ca rotate -kind x509 -svidWait 10s -yes")
     no_request_failed(host)
@@ -159,7 +163,7 @@ def recipes(room, page):
 
     host.type("/usr/share/trefoil/uninstall")
     same("units after the removal", host.run("systemctl list-units -q --state active 'trefoil-files@*'"), "")
-    check(not host.run("ls /run/trefoil-files", code=None), "the keys remain after the removal")
+    host.run("test ! -e /run/trefoil-files")
 
 
 @types("docs-files-stock-agent", needs="nginx postgresql")

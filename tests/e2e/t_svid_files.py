@@ -10,6 +10,7 @@ import signal
 import ssl
 import sys
 import threading
+import time
 from pathlib import Path
 
 from lib import (OUR_AGENT, OWN_UID, SANITIZED, TD, Process, check, claims, create_entry, has, run, same, test, tool,
@@ -158,6 +159,26 @@ def renewals(w):
     w.note = "%d KiB" % files.rss(peak=True)
     check(SANITIZED or files.rss(peak=True) < 10 * 1024, "the command used " + w.note)
     same("exit status", files.stop(), 0)
+
+
+@test("svid-files-cost", soak=True)
+def cost(w):
+    """Measures the figures of docs/reference/performance.md."""
+    s = Setup(w)
+    files = s.start()
+    text = s.changed()
+    s.reloads()
+
+    def cpu_ns():
+        return time.clock_gettime_ns(~files.pid << 3 | 2)  # as from clock_getcpuclockid(3)
+    until("the worker thread exits", lambda: len(os.listdir("/proc/%d/task" % files.pid)) == 1, 20)
+    before = cpu_ns()
+    time.sleep(60)
+    idle_ns, began = cpu_ns() - before, time.monotonic()
+    s.server.cli("entry", "delete", "-entryID", s.entry)
+    same("the withdrawn key", s.changed(text), "")
+    w.note = "%d KiB, %d ns of CPU time in an idle minute, withdrawn after %.3f s" % (
+        files.rss(peak=True), idle_ns, time.monotonic() - began)
 
 
 @test("svid-files-killed")
