@@ -41,7 +41,7 @@ static const struct command commands[] = {
 	  .description = "Writes the caller's X509-SVID, trust bundles and JWT-SVIDs into a directory, and replaces "
 			 "them atomically whenever they change. If the identity is withdrawn, the key and token files "
 			 "become empty. PROGRAM starts after the first write and receives the command's signals; its "
-			 "exit status becomes the command's. See docs/use/files.md.",
+			 "exit status becomes the command's (see docs/use/files.md).",
 	  .examples = "files -dir /run/nginx-svid -reload 'systemctl reload nginx'\n"
 		      "files -dir /run/app -signal HUP -- ./server\n"
 		      "files -dir /run/job -once -jwt aws.token=sts.amazonaws.com" },

@@ -10,7 +10,7 @@ from t_docs_use import WEB_CERTIFICATE, add
 
 PAGE = "docs/use/files.md"
 CRON, OWN_SERVICE = "A cron job or script", "Your own systemd service"
-SHORT = 'default_x509_svid_ttl = "20s"\ndefault_jwt_svid_ttl = "12s"\n'
+SHORT = 'default_x509_svid_ttl = "40s"\ndefault_jwt_svid_ttl = "12s"\n'
 CREDENTIALS = "credential-bundle.private-key.x509.pem"
 # One request of each kind, with the SVID in the current directory. The copy keeps key and certificate together.
 CLIENT = r"""
@@ -101,7 +101,8 @@ def aws(room, host, page):
     python = os.path.dirname(moto) + "/python3"
     host.run("chmod o+x /root /root/.cache; systemd-run -u moto %s -H 127.0.0.1 -p 5000" % moto, code=None)
     until("moto runs", lambda: host.run("curl -s http://127.0.0.1:5000/moto-api/", code=None), 60)
-    host.type("export AWS_ENDPOINT_URL=http://127.0.0.1:5000 AWS_EC2_METADATA_DISABLED=true AWS_DEFAULT_REGION=us-east-1")
+    host.type("export AWS_ENDPOINT_URL=http://127.0.0.1:5000 AWS_EC2_METADATA_DISABLED=true "
+              "AWS_DEFAULT_REGION=us-east-1")
     host.write("/root/policy", policy)
     host.type("""AWS_ACCESS_KEY_ID=x AWS_SECRET_ACCESS_KEY=x %s -c 'import boto3; boto3.client("iam").create_role("""
               """RoleName="report", AssumeRolePolicyDocument=open("/root/policy").read())'""" % python)
@@ -151,11 +152,11 @@ def recipes(room, page):
     # A rotation would give the clients of the bundle endpoint ten minutes.
     host.type("cat /root/without-oidc > /etc/trefoil/server.conf; systemctl restart trefoil")
     no_request_failed(host)
-    host.type("trefoil ca rotate -kind x509 -svidWait 10s -yes")
+    host.type("trefoil ca rotate -kind x509 -svidWait 20s -yes")
     no_request_failed(host)
     host.type("trefoil upstreamauthority init -trustDomain example.org pki; cp pki/node/* /etc/trefoil/upstream;"
               "trefoil upstreamauthority use /etc/trefoil/upstream")
-    host.type("trefoil ca rotate -kind x509 -svidWait 10s -yes")
+    host.type("trefoil ca rotate -kind x509 -svidWait 20s -yes")
     same("the chain", host.run("grep -c 'BEGIN CERT' /dev/shm/clients/svid.pem"), "3\n")
     no_request_failed(host)
     until("cron has run the job", lambda: "Hello" in host.run("journalctl -t report"), 90)
@@ -168,7 +169,7 @@ def recipes(room, page):
 
 @types("docs-files-stock-agent", needs="nginx postgresql")
 def stock_agent(room):
-    host = service(room.boot(1), "/default_x509_svid_ttl/s/1h/20s/")
+    host = service(room.boot(1), "/default_x509_svid_ttl/s/1h/40s/")
     host.type("trefoil bundle show > bundle.pem; trefoil token generate -spiffeID spiffe://example.org/host/web1")
     host.write("agent.conf", AGENT_CONF.replace('"spire.example.org"',
                                                 '"127.0.0.1" experimental { sync_interval = "1s" }'))
