@@ -195,7 +195,7 @@ struct raw_config {
 	struct raw_cluster cluster;
 	struct raw_naming naming;
 	struct raw_history history;
-	struct raw_node registrar, istio;
+	struct raw_node registrar, istio, pod_certificates;
 	struct blocks backups; /* struct raw_backup */
 	struct raw_node agent; /* of an agent's file */
 };
@@ -213,6 +213,7 @@ extern const struct section section_root, section_profile, section_plugin, secti
 
 /* Blocks whose keys stand in the files that check them. */
 extern const struct section section_registrar, section_istio, section_backup, section_cluster_kubernetes, section_tls;
+extern const struct section section_pod_certificates;
 
 /* Something in the file that deserves a line: found by the decoder, in the order of the file. */
 enum finding_kind {
@@ -292,6 +293,7 @@ enum code check_history(struct check *c, struct err *err);
 enum code check_cluster_kubernetes(struct check *c, struct err *err);
 enum code check_registrar(struct check *c, struct err *err);
 enum code check_istio(struct check *c, struct err *err);
+enum code check_pod_certificates(struct check *c, struct err *err);
 enum code check_backups(struct check *c, struct err *err);
 enum code check_plugin_blocks(struct check *c, struct err *err);
 

@@ -20,7 +20,8 @@ enum {
 	STALLED_MS = 10 * 60 * 1000, /* a list without a new page for this long starts over */
 	QUIET_MS = 2 * 60 * 1000,    /* without an event or a bookmark, until the version is checked */
 	BAD_REQUEST = 400,
-	GONE = 410, /* of HTTP: what was asked for is too old */
+	NOT_FOUND = 404, /* an upgrade of Kubernetes has removed the API version */
+	GONE = 410,      /* of HTTP: what was asked for is too old */
 };
 
 /* Nodes have long lists of images. A server that does not know this form answers in the usual one. */
@@ -58,6 +59,14 @@ static enum code find_same_server(const struct kube_follow *f, struct arena *are
 	return CODE_OK;
 }
 
+static void add_selector(const struct kube_follow *f, struct buf *path)
+{
+	if (f->selector == NULL)
+		return;
+	buf_puts(path, "&fieldSelector=");
+	url_escape(path, f->selector, "");
+}
+
 /* --- the list --- */
 
 /* Anybody may answer 200 in the API server's place. */
@@ -86,14 +95,15 @@ static enum code get_page(struct kube_follow *f, const struct kube *kube, size_t
 	enum code rc;
 
 	buf_printf(&path, "%s?limit=%zu", f->path, limit);
+	add_selector(f, &path);
 	if (kube_list_continues(f)) {
 		buf_puts(&path, "&continue=");
 		url_escape(&path, buf_text(&f->next_page), "");
 	}
 	request.path = buf_text(&path);
 	rc = kube_ask(f->fetcher, kube, &request, arena, out, &status, err);
-	if (rc != CODE_OK &&
-	    (is_version_lost(status, err->reason) || (status == BAD_REQUEST && kube_list_continues(f))))
+	if (rc != CODE_OK && (is_version_lost(status, err->reason) ||
+			      ((status == BAD_REQUEST || status == NOT_FOUND) && kube_list_continues(f))))
 		return err_wrap(err, CODE_ABORTED, "cannot fetch the next page of the list");
 	TRY(rc);
 	return check_page(*out, err);
@@ -227,9 +237,10 @@ enum code kube_watch(struct kube_follow *f, struct err *err)
 	buf_printf(&path, "%s?watch=1&allowWatchBookmarks=true&timeoutSeconds=%ld&resourceVersion=", f->path,
 		   fault_number("kube.watch_s", WATCH_S));
 	url_escape(&path, buf_text(&f->version), "");
+	add_selector(f, &path);
 	request.path = buf_text(&path);
 	rc = kube_open(f->fetcher, kube, &request, arena, &stream, &status, err);
-	if (rc != CODE_OK && is_version_lost(status, err->reason))
+	if (rc != CODE_OK && (is_version_lost(status, err->reason) || status == NOT_FOUND))
 		return err_wrap(err, CODE_ABORTED, "cannot resume the watch");
 	TRY(rc);
 	for (;;) {

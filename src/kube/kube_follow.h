@@ -9,6 +9,7 @@ struct kube_follow {
 	struct fetcher *fetcher;
 	const char *kubeconfig; /* as kube_find's: read again for each page and each watch */
 	const char *path;       /* "/api/v1/pods" */
+	const char *selector;   /* a field selector; NULL: all objects */
 	bool bare;              /* nothing but the metadata of an object is needed */
 
 	/* In the task. Whoever is in the list or has come or changed; `gone`: it is no more. Must not wait. */

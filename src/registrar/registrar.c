@@ -6,11 +6,9 @@
 #include "registrar/inside.h"
 
 #include "base/clock.h"
-#include "base/fault.h"
 #include "base/metric.h"
-#include "base/rand.h"
 #include "base/reason.h"
-#include "kube/kube_follow.h"
+#include "kube/kube_reflector.h"
 #include "registrar/wish.h"
 
 #include <stdlib.h>
@@ -18,12 +16,6 @@
 
 enum {
 	WHO_LEADS_MS = 200,
-	LIST_EVERY_MS = 60 * 60 * 1000, /* repairs whatever a watch has missed */
-	NO_WATCH_MS = 5 * 60 * 1000,    /* while all watches fail, lists keep the entries current */
-	RETRY_AFTER_MAX_MS = 5 * 60 * 1000,
-	SHORT_MS = 1000, /* after a shorter watch, the next one waits */
-	AGAIN_MS = 100,
-	AGAIN_MAX_MS = 5 * 1000,
 	SAY_MS = 5 * 60 * 1000,
 };
 
@@ -87,13 +79,38 @@ static const struct kind nodes_kind = { "/api/v1/nodes", "nodes", true, nodes_be
 struct following {
 	struct watch *watch;
 	const struct kind *kind;
-	struct kube_follow follow;
-	unsigned failures; /* in a row */
-	int64_t said_ms;   /* 0: nothing is wrong that the log knows of */
+	int64_t said_ms; /* 0: nothing is wrong that the log knows of */
 };
 
-static void heard(struct following *f)
+static void on_object(void *ctx, const struct json *object, bool gone)
 {
+	struct following *f = ctx;
+
+	f->kind->each(f->watch, object, gone);
+}
+
+static enum code on_list_begin(void *ctx, struct err *err __attribute__((unused)))
+{
+	struct following *f = ctx;
+
+	f->kind->begin(&f->watch->pods);
+	return CODE_OK;
+}
+
+static void on_list_end(void *ctx)
+{
+	struct following *f = ctx;
+	struct watch *w = f->watch;
+
+	f->kind->end(&w->pods);
+	*(bool *)((char *)w + f->kind->known) = true;
+	w->look = true;
+	watch_tell(w);
+}
+
+static void on_success(void *ctx)
+{
+	struct following *f = ctx;
 	const char *cluster = f->watch->cluster->name;
 
 	metric_set(metric_get(METRIC_GAUGE, NAME "_registrar_seen_timestamp_seconds",
@@ -105,93 +122,30 @@ static void heard(struct following *f)
 	f->said_ms = 0;
 }
 
-/* The first failure may be an API server that starts anew, or a connection that was cut: that is no news. -> until it is tried again */
-static int64_t note_failure(struct following *f, const struct err *err)
+static void on_failure(void *ctx, const struct err *err)
 {
-	int64_t pause_ms = AGAIN_MS;
+	struct following *f = ctx;
 
-	f->failures++;
-	for (unsigned i = 1; i < f->failures && pause_ms < AGAIN_MAX_MS; i++)
-		pause_ms *= 4;
-	if (f->failures > 1 && log_is_due(&f->said_ms, SAY_MS))
+	if (log_is_due(&f->said_ms, SAY_MS))
 		log_warn("Registrar cannot list or watch a Kubernetes cluster; keeping its entries unchanged",
 			 KV("cluster", f->watch->cluster->name), KV("kind", f->kind->name), KV("error", err->text),
 			 KV("remedy", err->reason != REASON_NOT_ALLOWED
 					      ? NULL
 					      : "kubectl apply -f deploy/kubernetes/registrar.yaml"));
-	pause_ms = pause_ms < AGAIN_MAX_MS ? pause_ms : AGAIN_MAX_MS;
-	pause_ms = pause_ms / 2 + (int64_t)((double)pause_ms * rand_unit() / 2); /* not all clusters at once */
-	return pause_ms +
-	       (f->follow.retry_after_ms < RETRY_AFTER_MAX_MS ? f->follow.retry_after_ms : RETRY_AFTER_MAX_MS);
-}
-
-static enum code list_all(struct following *f, struct err *err)
-{
-	struct watch *w = f->watch;
-
-	if (!kube_list_continues(&f->follow))
-		f->kind->begin(&w->pods);
-	TRY(kube_list(&f->follow, err));
-	f->kind->end(&w->pods);
-	*(bool *)((char *)w + f->kind->known) = true;
-	w->look = true;
-	watch_tell(w);
-	return CODE_OK;
-}
-
-/* OK, ABORTED: a list is due. */
-static enum code watch_on(struct following *f, struct err *err)
-{
-	int64_t worked_ms = clock_mono_ms(), no_watch_ms = fault_number("registrar.no_watch_ms", NO_WATCH_MS);
-	int64_t end_ms = worked_ms +
-			 (int64_t)((double)fault_number("registrar.list_ms", LIST_EVERY_MS) * (1 + 0.2 * rand_unit()));
-
-	while (clock_mono_ms() < end_ms && (f->failures == 0 || clock_mono_ms() - worked_ms < no_watch_ms)) {
-		int64_t began_ms = clock_mono_ms();
-		uint64_t events = f->follow.events;
-		enum code rc = kube_watch(&f->follow, err);
-
-		if (rc == CODE_OK || f->follow.events > events) {
-			f->failures = 0; /* a list that works is not enough: it would be asked for again and again */
-			worked_ms = clock_mono_ms();
-		}
-		if (rc == CODE_CANCELLED || rc == CODE_ABORTED || rc == CODE_RESOURCE_EXHAUSTED)
-			return rc;
-		if (rc != CODE_OK)
-			TRY(task_sleep(note_failure(f, err)));
-		else
-			heard(f);
-		if (rc == CODE_OK && clock_mono_ms() - began_ms < SHORT_MS)
-			TRY(task_sleep(SHORT_MS));
-	}
-	return CODE_OK;
 }
 
 static void follow(struct watch *w, const struct kind *kind)
 {
+	static const struct kube_reflector reflector = { on_list_begin, on_list_end, on_success, on_failure };
 	struct following f = { .watch = w, .kind = kind };
-	struct err err = { 0 };
-	enum code rc;
+	struct kube_follow objects = { .fetcher = w->registrar->fetcher,
+				       .kubeconfig = w->cluster->kube_config_file,
+				       .path = kind->path,
+				       .bare = kind->bare,
+				       .each = on_object,
+				       .ctx = &f };
 
-	f.follow = (struct kube_follow){ .fetcher = w->registrar->fetcher,
-					 .kubeconfig = w->cluster->kube_config_file,
-					 .path = kind->path,
-					 .bare = kind->bare,
-					 .each = kind->each,
-					 .ctx = w };
-	do {
-		rc = list_all(&f, &err);
-		if (rc == CODE_OK) {
-			heard(&f);
-			rc = watch_on(&f, &err);
-		}
-		if (rc == CODE_ABORTED)
-			log_debug("Registrar must list a Kubernetes resource again", KV("cluster", w->cluster->name),
-				  KV("kind", kind->name), KV("reason", err.text));
-		if (rc != CODE_OK && rc != CODE_CANCELLED)
-			rc = task_sleep(note_failure(&f, &err));
-	} while (rc != CODE_CANCELLED);
-	kube_follow_done(&f.follow);
+	kube_reflect(&objects, &reflector);
 }
 
 /* --- life --- */

@@ -334,7 +334,7 @@ def watch_useless(w):
     front = Front(w, pods.config)
     pods.node("node-1")
     pods.pod("before")
-    s = start_registrar(w, pods, ",kube.quiet_ms=500,registrar.no_watch_ms=1000")
+    s = start_registrar(w, pods, ",kube.quiet_ms=500,kube.no_watch_ms=1000")
     until("the pod has its entry", lambda: is_right(s, pods), 20)
     front.intercept = lambda request: (200, {}, b"") if request.is_watch else None
     until("the quiet watch is checked", lambda: any(r.query["limit"] == "1" for r in front.pods(False)), 20)
@@ -355,7 +355,7 @@ def periodic_list(w):
     front = Front(w, pods.config)
     front.intercept = lambda request: (200, {}, b"") if request.is_watch else None
     pods.node("node-1")
-    s = start_registrar(w, pods, ",registrar.list_ms=500")
+    s = start_registrar(w, pods, ",kube.list_ms=500")
     until("pods are watched", lambda: front.pods(True), 20)
     pods.pod("missed")
     until("the pod has its entry", lambda: is_right(s, pods), 20)
