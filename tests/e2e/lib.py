@@ -43,7 +43,7 @@ class Skip(Exception):
     pass
 
 
-def test(name, limit=120, agent=False, cli=False, needs="", slow=False, soak=False):
+def test(name, limit=120, agent=False, cli=False, needs="", slow=False, soak=False, tier=None):
     """Registers a test that may take `limit` seconds.
 
     agent, cli: the test needs the stock agent, or the stock server and its CLI.
@@ -51,6 +51,7 @@ def test(name, limit=120, agent=False, cli=False, needs="", slow=False, soak=Fal
     A test that needs any of these belongs to the interop tier. Any other test may not skip itself.
     slow: the test needs several seconds of CPU, and belongs to the slow tier instead of the default one.
     soak: the test belongs to the soak tier, whatever it needs. It is a long form, or repeats what cheaper tests show.
+    tier: another group than those above. See real_cluster.py.
     """
     words = needs.split() + ["spire"] * (agent or cli)
 
@@ -62,7 +63,8 @@ def test(name, limit=120, agent=False, cli=False, needs="", slow=False, soak=Fal
                 raise Skip("needs root")
             function(world)
         run.__module__ = function.__module__
-        TESTS.append(Test(name, run, limit, "soak" if soak else "interop" if words else "slow" if slow else "own"))
+        usual = "soak" if soak else "interop" if words else "slow" if slow else "own"
+        TESTS.append(Test(name, run, limit, tier or usual))
         return run
     return mark
 

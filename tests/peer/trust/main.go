@@ -5,6 +5,7 @@
 //	main.go      flags, the table of subcommands
 //	bundles.go   bundle endpoints and their readers
 //	workload.go  workloads that ask each other by mTLS, and what the Workload API tells them
+//	probe.go     a workload that keeps making new Workload API calls
 package main
 
 import (
@@ -28,13 +29,13 @@ var (
 	spiffe  = fs.String("spiffe", "", "fetch, watch: SPIFFE ID of the endpoint (profile https_spiffe); ask: of who answers")
 	bundle  = fs.String("bundle", "", "fetch, watch: file with the bundle that -spiffe is verified with; serve: the bundle, read for each answer")
 	roots   = fs.String("roots", "", "fetch, watch: PEM file of the roots of profile https_web")
-	every   = fs.Duration("every", 100*time.Millisecond, "watch, ask: interval")
+	every   = fs.Duration("every", 100*time.Millisecond, "watch, ask, probe: interval")
 	addr    = fs.String("addr", "127.0.0.1:0", "serve, answer: where to listen")
 	cert    = fs.String("cert", "", "serve: PEM file of the certificate")
 	key     = fs.String("key", "", "serve: PEM file of its key")
-	socket  = fs.String("workload", "", "answer, ask, bundles: path of the Workload API's socket")
+	socket  = fs.String("workload", "", "answer, ask, bundles, probe: path of the Workload API's socket")
 	allow   = fs.String("allow", "", "answer: SPIFFE IDs and trust domains, with commas between, that are answered")
-	timeout = fs.Duration("timeout", 10*time.Second, "fetch, ask: of one request")
+	timeout = fs.Duration("timeout", 10*time.Second, "fetch, ask, probe: of one request")
 )
 
 var commands = []struct {
@@ -47,6 +48,7 @@ var commands = []struct {
 	{"answer", "be a workload that answers HTTP over mTLS", answer},
 	{"ask", "ask another workload each -every, on a new connection; a line for each failure, and one at the end", ask},
 	{"bundles", "follow the Workload API: a line for each set of X.509-SVIDs (their authorities) and bundles", bundles},
+	{"probe", "fetch an X509-SVID and a new JWT-SVID at each interval; a line for each round", probe},
 }
 
 func main() {
