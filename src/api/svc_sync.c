@@ -11,6 +11,7 @@
  * 3. Signing comes last, so that no SVID is older than the entry that arrives with it. */
 #include "api/svc_sync.h"
 
+#include "api/call/cached.h"
 #include "api/contact.h"
 #include "api/dispatch.h"
 #include "api/handlers/convert.h"
@@ -161,8 +162,7 @@ static enum code add_entries(struct diff *diff)
 	OWN_STRUCT(view) view = NULL;
 
 	TRY(call_view(call, &view));
-	if (view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), add_entry, diff, call->err) !=
-	    CODE_OK)
+	if (call_authorized_blobs(call, view, add_entry, diff) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
 	return CODE_OK;
 }

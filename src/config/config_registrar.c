@@ -18,7 +18,7 @@ struct raw_registrar_kubernetes {
 	bool there;
 	struct blocks clusters; /* struct raw_cluster_of_pods */
 	struct raw_node allow;
-	struct strings disabled_namespaces;
+	struct strings disabled_namespaces, identity_namespaces;
 };
 
 struct raw_registrar {
@@ -41,6 +41,8 @@ static const struct option kubernetes_options[] = {
 	OPT(NODE, raw_registrar_kubernetes, allow, "allow", NULL,
 	    "SPIFFE ID paths that the pods of a namespace may request in addition to `/ns/NAMESPACE/sa/ACCOUNT`, "
 	    "such as `{ \"payments\" = [\"/payments/\"] }`. A path that ends in `/` allows all paths below it"),
+	OPT(STRINGS, raw_registrar_kubernetes, identity_namespaces, "identity_namespaces", NULL,
+	    "Namespaces in which each pod without the annotation gets the path `/ns/NAMESPACE/sa/ACCOUNT`"),
 	OPT(STRINGS, raw_registrar_kubernetes, disabled_namespaces, "disabled_namespaces", NULL,
 	    "Namespaces whose pods are never registered. Default: `[\"kube-system\", \"kube-public\"]`"),
 	END,
@@ -50,7 +52,7 @@ static const struct section section_registrar_kubernetes = { "registrar.kubernet
 
 static const struct option options[] = {
 	BLOCK(BLOCK, raw_registrar, kubernetes, "kubernetes", &section_registrar_kubernetes,
-	      "Register pods that have the annotation `spiffe.io/spiffe-id`"),
+	      "Register pods that have the annotation `spiffe.io/spiffe-id`, or that run in chosen namespaces"),
 	END,
 };
 const struct section section_registrar = { "registrar", 0, sizeof(struct raw_registrar), options };
@@ -167,6 +169,23 @@ static void check_disabled(struct check *c, const struct strings *raw, struct co
 			     KV("namespace", out->allow[i].namespace));
 }
 
+static enum code check_identities(struct check *c, const struct config_registrar *rules, struct err *err)
+{
+	for (size_t i = 0; i < rules->identity_namespaces.n; i++) {
+		const char *name = rules->identity_namespaces.items[i];
+
+		if (name[0] == '\0' || name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-")] != '\0')
+			return REFUSE(err, "identity_namespaces: %s is not a namespace; list each one by its name",
+				      go_quoted(c->arena, name));
+		if (strings_have(&rules->disabled_namespaces, name))
+			return REFUSE(err,
+				      "identity_namespaces: \"%s\" is disabled; remove it, or set disabled_namespaces "
+				      "to a list without it",
+				      name);
+	}
+	return CODE_OK;
+}
+
 enum code check_registrar(struct check *c, struct err *err)
 {
 	const struct raw_node *node = &c->raw->registrar;
@@ -186,6 +205,8 @@ enum code check_registrar(struct check *c, struct err *err)
 	TRY(check_clusters(c, &raw.kubernetes.clusters, out, err));
 	TRY(check_allow(c, &raw.kubernetes.allow, out, err));
 	check_disabled(c, &raw.kubernetes.disabled_namespaces, out);
+	out->identity_namespaces = raw.kubernetes.identity_namespaces;
+	TRY(check_identities(c, out, err));
 	c->out->registrar = out;
 	return CODE_OK;
 }

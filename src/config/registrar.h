@@ -20,6 +20,7 @@ struct config_registrar {
 	size_t n_allow;
 
 	struct strings disabled_namespaces;
+	struct strings identity_namespaces; /* whose pods need no annotation; none of them is disabled */
 };
 
 #endif

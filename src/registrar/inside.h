@@ -22,14 +22,17 @@ struct registrar {
 	struct loop *loop;
 	struct reader *reader;
 	struct fetcher *fetcher;
-	struct watch **watches; /* one a cluster while this node leads; else each is NULL */
+	struct watch **watches; /* one for each cluster; each is NULL unless `leads` or `is_provisional` */
+	bool leads;
+	bool is_provisional; /* this node is leaderless, or was so recently: see provisional.h */
+	int64_t provisional_until_ms;
 	bool started, closed; /* closed: nobody may ask any more */
 	pthread_mutex_t lock; /* of `closed` */
 };
 
-enum { WATCH_PODS, WATCH_NODES, WATCH_ENTRIES, WATCH_TASKS };
+enum { WATCH_PODS, WATCH_NODES, WATCH_ENTRIES, WATCH_EVENTS, WATCH_TASKS };
 
-/* A cluster, for as long as this node leads. The last of its tasks frees it. */
+/* A Kubernetes cluster that this node watches. The last of its tasks frees it. */
 struct watch {
 	struct registrar *registrar;
 	const struct config_registrar_cluster *cluster;
@@ -40,6 +43,9 @@ struct watch {
 	bool look;                    /* all of it is to be compared with the state */
 	struct wait news;             /* for the task that keeps the entries */
 	int64_t eviction_warned_ms;
+	struct link events; /* that wait to be sent */
+	size_t n_events;
+	struct wait has_events;
 };
 
 /* Answers other members about pods (tell.c). */
@@ -51,5 +57,10 @@ void keep_entries(struct watch *watch); /* until it is cancelled */
 
 /* In the task that keeps the entries: evicts the agents of nodes that have a new UID. Logs its failures. */
 void stale_agents_evict(struct watch *watch);
+
+/* Queues an Event for the pod, unless the pod has a recent one with this text. */
+void events_report(struct watch *watch, struct pod *pod, enum pod_problem problem, const char *why, const char *remedy);
+void events_send(struct watch *watch); /* until it is cancelled */
+void events_done(struct watch *watch);
 
 #endif

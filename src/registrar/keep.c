@@ -8,6 +8,7 @@
 #include "base/metric.h"
 #include "config/naming.h"
 #include "proto/pb.h"
+#include "registrar/provisional.h"
 #include "registrar/wish.h"
 
 #include <stdlib.h>
@@ -61,7 +62,8 @@ static void refuse(struct watch *w, struct pod *pod, const char *why, const char
 {
 	OWN_BUF text = { 0 };
 
-	buf_printf(&text, "%s: %s", pod->said.id, why);
+	buf_printf(&text, "%s%s%s", pod->said.id, pod->said.id[0] != '\0' ? ": " : "", why);
+	events_report(w, pod, POD_REFUSED, why, remedy);
 	if (is_news(&pod->refused, buf_text(&text)))
 		log_warn("Cannot register a pod for the SPIFFE ID in its annotation", OF_POD(w, pod), KV("reason", why),
 			 KV("remedy", remedy));
@@ -144,7 +146,7 @@ static enum code find_entry(struct turns_of *t, const char *id, Pb__Entry **out,
 }
 
 /* The state refuses an entry that names a trust domain without a bundle. It gets it when there is one. */
-static enum code leave_out_unknown(struct turns_of *t, struct strings *tds, struct err *err)
+static enum code leave_out_unknown(struct turns_of *t, struct pod *pod, struct strings *tds, struct err *err)
 {
 	size_t n = 0;
 
@@ -154,6 +156,11 @@ static enum code leave_out_unknown(struct turns_of *t, struct strings *tds, stru
 		TRY(view_bundle_version(t->view, tds->items[i], &version, err));
 		if (version != 0)
 			tds->items[n++] = tds->items[i];
+		else if (n == i) /* the first one */
+			events_report(
+				t->watch, pod, POD_MISSING_BUNDLE,
+				arena_printf(t->arena, "the server has no bundle of %s", tds->items[i]),
+				"correct spiffe.io/federatesWith, or have an administrator set up the federation");
 	}
 	tds->n = n;
 	return CODE_OK;
@@ -203,13 +210,15 @@ static bool read_wish(struct turns_of *t, struct pod *pod, struct wish *out, con
 			      .parent_path = arena_printf(t->arena, AGENT_PATH "%s/%s", t->watch->cluster->name, node),
 			      .pod_uid = pod->said.uid,
 			      .federates = wish_federates(&pod->said, r->server->td, t->arena, &why) };
-	if (why == NULL)
+	if (why == NULL) {
 		set_text(&pod->passed, NULL);
-	else if (is_news(&pod->passed, why))
+		return true;
+	}
+	remedy = "set spiffe.io/federatesWith to a list of trust domain names, such as \"a.example,b.example\"";
+	events_report(t->watch, pod, POD_INVALID_FEDERATION, why, remedy);
+	if (is_news(&pod->passed, why))
 		log_warn("Pod has an invalid spiffe.io/federatesWith annotation", OF_POD(t->watch, pod),
-			 KV("reason", why),
-			 KV("remedy", "set spiffe.io/federatesWith to a list of trust domain names, such as "
-				      "\"a.example,b.example\""));
+			 KV("reason", why), KV("remedy", remedy));
 	return true;
 }
 
@@ -238,11 +247,17 @@ static enum code judge(struct turns_of *t, struct turn *turn, struct err *err)
 	TRY(find_entry(t, entry_id, &entry, err));
 	if (pod->gone || !read_wish(t, pod, &wish, &turn->spiffe_id, &refused)) {
 		pod->kept = false;
+		provisional_set(&pod->provisional, NULL);
 		if (entry != NULL && (pod->gone || refused))
 			turn->command = delete (t->arena, entry_id);
 		return CODE_OK;
 	}
-	TRY(leave_out_unknown(t, &wish.federates, err));
+	TRY(leave_out_unknown(t, pod, &wish.federates, err));
+	/* A provisional entry outlives the write, because a call may still read an earlier state. */
+	if (!t->watch->registrar->is_provisional)
+		provisional_set(&pod->provisional, NULL);
+	else if (entry == NULL || pod->provisional != NULL)
+		provisional_set(&pod->provisional, wish_entry(&wish, t->arena));
 	if (entry == NULL)
 		TRY(has_other(t, pod, &wish, &pod->kept, err));
 	else
@@ -312,7 +327,7 @@ static enum code propose_these(struct turns_of *t, struct err *err)
 	for (size_t i = 0; i < t->n; i++)
 		if (t->items[i].command != NULL)
 			commands[n++] = t->items[i].command;
-	if (n == 0)
+	if (n == 0 || !r->leads)
 		return CODE_OK;
 	if (!registrar_leads(r))
 		return err_set(err, CODE_UNAVAILABLE, "this node is no longer the leader");
@@ -408,14 +423,16 @@ static enum code work(struct watch *w, int64_t *look_ms, struct err *err)
 	if (known && (w->look || clock_mono_ms() >= *look_ms)) {
 		w->look = false;
 		*look_ms = clock_mono_ms() + fault_number("registrar.look_ms", LOOK_MS);
-		stale_agents_evict(w); /* first, so that the agent does not see its pods' entries vanish */
+		if (w->registrar->leads)
+			stale_agents_evict(w); /* first, so that the agent does not see its pods' entries vanish */
 		TRY(look_over(w, err));
 	}
 	while (w->nodes_known && (!list_empty(&w->pods.waiting) || !list_empty(&w->pods.routine))) {
 		TRY(take_turn(w, err));
 		TRY(task_sleep(0));
 	}
-	show(w);
+	if (w->registrar->leads)
+		show(w);
 	return CODE_OK;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/arena.h"
 #include "kube/kube.h"
+#include "registrar/provisional.h"
 
 #include <search.h>
 #include <stdlib.h>
@@ -32,7 +33,7 @@ bool pod_read(const struct json *object, struct pod_said *out)
 				  .id = json_text_of(annotations, POD_ANNOTATION),
 				  .federates = json_text_of(annotations, FEDERATES_ANNOTATION),
 				  .mirror = json_text_of(annotations, MIRROR_ANNOTATION) };
-	return out->id[0] != '\0' && strcmp(phase, "Succeeded") != 0 && strcmp(phase, "Failed") != 0;
+	return strcmp(phase, "Succeeded") != 0 && strcmp(phase, "Failed") != 0;
 }
 
 /* --- texts --- */
@@ -98,6 +99,7 @@ static void pod_free(void *arg)
 {
 	struct pod *pod = arg;
 
+	provisional_set(&pod->provisional, NULL);
 	free(pod->texts);
 	free(pod->refused);
 	free(pod->passed);

@@ -20,8 +20,10 @@ struct pod_said { /* each "" if there is none */
 	const char *mirror;         /* a static pod: what its kubelet knows it by */
 };
 
-/* In the words of the object, which must stay. False: it asks for nothing, or has done its work. */
+/* In the words of the object, which must stay. False: the pod has terminated. */
 bool pod_read(const struct json *object, struct pod_said *out);
+
+enum pod_problem { POD_REFUSED, POD_INVALID_FEDERATION, POD_MISSING_BUNDLE, POD_PROBLEMS };
 
 struct pod {
 	struct pod_said said;
@@ -33,6 +35,9 @@ struct pod {
 	struct link waits;   /* in a list of struct pods: to be compared with the state */
 	unsigned seen;       /* by which list */
 	char *texts;
+
+	struct provisional_entry *provisional; /* NULL: none */
+	uint64_t reported[POD_PROBLEMS];       /* checksums of the latest Events */
 };
 
 struct pods {

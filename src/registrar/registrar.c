@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Who leads watches; nobody else asks an API server for anything. A cluster has three tasks of its own, so one that hangs holds up no
- * other: one follows its pods, one its nodes, and one keeps the entries (keep.c).
- *
- *   supervise --leads--> struct watch --cancelled when it does not lead any more--> its last task frees it */
+/* The leader watches, and so does a member of a cluster without a quorum. Each Kubernetes cluster has its own tasks, so
+ * that a hung API server delays no other cluster: for the pods, the nodes, the entries (keep.c) and the Events. */
 #include "registrar/inside.h"
 
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/metric.h"
 #include "base/reason.h"
@@ -16,6 +15,7 @@
 
 enum {
 	WHO_LEADS_MS = 200,
+	HANDOVER_MS = 60 * 1000, /* for a new leader to store the provisional entries */
 	SAY_MS = 5 * 60 * 1000,
 };
 
@@ -156,6 +156,7 @@ static void watch_left(struct watch *w, int task)
 	for (int i = 0; i < WATCH_TASKS; i++)
 		if (w->tasks[i] != NULL)
 			return;
+	events_done(w);
 	pods_done(&w->pods);
 	free(w->prefix);
 	free(w);
@@ -179,6 +180,12 @@ static void run_entries(void *arg)
 	watch_left(arg, WATCH_ENTRIES);
 }
 
+static void run_events(void *arg)
+{
+	events_send(arg);
+	watch_left(arg, WATCH_EVENTS);
+}
+
 static void watch_cancel(struct watch *w)
 {
 	for (int i = 0; i < WATCH_TASKS; i++)
@@ -189,7 +196,7 @@ static void watch_cancel(struct watch *w)
 /* NULL: there are too many tasks; what has begun ends. */
 static struct watch *watch_new(struct registrar *r, const struct config_registrar_cluster *cluster)
 {
-	static void (*const runs[WATCH_TASKS])(void *) = { run_pods, run_nodes, run_entries };
+	static void (*const runs[WATCH_TASKS])(void *) = { run_pods, run_nodes, run_entries, run_events };
 	struct watch *w = xcalloc(1, sizeof *w);
 	OWN_BUF prefix = { 0 };
 	int n = 0;
@@ -199,6 +206,7 @@ static struct watch *watch_new(struct registrar *r, const struct config_registra
 	buf_printf(&prefix, "registrar.%s.", cluster->name);
 	w->prefix = xstrdup(buf_text(&prefix));
 	pods_init(&w->pods);
+	list_init(&w->events);
 	while (n < WATCH_TASKS && (w->tasks[n] = task_spawn(r->loop, "registrar", runs[n], w)) != NULL)
 		n++;
 	if (n == WATCH_TASKS)
@@ -214,17 +222,24 @@ static struct watch *watch_new(struct registrar *r, const struct config_registra
 
 static void look_who_leads(struct registrar *r)
 {
-	bool leads = registrar_leads(r), ended = false;
+	bool led = r->leads, was_provisional = r->is_provisional;
 
+	if (availability_now(r->server->availability) == NODE_ALONE)
+		r->provisional_until_ms = clock_mono_ms() + HANDOVER_MS;
+	r->is_provisional = clock_mono_ms() < r->provisional_until_ms;
+	r->leads = registrar_leads(r);
 	for (size_t i = 0; i < r->rules->n_clusters; i++) {
-		if (leads && r->watches[i] == NULL) {
+		if (!r->leads && !r->is_provisional) {
+			if (r->watches[i] != NULL)
+				watch_cancel(TAKE(r->watches[i]));
+		} else if (r->watches[i] == NULL) {
 			r->watches[i] = watch_new(r, &r->rules->clusters[i]);
-		} else if (!leads && r->watches[i] != NULL) {
-			watch_cancel(TAKE(r->watches[i]));
-			ended = true;
+		} else if (r->leads != led || r->is_provisional != was_provisional) {
+			r->watches[i]->look = true;
+			watch_tell(r->watches[i]);
 		}
 	}
-	if (ended)
+	if (led && !r->leads)
 		metric_forget(NAME "_registrar_pods"); /* the next leader counts them */
 }
 

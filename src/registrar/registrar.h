@@ -5,8 +5,8 @@
 #include "base/err.h"
 #include "server/server.h"
 
-/* Keeps an entry for each pod that asks for a SPIFFE ID by its annotation (config/registrar.h): on a loop and a thread of its own, and only
- * while this node leads. */
+/* Keeps an entry for each pod that should have a SPIFFE ID (config/registrar.h), on its own thread. The leader stores
+ * the entries. Without a quorum, each member keeps the new ones in memory (provisional.h). */
 struct registrar;
 
 /* NULL without a registrar {} block. Opens a reader of the state. */
@@ -15,7 +15,10 @@ void registrar_start(struct registrar *registrar);
 void registrar_stop(struct registrar *registrar); /* its thread has ended when it returns. NULL is fine */
 void registrar_free(struct registrar *registrar); /* stopped, or never started; not from within a task. NULL is fine */
 
-/* From a task of any loop: an encoded ClusterPods about a SPIFFE ID's path, as this node knows it. It knows nothing while it does not lead. */
-enum code registrar_pods(struct registrar *registrar, const char *path, int64_t deadline_ms, struct buf *answer, struct err *err);
+enum { REGISTRAR_NAMES_MAX = 500 }; /* further entry_ids of a request are ignored */
+
+/* From a task of any loop: answers an encoded ClusterPodsRequest. A follower with a leader knows no pods. */
+enum code registrar_pods(struct registrar *registrar, struct span request, int64_t deadline_ms, struct buf *answer,
+			 struct err *err);
 
 #endif

@@ -32,6 +32,8 @@ static void describe(const struct search *s, const struct pod *pod, enum code rc
 		out->remedy = remedy;
 	} else if (pod->refused != NULL) {
 		out->reason = pod->refused;
+	} else if (pod->provisional != NULL) {
+		out->reason = "storing the entry needs a quorum; until then, this server issues the pod's SVIDs anyway";
 	} else if (pod->said.node[0] == '\0') {
 		out->reason = "the pod is not scheduled on a node yet";
 	} else if (s->watch->nodes_known && nodes_uid(&s->watch->pods, pod->said.node) == NULL) {
@@ -63,19 +65,45 @@ static void look(struct pod *pod, void *ctx)
 	describe(s, pod, rc, arena_strdup(s->arena, remedy), &err, s->out->pods[s->out->n_pods++]);
 }
 
-static void tell(struct registrar *r, const char *path, struct buf *answer)
+static Pb__ClusterPod *name_pod(struct registrar *r, const char *entry_id, struct arena *arena)
+{
+	Pb__ClusterPod *out = pb_new(&pb__cluster_pod__descriptor, arena);
+
+	for (size_t i = 0; i < r->rules->n_clusters; i++) {
+		struct watch *w = r->watches[i];
+		const struct pod *pod;
+
+		if (w == NULL || strncmp(entry_id, w->prefix, strlen(w->prefix)) != 0 ||
+		    (pod = pods_find(&w->pods, entry_id + strlen(w->prefix))) == NULL)
+			continue;
+		out->cluster = w->cluster->name;
+		out->namespace_ = pod->said.namespace;
+		out->name = pod->said.name;
+		out->node = pod->said.node;
+	}
+	return out;
+}
+
+static enum code tell(struct registrar *r, struct span request, struct buf *answer, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__ClusterPods out = PB__CLUSTER_PODS__INIT;
-	struct search search = { .path = path, .arena = arena, .out = &out };
+	struct search search = { .arena = arena, .out = &out };
+	Pb__ClusterPodsRequest *in;
 
+	TRY(pb_parse(&pb__cluster_pods_request__descriptor, request, arena, (void **)&in, err));
+	search.path = in->path;
 	out.pods = arena_alloc(arena, NAMED_MAX * sizeof *out.pods);
 	for (size_t i = 0; i < r->rules->n_clusters; i++) {
 		search.watch = r->watches[i];
 		if (search.watch != NULL)
 			pods_each(&search.watch->pods, look, &search);
 	}
+	out.named = arena_alloc(arena, REGISTRAR_NAMES_MAX * sizeof *out.named);
+	for (; out.n_named < in->n_entry_ids && out.n_named < REGISTRAR_NAMES_MAX; out.n_named++)
+		out.named[out.n_named] = name_pod(r, in->entry_ids[out.n_named], arena);
 	pb_encode(&out, answer);
+	return CODE_OK;
 }
 
 /* --- another member --- */
@@ -83,14 +111,10 @@ static void tell(struct registrar *r, const char *path, struct buf *answer)
 static void answer_member(struct message *message)
 {
 	struct link_request *request = LIST_ITEM(message, struct link_request, message);
-	OWN_STRUCT(arena) arena = arena_new();
-	Pb__ClusterPodsRequest *in;
 	OWN_BUF answer = { 0 };
 	struct err err = { 0 };
-	enum code rc = pb_parse(&pb__cluster_pods_request__descriptor, request->body, arena, (void **)&in, &err);
+	enum code rc = tell(request->owner, request->body, &answer, &err);
 
-	if (rc == CODE_OK)
-		tell(request->owner, in->path, &answer);
 	link_answer(request, rc, (struct span){ answer.data, answer.len }, &err);
 }
 
@@ -118,14 +142,14 @@ void registrar_take_question(void *ctx, struct link_request *request)
 struct question {
 	struct letter letter;
 	struct registrar *registrar;
-	struct buf answer;
-	char path[];
+	struct buf request, answer;
 };
 
 static void question_free(struct letter *letter)
 {
 	struct question *question = LIST_ITEM(letter, struct question, letter);
 
+	buf_done(&question->request);
 	buf_done(&question->answer);
 	free(question);
 }
@@ -133,18 +157,20 @@ static void question_free(struct letter *letter)
 static void answer_call(struct letter *letter)
 {
 	struct question *question = LIST_ITEM(letter, struct question, letter);
+	struct err ignored; /* this process has encoded the request */
 
-	tell(question->registrar, question->path, &question->answer);
+	(void)tell(question->registrar, buf_span(&question->request), &question->answer, &ignored);
 	letter_answer(letter);
 }
 
-enum code registrar_pods(struct registrar *r, const char *path, int64_t deadline_ms, struct buf *answer, struct err *err)
+enum code registrar_pods(struct registrar *r, struct span request, int64_t deadline_ms, struct buf *answer,
+			 struct err *err)
 {
-	struct question *question = xcalloc(1, sizeof *question + strlen(path) + 1);
+	struct question *question = xcalloc(1, sizeof *question);
 	enum code rc = CODE_UNAVAILABLE;
 	bool closed;
 
-	strcpy(question->path, path);
+	buf_append(&question->request, request.data, request.len);
 	question->registrar = r;
 	letter_init(&question->letter, question_free);
 	pthread_mutex_lock(&r->lock);

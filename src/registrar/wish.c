@@ -12,6 +12,8 @@ enum { ID_MAX = 2048 };
 
 bool wish_is_left_alone(const struct config_registrar *rules, const struct pod_said *pod)
 {
+	if (pod->id[0] == '\0') /* a static pod has no service account */
+		return !strings_have(&rules->identity_namespaces, pod->namespace) || pod->mirror[0] != '\0';
 	return strings_have(&rules->disabled_namespaces, pod->namespace);
 }
 
@@ -72,7 +74,7 @@ enum code wish_id(const struct config_registrar *rules, const char *td, const st
 			       "static pods are not supported: they have no service account, and the kubelet uses a "
 			       "different UID for them");
 	}
-	if (read_id(td, pod->id, arena, out, err) != CODE_OK)
+	if (read_id(td, pod->id[0] != '\0' ? pod->id : own, arena, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "the annotation is not a valid SPIFFE ID");
 	if (strcmp(out->td, td) != 0)
 		return err_set(err, CODE_PERMISSION_DENIED,

@@ -102,7 +102,7 @@ def refused(w):
     until("the page counts them", lambda: shown(port) == {"registered": 1, "refused": 1, "waiting": 0}, 20)
     status, out, err = s.cli("explain", "-spiffeID", "spiffe://example.org/ns/production/sa/web", code=None)
     has("why", out,
-        "pod dev/bad in cluster demo requests this SPIFFE ID in its annotation but is refused: a pod in namespace",
+        "pod dev/bad in cluster demo requests this SPIFFE ID, but a pod in namespace",
         'set the annotation to "spiffe://example.org/ns/dev/sa/web"')
     same("exit status", (status, "no entry has this SPIFFE ID" in err), (1, True))
     pods.pod("bad", "spiffe://example.org/ns/production/sa/web", uid=bad, label="x")

@@ -65,6 +65,9 @@ TEST(mistakes_of_the_block)
 		  "\"/x/*\" of namespace \"a\": path segment characters are limited" },
 		{ REGISTRAR(DEMO "allow = { a = [\"\"] }"), "does not begin with" },
 		{ REGISTRAR(DEMO "allow = { a = [\"/spire/\"] }"), "is reserved for servers and agents" },
+		{ REGISTRAR(DEMO "identity_namespaces = [\"*\"]"), "\"*\" is not a namespace" },
+		{ REGISTRAR(DEMO "identity_namespaces = [\"a,b\"]"), "\"a,b\" is not a namespace" },
+		{ REGISTRAR(DEMO "identity_namespaces = [\"kube-system\"]"), "\"kube-system\" is disabled" },
 		{ REGISTRAR(DEMO "alow = {}"), "unknown configuration detected" },
 		{ REGISTRAR("clusters = { demo = { kubeconfig = \"x\" } }"), "unknown configuration detected" },
 	};

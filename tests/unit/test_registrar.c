@@ -167,8 +167,8 @@ TEST(pods_are_read_from_their_objects)
 		CHECK_STR(said.account, "s");
 		CHECK_STR(said.federates, "b");
 	}
-	CHECK(!read_pod("{\"metadata\":{\"uid\":\"u\"}}", arena, &said));
-	CHECK(!read_pod("{\"metadata\":{\"uid\":7,\"annotations\":[]},\"spec\":\"x\"}", arena, &said));
+	CHECK(read_pod("{\"metadata\":{\"uid\":\"u\"}}", arena, &said) && wish_is_left_alone(&rules, &said));
+	CHECK(read_pod("{\"metadata\":{\"uid\":7,\"annotations\":[]},\"spec\":\"x\"}", arena, &said));
 	CHECK_STR(said.uid, "");
 }
 

@@ -5,6 +5,8 @@
 trustDomain: ""
 # Name of this Kubernetes cluster in the agents' SPIFFE IDs. You cannot change it after the installation.
 clusterName: kubernetes
+# Each pod in these namespaces gets the identity spiffe://TRUST_DOMAIN/ns/NAMESPACE/sa/ACCOUNT, without an annotation.
+identityNamespaces: []
 
 image: # For the servers and the agents.
   repository: trefoil # Push the image to your registry, and enter its name here, without a tag.
@@ -27,7 +29,7 @@ server:
     type: ClusterIP # Type of the Service.
     annotations: {} # Added to the Service.
     loadBalancerSourceRanges: [] # Networks that may connect. Needs the type LoadBalancer.
-  # Creates an entry for each pod that has the annotation spiffe.io/spiffe-id.
+  # Creates an entry for each pod that has the annotation spiffe.io/spiffe-id, or that runs in identityNamespaces.
   registrar: true
   # Lets the servers write the trust bundle to webhooks, API services and ConfigMaps in other namespaces.
   webhookPermissions: false

@@ -13,4 +13,9 @@ enum code call_agent_record(struct call *call, struct view **view, struct agent_
 /* An entry that the caller may have, or NOT_FOUND. */
 enum code call_authorized_entry(struct call *call, struct view **view, const char *id, Pb__Entry **out);
 
+/* The same without the caches, and all entries that the caller may have. */
+enum code call_read_authorized_entry(struct call *call, struct view *view, const char *id, struct arena *arena,
+				     Pb__Entry **out);
+enum code call_authorized_blobs(struct call *call, struct view *view, blob_fn *each, void *ctx);
+
 #endif

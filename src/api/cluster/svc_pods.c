@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.Pods: who asks for a SPIFFE ID by an annotation, and does not get it. The leader alone knows; whoever is asked asks it. */
 #include "api/handlers/svc.h"
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/cond.h"
 #include "cluster.pb-c.h"
@@ -22,13 +23,13 @@ enum code cluster_pods(struct call *call, const void *request, void *reply)
 	if (server->registrar == NULL)
 		return CODE_OK;
 	replica_view(server->replica, &now);
-	if (now.alone || now.is_leader) {
-		TRY(registrar_pods(server->registrar, ((const Pb__ClusterPodsRequest *)request)->path, until_ms, &own, call->err));
+	pb_encode(request, &body);
+	if (now.alone || now.is_leader || availability_now(server->availability) == NODE_ALONE) {
+		TRY(registrar_pods(server->registrar, buf_span(&body), until_ms, &own, call->err));
 		answer = (struct span){ own.data, own.len };
 	} else {
 		if (now.leader == 0)
 			return err_set(call->err, CODE_UNAVAILABLE, "no leader; only the leader tracks pods");
-		pb_encode(request, &body);
 		TRY(replica_ask(server->replica, now.leader, REPLICA_PODS, (struct span){ body.data, body.len }, until_ms, call->arena, &answer,
 				call->err));
 	}

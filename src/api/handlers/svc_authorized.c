@@ -10,6 +10,7 @@
  *
  * Entries that would fill the agent's memory quota are not kept, because the quota would then reject the agent's next
  * request on the same stream. They are all looked up one by one. */
+#include "api/call/cached.h"
 #include "api/handlers/page.h"
 #include "api/handlers/svc.h"
 #include "api/handlers/sync_answer.h"
@@ -36,7 +37,7 @@ static enum code walk(struct call *call, blob_fn *each, void *ctx)
 	OWN_STRUCT(view) view = NULL;
 
 	TRY(call_view(call, &view));
-	return view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), each, ctx, call->err) == CODE_OK ? CODE_OK : failed(call);
+	return call_authorized_blobs(call, view, each, ctx) == CODE_OK ? CODE_OK : failed(call);
 }
 
 /* --- GetAuthorizedEntries --- */
@@ -204,7 +205,7 @@ static enum code look_up(struct sync *sync, const char *id, struct buf *out)
 	enum code rc;
 
 	TRY(call_view(call, &view));
-	rc = view_authorized_entry(view, call->caller->id, id, call_agent_now_s(call), arena, &entry, call->err);
+	rc = call_read_authorized_entry(call, view, id, arena, &entry);
 	if (rc == CODE_NOT_FOUND)
 		return CODE_OK;
 	if (rc != CODE_OK)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/handlers/sync_answer.h"
 
+#include "api/call/cached.h"
 #include "api/handlers/page.h"
 #include "base/limits.h"
 #include "base/memory.h"
@@ -74,7 +75,7 @@ static enum code fill(struct call *call, struct view *view, bool may_keep, struc
 	struct making making = { answer, &entries };
 
 	add_page(answer);
-	TRY(view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), add_entry, &making, call->err));
+	TRY(call_authorized_blobs(call, view, add_entry, &making));
 	if (!answer->has_revisions) {
 		buf_done(&answer->pages[0]);
 		answer->pages[0] = entries;

@@ -16,8 +16,24 @@ struct explain_options {
 
 /* --- chains --- */
 
+static const char *pod_title(const Pb__ClusterPod *pod, struct arena *arena)
+{
+	return arena_printf(arena, "Pod %s/%s on node %s in cluster %s", pod->namespace_, pod->name, pod->node,
+			    pod->cluster);
+}
+
+static bool is_healthy_pod(const struct explain_chain *chain)
+{
+	for (size_t i = 0; i < chain->n_steps; i++)
+		if (chain->steps[i].link != LINK_OK)
+			return false;
+	return chain->pod != NULL;
+}
+
 static void print_chain(const struct explain_chain *chain, struct arena *arena)
 {
+	if (chain->pod != NULL)
+		printf("%s:\n", printable(pod_title(chain->pod, arena)));
 	for (size_t i = 0; i < chain->n_steps; i++) {
 		const struct explain_step *step = &chain->steps[i];
 
@@ -62,7 +78,7 @@ static void put_cause(struct buf *out, const struct explain_cause *cause)
 
 static void put_chain(struct buf *out, const struct explain_chain *chain, struct arena *arena)
 {
-	OWN_BUF steps = { 0 };
+	OWN_BUF steps = { 0 }, pod = { 0 };
 
 	for (const struct explain_step *step = chain->steps; step < chain->steps + chain->n_steps; step++) {
 		json_write(&steps, J_BEGIN_OBJECT(NULL), J_STR("link", explain_link_name(step->link)),
@@ -72,17 +88,19 @@ static void put_chain(struct buf *out, const struct explain_chain *chain, struct
 		put_cause(&steps, step->cause);
 		json_write(&steps, J_END_OBJECT);
 	}
+	if (chain->pod != NULL)
+		json_write(&pod, J_OBJECT("pod", J_STR("cluster", chain->pod->cluster), J_STR("node", chain->pod->node),
+					  J_STR("namespace", chain->pod->namespace_), J_STR("name", chain->pod->name)));
 	json_write_object(out, J_STR("entry_id", chain->entry_id), J_BOOL("issued", explain_verdict(chain) == LINK_OK),
-			  J_ARRAY("steps", J_FROM(&steps)));
+			  J_ARRAY("steps", J_FROM(&steps)), J_FROM(&pod));
 }
 
 /* --- pods that request the SPIFFE ID in their annotation, and are refused --- */
 
 static const char *pod_text(struct cli *cli, const Pb__ClusterPod *pod)
 {
-	return arena_printf(
-		cli->arena, "pod %s/%s in cluster %s requests this SPIFFE ID in its annotation but is refused: %s%s%s",
-		pod->namespace_, pod->name, pod->cluster, pod->reason, pod->remedy[0] == '\0' ? "" : "; ", pod->remedy);
+	return arena_printf(cli->arena, "pod %s/%s in cluster %s requests this SPIFFE ID, but %s%s%s", pod->namespace_,
+			    pod->name, pod->cluster, pod->reason, pod->remedy[0] == '\0' ? "" : "; ", pod->remedy);
 }
 
 static void print_pods(struct cli *cli, const Pb__ClusterPods *pods)
@@ -132,11 +150,15 @@ static void print_json(struct cli *cli, const struct explanation *result)
 static void print_pretty(struct cli *cli, const struct explain_question *question, const struct explanation *result)
 {
 	for (size_t i = 0; (has_entries(result) || result->issued) && i < result->n_chains; i++)
-		print_chain(&result->chains[i], cli->arena);
+		if (result->n_chains == 1 || !is_healthy_pod(&result->chains[i]))
+			print_chain(&result->chains[i], cli->arena);
+	for (size_t i = 0; result->n_chains > 1 && i < result->n_chains; i++)
+		if (is_healthy_pod(&result->chains[i]))
+			printf("%s: ok\n", printable(pod_title(result->chains[i].pod, cli->arena)));
 	if (result->issued)
 		printf("%s is issued\n", result->spiffe_id);
 	print_pods(cli, result->pods);
-	if (result->issued && has_entries(result) && question->selectors.n == 0)
+	if (result->issued && has_entries(result) && question->selectors.n == 0 && result->chains[0].pod == NULL)
 		terminal_say("Only workloads with all of the entry's selectors get this SPIFFE ID. To check a "
 			     "workload, pass each of its\nselectors with -selector. The agent logs them in the "
 			     "`selectors` field of its `No identity issued` error.");

@@ -14,6 +14,7 @@
 #include "cmd/caller_roles.h"
 #include "cmd/input/convert.h"
 #include "cmd/input/entry_set.h"
+#include "registrar/registrar.h"
 #include "store/codec.h"
 
 #include "bundle.pb-c.h"
@@ -601,15 +602,22 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 
 /* --- the question --- */
 
-/* NULL: no pod is refused, or the server has no registrar. */
-static const Pb__ClusterPods *find_pods(struct cli *cli, const Pb__SPIFFEID *id)
+/* SPIRE lacks the call, and earlier releases name no pods of entries. */
+static void add_pods(struct cli *cli, const Pb__SPIFFEID *id, struct explanation *result)
 {
 	Pb__ClusterPodsRequest request = PB__CLUSTER_PODS_REQUEST__INIT;
 	Pb__ClusterPods *pods;
 	struct err ignored;
 
 	request.path = id->path;
-	return cli_call(cli, RPC(Pods, &request, &pods), &ignored) == CODE_OK && pods->n_pods > 0 ? pods : NULL;
+	request.entry_ids = arena_alloc(cli->arena, result->n_chains * sizeof *request.entry_ids);
+	for (size_t i = 0; i < result->n_chains && i < REGISTRAR_NAMES_MAX; i++)
+		request.entry_ids[request.n_entry_ids++] = result->chains[i].entry_id ?: "";
+	if (cli_call(cli, RPC(Pods, &request, &pods), &ignored) != CODE_OK)
+		return;
+	result->pods = pods->n_pods > 0 ? pods : NULL;
+	for (size_t i = 0; i < pods->n_named && i < result->n_chains; i++)
+		result->chains[i].pod = pods->named[i]->name[0] != '\0' ? pods->named[i] : NULL;
 }
 
 static enum code read_question(struct chain *chain, const struct explain_question *question, Pb__SPIFFEID **id,
@@ -701,7 +709,7 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 		keep_chain(&chain, found->entries[i]->id, &result);
 	}
 	if (caller_may(chain.roles, PERMIT_CLUSTER_READ))
-		result.pods = find_pods(cli, id);
+		add_pods(cli, id, &result);
 	explain_add_causes(&lookups, &result);
 	*out = result;
 	return CODE_OK;

@@ -50,6 +50,7 @@ struct explain_chain {
 	const char *entry_id; /* NULL: no entry has the SPIFFE ID */
 	struct explain_step *steps;
 	size_t n_steps;
+	const Pb__ClusterPod *pod; /* for which the registrar keeps the entry; NULL: none is known */
 };
 
 struct explain_question {

@@ -46,7 +46,7 @@ server:
   "naming": [mode, environments, across_environments]
   "history": [keep, max_records]
   "registrar": [kubernetes]
-  "registrar.kubernetes": [clusters, allow, disabled_namespaces]
+  "registrar.kubernetes": [clusters, allow, identity_namespaces, disabled_namespaces]
   "registrar.kubernetes.clusters": [kube_config_file]
   "istio": [dns_names, clusters]
   "istio.clusters": [namespaces, audience, kube_config_file]

@@ -65,6 +65,9 @@ plugins:
 {{- if .Values.server.registrar }}
 registrar:
   kubernetes:
+    {{- with .Values.identityNamespaces }}
+    identity_namespaces: {{ toJson . }}
+    {{- end }}
     clusters:
       {{ $cluster }}: {}
 {{- end }}

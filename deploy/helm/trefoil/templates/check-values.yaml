@@ -25,6 +25,16 @@
         "servers: remove them, or set server.enabled=true") -}}
 {{- end -}}
 
+{{- range .Values.identityNamespaces -}}
+  {{- if not (and $server.enabled $server.registrar) -}}
+    {{- fail "identityNamespaces needs server.enabled=true and server.registrar=true" -}}
+  {{- else if has . (dig "registrar" "kubernetes" "disabled_namespaces" (list "kube-system" "kube-public")
+        $server.config) -}}
+    {{- fail (print "identityNamespaces: the registrar ignores " . "; remove it, or set "
+          "server.config.registrar.kubernetes.disabled_namespaces to a list without it") -}}
+  {{- end -}}
+{{- end -}}
+
 {{- $destination := or $backup.volume.enabled $backup.s3.bucket -}}
 {{- if and (compact (values $backup.s3)) (not (and $backup.s3.bucket $backup.s3.region)) -}}
   {{- fail "backups to S3 need both backup.s3.bucket and backup.s3.region" -}}

@@ -57,7 +57,7 @@ function explanation(result, hasSelectors) {
     chains.map((steps, i) => card(result.total > 1 ? `Chain ${i + 1} of ${number(result.total)}` : "Chain", "",
       h("ol.chain", groupSteps(steps).map(chainLink)))),
     result.total > chains.length && h("p.note", prose("`trefoil explain` prints all chains.")),
-    result.pods.length > 0 && card("Pods that request this SPIFFE ID and are refused", "", result.pods.map(pod =>
+    result.pods.length > 0 && card("Pods that request this SPIFFE ID and have no entry", "", result.pods.map(pod =>
       h("p.note", h("strong", `${pod.namespace}/${pod.pod}`), ` in cluster ${pod.cluster}: ${pod.reason}. `,
         prose(pod.remedy)))),
   ];
