@@ -28,7 +28,8 @@ def attest(w, server, token):
 
 
 def choose_survivor(cluster):
-    survivor = next(node for node in cluster.nodes if node is not cluster.leader())
+    leader = cluster.leader()
+    survivor = next(node for node in cluster.nodes if node is not leader)
     return survivor, [node for node in cluster.nodes if node is not survivor]
 
 
@@ -84,6 +85,9 @@ def without_quorum(w):
     until("a deleted pod loses its entry", lambda: synced() == want, 30)
     same("the older call", synced("Get"), want)
     same("the JWT-SVID", claims(answer(jwt(new))["svid"]["token"])["sub"], WEB)
+    batch = {"params": [{"entry_id": new, "csr": w.csr("web")[0]}]}
+    signed, = answer(link.call("SVID.BatchNewX509SVID", [batch]))["results"]
+    same("the X509-SVID", signed["svid"]["id"]["path"], "/ns/dev/sa/web")
     for entry in *refused, bank, short:
         check(jwt(entry)[1] != 0, entry + " was signed")
     has("explain", survivor.cli("explain", "-spiffeID", WEB, code=None)[1], "pod dev/web ", "needs a quorum")
@@ -104,15 +108,14 @@ def our_agent(w):
     pods, token, attestor = two_nodes(w)
     c = Cluster(w, 3, plugins=attestor, top=registrar(CHOSEN, demo=pods.config))
     survivor, others = choose_survivor(c)
-    w.agent(survivor, psat=("demo", w.write("token", token)), binary=OUR_AGENT).start()
+    agent = w.agent(survivor, psat=("demo", w.write("token", token)), binary=OUR_AGENT).start()
     survivor.active_authority("jwt")
     survivor.active_authority()
     for node in others:
         node.kill()
     for name in "first", "second":
         entry = PREFIX + pods.pod(name, "")
-        until("the server signs for the %s pod" % name,
-              lambda: any("Signed X509 SVID" in line and entry in line for line in survivor.log().splitlines()), 40)
+        agent.wait_log('"Creating X509-SVID" entry_id=' + entry, 40)
         survivor.kill()
         survivor.spawn()
 
