@@ -3,11 +3,11 @@
 #include "agent/run.h"
 
 #include "agent/attest/node.h"
-#include "agent/attest/workload.h"
+#include "agent/attest/probes.h"
 #include "agent/checks.h"
 #include "agent/reload.h"
 #include "agent/restart_delay.h"
-#include "agent/serve/sockets.h"
+#include "agent/serve/handover.h"
 #include "agent/sync/stores.h"
 #include "base/blocking.h"
 #include "base/fault.h"
@@ -74,6 +74,12 @@ static const struct flag flag_rows[] = {
 	  .offset = offsetof(struct config_agent_flags, disable_sds_api),
 	  .ours = true,
 	  .help = "Do not serve Envoy's SDS" },
+	{ .name = "handover",
+	  .type = FLAG_TYPE_BOOL,
+	  .offset = offsetof(struct config_agent_flags, handover),
+	  .ours = true,
+	  .help = "Take over the socket from a running agent without a gap, as the Helm chart does. Each agent needs "
+		  "its own data and runtime directories, and a NodeAttestor that can attest again" },
 	FLAG_END,
 };
 const struct flag_set agent_run_flags = { "run", flag_rows }, agent_validate_flags = { "validate", flag_rows };
@@ -90,7 +96,8 @@ struct run {
 	struct sockets sockets;
 	struct agent_reloader reloader;
 	uv_signal_t signals[SIGNALS];
-	struct task *life;
+	struct task *life; /* NULL once it has ended */
+	bool is_leaving;
 	enum code code;
 	struct err err;
 };
@@ -127,6 +134,24 @@ static void mask_user_signals(int how)
 	pthread_sigmask(how, &set, NULL);
 }
 
+static void leave_and_stop(void *arg)
+{
+	struct run *run = arg;
+
+	handover_leave(&run->agent);
+	if (run->life != NULL)
+		task_cancel(run->life);
+}
+
+/* A second signal ends the wait for a handover. */
+static void stop(struct run *run)
+{
+	if (run->agent.handover == NULL || run->is_leaving ||
+	    task_spawn(loop_self(), "hand over", leave_and_stop, run) == NULL)
+		task_cancel(run->life);
+	run->is_leaving = true;
+}
+
 static void heard(uv_signal_t *handle, int number)
 {
 	struct run *run = handle->data;
@@ -137,7 +162,7 @@ static void heard(uv_signal_t *handle, int number)
 		log_rotate();
 	} else {
 		hangup_log_stop();
-		task_cancel(run->life);
+		stop(run);
 	}
 }
 
@@ -177,10 +202,14 @@ static void live(void *arg)
 	mask_user_signals(SIG_UNBLOCK);
 	agent_reloader_start(&run->reloader, &run->config);
 	sockets_open_status(&run->agent);
+	/* Outside of Kubernetes, an attestor's service may be optional, or may start only after the agent is ready. */
+	if (run->agent.handover != NULL || getenv("KUBERNETES_SERVICE_HOST") != NULL)
+		attestor_probes_start(&run->config, run->agent.pool);
 	systemd_say("", "Waiting for the agent's SVID; see `" NAME "-agent status`");
 	run->code = pages_open(&run->agent, &run->err);
 	if (run->code == CODE_OK)
 		run->code = agent_live(&run->agent, &run->err);
+	run->life = NULL;
 	blocking_forbid(false);
 	for (size_t i = 0; i < SIGNALS; i++)
 		uv_close((uv_handle_t *)&run->signals[i], NULL);
@@ -216,6 +245,7 @@ static int run_configured(struct run *run)
 	log_info("Starting agent", KV("data_dir", run->config.data_dir), KV("version", VERSION));
 	run->agent = (struct agent){ .config = &run->config,
 				     .pool = conn_pool_new(loop),
+				     .handover = run->reloader.flags.handover ? &handover_policy : NULL,
 				     .ready = ready,
 				     .changed = sockets_notify,
 				     .sockets = &run->sockets };

@@ -66,7 +66,7 @@ struct config_agent_flags { /* "", 0, false: not given */
 	const char *trust_domain, *trust_bundle, *trust_bundle_url, *trust_bundle_format, *rebootstrap_mode, *rebootstrap_delay;
 	int64_t server_port;
 	bool expand_env, log_source_location, allow_unauthenticated_verifiers, insecure_bootstrap, retry_bootstrap;
-	bool allow_dump;
+	bool allow_dump, handover;
 	bool disable_workload_api, disable_sds_api;
 };
 

@@ -409,6 +409,14 @@ enum code listener_unix(struct loop *loop, const char *path, struct listener **o
 	return CODE_OK;
 }
 
+enum code listener_rename(struct listener *l, const char *path, struct err *err)
+{
+	if (rename(l->address, path) != 0)
+		return failed(err, -1, "unix", path, "rename", errno);
+	snprintf(l->address, sizeof l->address, "%s", path);
+	return CODE_OK;
+}
+
 const char *listener_address(const struct listener *l)
 {
 	return l->address;

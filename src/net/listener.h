@@ -28,6 +28,9 @@ enum code listener_unix_check(const char *path, struct err *err);
 /* The socket gets 0770; what may stand at its path, and around it: net/place.h. */
 enum code listener_unix(struct loop *loop, const char *path, struct listener **out, struct err *err);
 
+/* Renames the file of a Unix socket, which atomically replaces any file at `path`. Blocks. */
+enum code listener_rename(struct listener *listener, const char *path, struct err *err);
+
 void listener_accept(struct listener *listener, listener_fn *accepted, void *ctx);
 
 /* `make_room` is called when a connection waits and no descriptor is left (EMFILE, ENFILE), at most every 10 ms: the

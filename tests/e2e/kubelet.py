@@ -189,6 +189,10 @@ class Pod(Server):
 
     def probe(self, kind):
         about = self.container[kind]
+        if "exec" in about:
+            status, _, error = lib.run(["nsenter", "-t", str(self.pid), "-m", "-r", "--", *about["exec"]["command"]])
+            self.failed_probe = "%s: %s" % (kind, error) if status else self.failed_probe
+            return status == 0
         port = next(p["containerPort"] for p in self.container["ports"] if p["name"] == about["httpGet"]["port"])
         try:
             url = "http://%s:%d%s" % (self.address, port, about["httpGet"]["path"])

@@ -243,6 +243,7 @@ def kubelet_troubles(w):
         print("KiB before and after 4 MB of pods:", before, a.rss(peak=True))
         check(SANITIZED or a.rss(peak=True) - before < 3000, "the list is not held as a whole")
 
+        caller = inside(group(250))  # The last list does not have this pod.
         ok = b"HTTP/1.1 200 OK\r\n"
         for raw, phrase in ((b"HTTP/1.1 403 Forbidden\r\n\r\nnot you",
                              "nodes/pods, or before Kubernetes 1.33 on nodes/proxy): unexpected status code 403 not you"),
@@ -265,7 +266,7 @@ def kubelet_troubles(w):
         same("further requests", len(kubelet.asked), asked)
         has("the log", a.log(), "timed out waiting for a response")
         kubelet.answers["/pods"] = pods(1)
-        until("it is back", lambda: selectors(a, inside(group(0))), 20)
+        until("it is back", lambda: selectors(a, inside(group(0))) and "current data again" in a.log(), 20)
         hang()
         same("its end in the middle of a request", a.stop(), 0)
 

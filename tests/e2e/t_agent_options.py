@@ -155,10 +155,12 @@ def without_kubelet(w):
 def namespace_labels(w):
     if os.getuid() != 0:
         raise Skip("needs root")
-    s, pair, listed = w.server().start(), certificate(w, "localhost"), pods(2)
+    s, pair, listed = w.server().start(), certificate(w, "localhost"), pods(3)
     listed["items"][1]["metadata"]["namespace"] = "slow"
+    listed["items"][2]["metadata"]["namespace"] = "new"
     labels, release = {"team": "pay", "example.test/tier": ""}, threading.Event()
     api = Mock({"/api/v1/namespaces/shop": lambda: {"metadata": {"labels": labels}},
+                "/api/v1/namespaces/default": {"metadata": {}},
                 "/api/v1/namespaces/slow": lambda: release.wait() and {"metadata": {}}}, pair=pair)
     os.mkdir(w.dir + "/account")
     os.link(pair[0], w.dir + "/account/ca.crt")
@@ -169,7 +171,10 @@ def namespace_labels(w):
                    % Mock({"/pods": listed}).port)
     a.argv[:0] = in_pod + in_cgroup(w, "/")
     a.env.update(HOST_PROC=w.dir + "/proc", KUBERNETES_SERVICE_HOST="localhost", KUBERNETES_SERVICE_PORT=str(api.port))
+    a.env["TREFOIL_SET"] = "attestor.probe_ms=3600000"
     a.start(token(s))
+    until("the agent checks its permission", lambda: api.asked, 20)
+    api.asked.clear()
 
     def of_namespace(n):
         return [x for x in selectors(a, in_cgroup(w, group(n))) if x.startswith("k8s:ns")]
@@ -185,22 +190,27 @@ def namespace_labels(w):
         caller.join()
 
     w.write("account/token", "second")
-    labels.clear()
-    until("the removed labels are gone", lambda: of_namespace(0) == ["k8s:ns:shop"], 20)
+    del labels["example.test/tier"]
+    remaining = ["k8s:ns-label:team:pay", "k8s:ns:shop"]
+    until("the removed label is gone", lambda: of_namespace(0) == remaining, 20)
     same("the token", api.asked[-1][1], "Bearer second")
     api.answers["/api/v1/namespaces/shop"] = b"HTTP/1.0 403 Forbidden\r\n\r\n"
     until("the denial is reported",
           lambda: run(in_cgroup(w, group(0)) + [OUR_AGENT, "api", "fetch", "x509", "-socketPath", a.sock]) and
           "permission on namespaces" in a.log(), 20)
-    same("selectors without the permission", of_namespace(0), ["k8s:ns:shop"])
+    same("selectors without the permission", of_namespace(0), remaining)
 
     # While requests are failing, a caller does not wait for the timeout of the next request.
     release.clear()
-    until("a caller gives up", lambda: of_namespace(1) and "gave up waiting for the labels" in a.log(), 20)
-    same("selectors while the API server hangs", of_namespace(1), ["k8s:ns:slow"])
+    for name in "shop", "new":
+        api.answers["/api/v1/namespaces/" + name] = api.answers["/api/v1/namespaces/slow"]
+    until("a caller gives up", lambda: of_namespace(2) and "gave up waiting for the labels" in a.log(), 20)
+    same("selectors while the API server hangs", [of_namespace(0), of_namespace(2)], [remaining, ["k8s:ns:new"]])
     release.set()
     api.answers["/api/v1/namespaces/shop"] = {"metadata": {"labels": {"a": "b"}}}
     until("the labels are back", lambda: of_namespace(0) == ["k8s:ns-label:a:b", "k8s:ns:shop"], 20)
+    del api.answers["/api/v1/namespaces/shop"]
+    until("a deleted namespace has no labels", lambda: of_namespace(0) == ["k8s:ns:shop"], 20)
     same("exit status", a.stop(), 0)
 
 

@@ -229,10 +229,25 @@ def text(w):
     has("the CA", subject, "from the environment")
 
 
+@test("helm-agent-handover", needs="helm")
+def agent_handover(w):
+    """Only agents that support a handover run side by side, and those declare no port."""
+    helm = Helm(w)
+    for value, expected in (("agent.handover=auto", True), ("agent.handover=null", True), ("image.tag=0.3.0", False),
+                            ("agent.image=spire-agent:1.13.3", False), ("agent.handover=false", False)):
+        rendered = objects(helm.template(*MONITORING, "agent.metricsPort=9989", value))
+        spec = rendered["DaemonSet", "spire-agent"]["spec"]
+        agent = spec["template"]["spec"]["containers"][0]
+        same(value, ["updateStrategy" in spec, "-handover" in agent["args"], "ports" not in agent,
+                     "exec" in agent["readinessProbe"], ":9989" in str(rendered["PodMonitor", "spire-agent"])],
+             [expected] * 5)
+        check(("PriorityClass", spec["template"]["spec"]["priorityClassName"]) in rendered, "no priority class")
+
+
 @test("helm-monitoring", needs="helm promtool")
 def monitoring(w):
     """The alerts are valid and fire for the release's namespace, and the dashboard is the one in deploy."""
-    rendered = objects(Helm(w).template(*MONITORING, "agent.metricsPort=9989"))
+    rendered = objects(Helm(w).template(*MONITORING, "agent.metricsPort=9989", "agent.handover=false"))
     same("the dashboard", json.loads(rendered["ConfigMap", "trefoil-dashboard"]["data"]["trefoil.json"]),
          json.loads(Path(ROOT, "deploy/dashboard.json").read_text()))
     for kind, name in ("StatefulSet", "trefoil"), ("DaemonSet", "spire-agent"):

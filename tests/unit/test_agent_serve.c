@@ -70,7 +70,8 @@ static atomic_int listening;
 
 static void listen_on_loop(void)
 {
-	listening = rpc_listen(&sock, path, NULL) == CODE_OK;
+	rpc_init(&sock);
+	listening = rpc_bind(&sock, path, NULL) == CODE_OK;
 }
 
 static struct rawh2 *dial(void)

@@ -104,6 +104,9 @@ agent:
   # Complete name of another image for the agents, such as ghcr.io/spiffe/spire-agent:1.13.3.
   # SPIRE's agent needs a memory request of 64Mi and a limit of 1Gi.
   image: ""
+  # In an upgrade, starts each new agent beside the old one, so that no call fails. Needs Trefoil's agent 0.4.0 or later.
+  # auto is true, unless you set agent.image or an older image.tag.
+  handover: auto
   externalServer: # Only with server.enabled: false.
     address: "" # DNS name or IP address of the servers.
     port: 443 # API port of the servers.
@@ -125,7 +128,7 @@ agent:
   nodeSelector: {} # Labels of the nodes on which the pods may run.
   affinity: {} # Scheduling rules of the pods.
   tolerations: [{ operator: Exists }] # By default, agents run on every node.
-  priorityClassName: "" # Name of a PriorityClass.
+  priorityClassName: "" # Default: a class of the chart, with a high priority that evicts no other pods.
   podLabels: {} # Added to the pods.
   podAnnotations: {} # Added to the pods.
   extraEnv: [] # Added to `env` of the container.

@@ -77,6 +77,7 @@ metadata:
     app: spire-agent
 spec:
   selector: { matchLabels: { app: spire-agent } }
+  minReadySeconds: 10
   template:
     metadata:
       labels:

@@ -10,6 +10,7 @@ metadata:
     app: spiffe-csi-driver
 spec:
   selector: { matchLabels: { app: spiffe-csi-driver } }
+  minReadySeconds: 10
   template:
     metadata:
       labels:
@@ -41,6 +42,10 @@ spec:
           args:
             - -csi-address=/plugin/csi.sock
             - -kubelet-registration-path=/var/lib/kubelet/plugins/csi.spiffe.io/csi.sock
+            - -http-endpoint=:9809
+          # Fails if the registration socket is gone. The driver itself has no health endpoint.
+          livenessProbe: { httpGet: { path: /healthz, port: 9809 }, initialDelaySeconds: 30, timeoutSeconds: 10 }
+          readinessProbe: { httpGet: { path: /healthz, port: 9809 }, timeoutSeconds: 10 }
           resources:
             requests:
               cpu: 10m

@@ -1,25 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each cached namespace belongs to a task, which fetches the labels, holds the result, and then removes it. A caller
- * that gives up therefore does not cancel the request of the others. */
+/* The labels of each namespace are a remote value, which is removed when no workload has needed it for hours. */
 #include "agent/attest/namespaces.h"
 
+#include "agent/attest/remote_value.h"
 #include "agent/cache/texts.h"
 #include "base/clock.h"
-#include "base/condition.h"
 #include "base/gojson.h"
 #include "base/list.h"
-#include "base/task.h"
 #include "base/text_file.h"
 #include "net/http_client.h"
 #include "net/roots.h"
 
 #include <stdlib.h>
 
-enum { HOLD_MS = 1000, FAILING_WAIT_MS = 500, RESPONSE_MS = 10 * 1000, RESPONSE_MAX = 4 << 20 };
+enum { HOLD_MS = 1000, RESPONSE_MS = 10 * 1000, RESPONSE_MAX = 4 << 20 };
+enum { REFRESH_MS = 10 * 60 * 1000, IDLE_MS = 6 * 60 * 60 * 1000, CACHED_MAX = 256 };
 
 struct namespaces {
 	struct link cached;
-	struct condition fetched;
+	size_t n_cached;
 	bool is_failing; /* the last request failed */
 };
 
@@ -28,10 +27,8 @@ struct cached_namespace {
 	struct namespaces *owner;
 	struct conn_pool *pool;
 	char *name;
-	bool is_fetched;
-	enum code code;
-	struct err err;
-	struct buf selectors;
+	struct buf description;
+	struct remote_value labels; /* selectors, as by texts_add */
 };
 
 OWNABLE(X509_STORE, X509_STORE_free)
@@ -52,14 +49,17 @@ static enum code get(struct conn_pool *pool, const char *target, struct arena *a
 		return err_set(err, CODE_UNAVAILABLE,
 			       "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set; "
 			       "enable_namespace_labels works only if the agent runs in a pod");
-	TRY(text_file_read_token(SERVICE_ACCOUNT_DIR "token", arena, &request.token, err));
-	TRY(text_file_read(SERVICE_ACCOUNT_DIR "ca.crt", TEXT_FILE_MAX, arena, &pem, err));
+	if (text_file_read_token(SERVICE_ACCOUNT_DIR "token", arena, &request.token, err) != CODE_OK ||
+	    text_file_read(SERVICE_ACCOUNT_DIR "ca.crt", TEXT_FILE_MAX, arena, &pem, err) != CODE_OK)
+		return err->code = CODE_UNAVAILABLE;
 	tls.roots = roots = roots_read(pem);
 	request.tls = &tls;
 	request.host = arena_printf(arena, strchr(host, ':') != NULL ? "[%s]:%s" : "%s:%s", host, port);
 	request.conn.address = request.host;
 	request.conn.deadline_ms = clock_mono_ms() + RESPONSE_MS;
 	TRY(http_client_get(&client, &request, err));
+	if (client.status == 404)
+		return err_set(err, CODE_NOT_FOUND, "the namespace does not exist");
 	if (client.status == 403)
 		return err_set(err, CODE_UNAVAILABLE,
 			       "the API server denied the request; the agent's service account needs the \"get\" "
@@ -68,44 +68,40 @@ static enum code get(struct conn_pool *pool, const char *target, struct arena *a
 	return json_walk(&body, NULL, arena, out, err);
 }
 
-static enum code fetch_labels(struct cached_namespace *entry, struct err *err)
+static enum code fetch_labels(struct remote_value *remote, struct arena *result, const void **out, struct err *err)
 {
+	struct cached_namespace *entry = LIST_ITEM(remote, struct cached_namespace, labels);
 	OWN_STRUCT(arena) arena = arena_new();
-	OWN_BUF target = { 0 };
-	const struct json *object, *label;
+	OWN_BUF target = { 0 }, selectors = { 0 };
+	const struct json *object = NULL, *label;
+	enum code rc;
 
 	buf_puts(&target, "/api/v1/namespaces/");
 	url_escape(&target, entry->name, "");
-	TRY(get(entry->pool, buf_text(&target), arena, &object, err));
+	rc = get(entry->pool, buf_text(&target), arena, &object, err);
+	entry->owner->is_failing = rc != CODE_OK && rc != CODE_NOT_FOUND;
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "unable to get namespace labels for \"%s\"", entry->name);
 	for (label = json_first(json_get(object, "metadata"), "labels", JSON_OBJECT); label != NULL;
 	     label = label->next)
 		if (label->kind == JSON_STRING)
-			texts_add(&entry->selectors, "k8s:ns-label:%s:%s", label->name, label->text);
+			texts_add(&selectors, "k8s:ns-label:%s:%s", label->name, label->text);
+	*out = arena_memdup(result, buf_text(&selectors), selectors.len + 1);
 	return CODE_OK;
 }
 
-static void remove_entry(struct cached_namespace *entry)
+static void remove_entry(struct remote_value *remote)
 {
+	struct cached_namespace *entry = LIST_ITEM(remote, struct cached_namespace, labels);
+
+	entry->owner->n_cached--;
 	list_remove(&entry->link);
-	buf_done(&entry->selectors);
+	buf_done(&entry->description);
 	free(entry->name);
 	free(entry);
 }
 
-static void fetch_and_hold(void *arg)
-{
-	struct cached_namespace *entry = arg;
-
-	entry->code = fetch_labels(entry, &entry->err);
-	entry->is_fetched = true;
-	entry->owner->is_failing = entry->code != CODE_OK;
-	condition_wake(&entry->owner->fetched);
-	task_sleep(HOLD_MS);
-	remove_entry(entry);
-}
-
-/* Returns NULL if no task can be started. */
-static struct cached_namespace *find_or_fetch(struct namespaces *namespaces, struct conn_pool *pool, const char *name)
+static struct cached_namespace *find_or_add(struct namespaces *namespaces, struct conn_pool *pool, const char *name)
 {
 	struct cached_namespace *entry;
 
@@ -119,33 +115,32 @@ static struct cached_namespace *find_or_fetch(struct namespaces *namespaces, str
 	entry->pool = pool;
 	entry->name = xstrdup(name);
 	list_push(&namespaces->cached, &entry->link);
-	if (task_spawn(loop_self(), "fetch a namespace", fetch_and_hold, entry) != NULL)
-		return entry;
-	remove_entry(entry);
-	return NULL;
+	buf_printf(&entry->description, "the labels of namespace %s", name);
+	entry->labels = (struct remote_value){ .name = buf_text(&entry->description),
+					       .fetch = fetch_labels,
+					       .hold_ms = HOLD_MS,
+					       .failure_hold_ms = HOLD_MS,
+					       .refresh_ms = REFRESH_MS,
+					       .release = remove_entry,
+					       .idle_ms = namespaces->n_cached++ < CACHED_MAX ? IDLE_MS : 0 };
+	return entry;
 }
 
 enum code namespaces_select(struct namespaces *namespaces, const struct workload *workload, const char *name,
 			    struct buf *selectors, struct err *err)
 {
+	struct remote_value *remote = &find_or_add(namespaces, workload->pool, name)->labels;
 	/* An unreachable API server must not make every call wait for the timeout. No caller waits for a retry. */
-	int64_t deadline_ms =
-		namespaces->is_failing && !workload->is_retry ? clock_mono_ms() + FAILING_WAIT_MS : INT64_MAX;
-	const struct cached_namespace *entry;
+	bool waits = remote_value_last(remote) == NULL && (!namespaces->is_failing || workload->is_retry);
+	enum code rc = remote_value_update(remote, waits, err);
+	const char *labels = rc != CODE_CANCELLED ? remote_value_last(remote) : NULL;
 
-	while ((entry = find_or_fetch(namespaces, workload->pool, name)) != NULL && !entry->is_fetched) {
-		enum code rc = condition_wait(&namespaces->fetched, deadline_ms);
-
-		if (rc != CODE_OK)
-			return err_set(err, rc, "gave up waiting for the labels of namespace \"%s\"", name);
-	}
-	if (entry == NULL)
-		return err_set(err, CODE_RESOURCE_EXHAUSTED, "too many concurrent calls");
-	if (entry->code != CODE_OK)
-		return err_set(err, CODE_INTERNAL, "unable to get namespace labels for \"%s\": %s", name,
-			       entry->err.text);
-	if (entry->selectors.len > 0)
-		buf_append(selectors, entry->selectors.data, entry->selectors.len);
+	if (rc == CODE_RESOURCE_EXHAUSTED) /* no task owns the entry */
+		remove_entry(remote);
+	if (labels == NULL)
+		return rc;
+	TEXTS_FOR (label, labels)
+		texts_add(selectors, "%s", label);
 	return CODE_OK;
 }
 
@@ -154,7 +149,6 @@ struct namespaces *namespaces_new(void)
 	struct namespaces *namespaces = xcalloc(1, sizeof *namespaces);
 
 	list_init(&namespaces->cached);
-	condition_init(&namespaces->fetched);
 	return namespaces;
 }
 

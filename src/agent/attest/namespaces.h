@@ -14,7 +14,7 @@ struct namespaces *namespaces_new(void);
 void namespaces_free(struct namespaces *namespaces); /* after the loop has stopped; NULL is fine */
 
 /* Adds the selectors k8s:ns-label:KEY:VALUE, as by texts_add. Waits in a task, but only briefly while
- * requests are failing. */
+ * requests are failing or earlier labels can be used (remote_value.h). */
 enum code namespaces_select(struct namespaces *namespaces, const struct workload *workload, const char *name,
 			    struct buf *selectors, struct err *err);
 

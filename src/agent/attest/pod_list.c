@@ -8,6 +8,7 @@ struct listed {
 	const char *id;
 	struct span selectors;
 	struct listed *containers, *next;
+	bool has_ephemeral; /* the pod has an ephemeral container that has not terminated */
 };
 
 static void keep(struct arena *arena, const char *id, struct buf *selectors, struct listed *containers, struct listed **first)
@@ -47,6 +48,18 @@ static void add_containers(struct arena *arena, const char *kind, const struct j
 	texts_add(of_pod, "k8s:%s-image-count:%zu", kind, n);
 }
 
+static bool has_ephemeral(const struct json *spec, const struct json *status)
+{
+	const struct json *at;
+	ptrdiff_t n = 0;
+
+	for (at = json_first(spec, "ephemeralContainers", JSON_ARRAY); at != NULL; at = at->next)
+		n++;
+	for (at = json_first(status, "ephemeralContainerStatuses", JSON_ARRAY); at != NULL; at = at->next)
+		n -= json_get(json_get(at, "state"), "terminated") != NULL;
+	return n > 0;
+}
+
 static void add_pod(struct pod_list *list, const struct json *pod)
 {
 	const struct json *meta = json_get(pod, "metadata"), *spec = json_get(pod, "spec"), *status = json_get(pod, "status");
@@ -70,6 +83,7 @@ static void add_pod(struct pod_list *list, const struct json *pod)
 		texts_add(&own, "k8s:pod-owner-uid:%s:%s", json_text_of(owner, "kind"), json_text_of(owner, "uid"));
 	}
 	keep(list->arena, json_text_of(meta, "uid"), &own, containers, &list->pods);
+	list->pods->has_ephemeral = has_ephemeral(spec, status);
 }
 
 static enum code on_pod(void *ctx, const struct json *pod, const struct json *items __attribute__((unused)),
@@ -100,6 +114,16 @@ static const struct listed *find(const struct listed *at, const char *id)
 	while (at != NULL && strcmp(at->id, id) != 0)
 		at = at->next;
 	return at;
+}
+
+bool pod_list_select_pod(const struct pod_list *list, const struct container *container, struct buf *selectors)
+{
+	const struct listed *pod = find(list->pods, container->pod);
+
+	if (pod == NULL || pod->has_ephemeral)
+		return false;
+	buf_append(selectors, pod->selectors.data, pod->selectors.len);
+	return true;
 }
 
 enum code pod_list_select(const struct pod_list *list, const struct container *container, struct buf *selectors, struct err *err)

@@ -16,5 +16,8 @@ struct pod_list {
 enum code pod_list_read(struct pod_list *list, struct io_reader in, struct err *err);
 /* Adds those of a container and its pod. NOT_FOUND, without a text: it is not listed. */
 enum code pod_list_select(const struct pod_list *list, const struct container *container, struct buf *selectors, struct err *err);
+/* Adds only those of the pod that the container's cgroup names. False: the pod is not listed, or the container may be
+ * an ephemeral one, which gets no identity. */
+bool pod_list_select_pod(const struct pod_list *list, const struct container *container, struct buf *selectors);
 
 #endif

@@ -115,9 +115,10 @@ enum code workload_attest(const struct config *config, const struct workload *wo
 		int64_t own_us = clock_mono_us();
 		size_t before = selectors->len;
 		enum code rc = at->attest(at, workload, selectors, err);
+		bool is_early = rc == CODE_ABORTED && err->text[0] == '\0';
 
 		if (config->metrics_enabled)
-			count_one(at->name, rc, own_us);
+			count_one(at->name, is_early ? CODE_OK : rc, own_us);
 		if (task_cancelled())
 			return err_set(err, CODE_CANCELLED, "context canceled");
 		if (rc == CODE_RESOURCE_EXHAUSTED && err->reason == REASON_CALLER_QUOTA)
@@ -126,7 +127,7 @@ enum code workload_attest(const struct config *config, const struct workload *wo
 			selectors->len = before;
 		if (rc != CODE_OK && rc != CODE_PERMISSION_DENIED)
 			*failed |= bit;
-		if (rc != CODE_OK)
+		if (rc != CODE_OK && !is_early)
 			log_failure(workload, at->name, err);
 		TRY(workload_reserve(workload, selectors->len, err));
 	}

@@ -16,6 +16,7 @@ struct workload {
 	bool wants_names;       /* an entry goes by the name of a user or a group */
 	struct conn_pool *pool; /* for requests to others */
 	bool is_retry;          /* a failure was logged before, and is logged again only at the debug level */
+	const struct cache *entries; /* NULL: the caller accepts no early result (starting_pod.h) */
 	/* Implements workload_reserve. NULL: there is no limit. */
 	enum code (*reserve)(const struct workload *workload, size_t bytes, struct err *err);
 };
@@ -32,8 +33,16 @@ struct workload_attestor {
 	void (*close)(struct workload_attestor *attestor);
 	/* In a task, many at a time; it may wait, and be cancelled. Adds "NAME:..." by texts_add.
 	 * After ABORTED the added selectors count, but some are missing. After other errors they do not count.
+	 * ABORTED with an empty text is no failure: the missing selectors do not exist yet.
 	 * PERMISSION_DENIED is a verdict on the process; any other error is a failure, which a retry may resolve. */
 	enum code (*attest)(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err);
+	/* Like `attest`, for the agent's own process: fails if a service or a permission is missing. May be NULL. */
+	enum code (*probe)(const struct workload_attestor *attestor, const struct workload *agent,
+			   struct buf *selectors, struct err *err);
+	struct { /* probes.c */
+		struct conn_pool *pool;
+		struct err result;
+	} probing;
 	void *self; /* what `open` or the check has made */
 	struct workload_attestor *next;
 };

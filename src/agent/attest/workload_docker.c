@@ -161,6 +161,33 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 	}
 }
 
+static enum code ping(const char *daemon, struct conn_pool *pool, struct err *err)
+{
+	struct http_client_request request = { .conn = { .pool = pool, .max = ANSWER_MAX }, .target = "/_ping" };
+	OWN_HTTP_CLIENT client = { 0 };
+	struct io_reader body;
+
+	request.conn.unix_path = after(daemon, UNIX);
+	request.conn.address = after(daemon, TCP);
+	request.conn.deadline_ms = clock_mono_ms() + ANSWER_MS;
+	request.host = request.conn.address != NULL ? request.conn.address : "localhost";
+	if (http_client_get(&client, &request, err) == CODE_OK && http_client_body(&client, &body, err) == CODE_OK)
+		return CODE_OK;
+	return err_wrap(err, CODE_UNAVAILABLE, "unable to reach %s", daemon);
+}
+
+/* One daemon is enough. The services of rootless Podman come and go with their users. */
+static enum code probe(const struct workload_attestor *attestor, const struct workload *agent,
+		       struct buf *selectors __attribute__((unused)), struct err *err)
+{
+	const struct docker_keys *keys = attestor->keys;
+
+	if (keys->podman_of_user != NULL ||
+	    (keys->podman != keys->docker && ping(keys->podman, agent->pool, err) == CODE_OK))
+		return CODE_OK;
+	return ping(keys->docker, agent->pool, err);
+}
+
 static enum code check_daemon(const char *key, const char *daemon, struct err *err)
 {
 	if (daemon != NULL && after(daemon, UNIX) == NULL && after(daemon, TCP) == NULL)
@@ -182,9 +209,11 @@ static enum code check(struct check *c, void *data, struct err *err)
 		keys->podman = keys->docker != NULL ? keys->docker : UNIX "/run/podman/podman.sock";
 	if (keys->docker == NULL)
 		keys->docker = UNIX "/var/run/docker.sock";
-	workload_attestor_add(
-		c, &(struct workload_attestor){
-			   .name = "docker", .keys = keys, .attest = attest, .self = task_conn_semaphore(c->arena) });
+	workload_attestor_add(c, &(struct workload_attestor){ .name = "docker",
+							      .keys = keys,
+							      .attest = attest,
+							      .probe = probe,
+							      .self = task_conn_semaphore(c->arena) });
 	return CODE_OK;
 }
 

@@ -101,7 +101,12 @@ static enum code check(struct check *c, void *data, struct err *err)
 	const struct config_plugin *declared = data;
 
 	TRY(external_check(declared, err));
-	workload_attestor_add(c, &(struct workload_attestor){ .name = declared->name, .keys = declared, .open = open_plugin, .close = close_plugin, .attest = attest });
+	workload_attestor_add(c, &(struct workload_attestor){ .name = declared->name,
+							      .keys = declared,
+							      .open = open_plugin,
+							      .close = close_plugin,
+							      .attest = attest,
+							      .probe = attest });
 	return CODE_OK;
 }
 

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* WorkloadAttestor "k8s": the pod and the container of a process, as the kubelet lists them. One task asks for all callers, so that none who gives
- * up ends the request of the others; it holds the list for half a poll_retry_interval. */
+/* WorkloadAttestor "k8s": the pod and the container of a process, as the kubelet lists them. */
 #include "agent/attest/kubelet.h"
 
 #include "agent/attest/caller_log.h"
 #include "agent/attest/namespaces.h"
-#include "base/condition.h"
+#include "agent/attest/remote_value.h"
+#include "agent/attest/starting_pod.h"
+#include "base/clock.h"
 #include "base/gotext.h"
 #include "base/task.h"
 
@@ -15,6 +16,7 @@
 #define DEFAULT_TOKEN SERVICE_ACCOUNT_DIR "token"
 #define DEFAULT_NODE_NAME_ENV "MY_NODE_NAME"
 enum { SECURE_PORT = 10250, ATTEMPTS = 60, RETRY_MS = 500, RELOAD_MS = 60 * 1000, FAILURE_HELD_MS = 100 };
+enum { REFRESH_MS = 60 * 1000 };
 
 struct k8s_keys {
 	int64_t read_only_port, attempts, retry_ms;
@@ -73,47 +75,57 @@ struct k8s {
 	struct kubelet *kubelet;
 	struct namespaces *namespaces; /* NULL without enable_namespace_labels */
 	struct conn_pool *pool;
-	enum { LIST_NONE, LIST_COMING, LIST_THERE, LIST_FAILED } state;
-	struct condition news;
-	struct pod_list list;
-	struct err why;
+	struct remote_value pods; /* a struct pod_list */
 };
 
 /* --- attesting --- */
 
-static void hold_list(void *arg)
+static enum code fetch_pods(struct remote_value *remote, struct arena *arena, const void **out, struct err *err)
 {
-	struct k8s *k8s = arg;
+	struct k8s *k8s = LIST_ITEM(remote, struct k8s, pods);
+	struct pod_list list = { .arena = arena, .without_containers = k8s->keys->without_containers == TRI_TRUE };
 
-	k8s->list = (struct pod_list){ .arena = arena_new(), .without_containers = k8s->keys->without_containers == TRI_TRUE };
-	k8s->state = kubelet_list(k8s->kubelet, k8s->pool, &k8s->list, &k8s->why) == CODE_OK ? LIST_THERE : LIST_FAILED;
-	condition_wake(&k8s->news);
-	task_sleep(k8s->state == LIST_THERE ? k8s->keys->retry_ms / 2 : FAILURE_HELD_MS);
-	arena_free(k8s->list.arena);
-	k8s->state = LIST_NONE;
+	TRY(kubelet_list(k8s->kubelet, k8s->pool, &list, err));
+	*out = arena_memdup(arena, &list, sizeof list);
+	return CODE_OK;
+}
+
+static bool was_listed(const struct k8s *k8s, const struct container *container)
+{
+	const struct pod_list *list = remote_value_last(&k8s->pods);
+	OWN_BUF ignored = { 0 };
+
+	return list != NULL && pod_list_select(list, container, &ignored, NULL) == CODE_OK;
 }
 
 static enum code look_up(struct k8s *k8s, const struct container *container, struct buf *selectors, struct err *err)
 {
-	while (k8s->state == LIST_NONE || k8s->state == LIST_COMING) {
-		if (k8s->state == LIST_NONE && task_spawn(loop_self(), "kubelet", hold_list, k8s) == NULL)
-			return err_set(err, CODE_RESOURCE_EXHAUSTED, "too many concurrent calls");
-		k8s->state = LIST_COMING;
-		TRY(condition_wait(&k8s->news, INT64_MAX));
-	}
-	if (k8s->state == LIST_FAILED)
-		return err_set(err, CODE_INTERNAL, "%s", k8s->why.text);
-	return pod_list_select(&k8s->list, container, selectors, err);
+	enum code rc = remote_value_update(&k8s->pods, !was_listed(k8s, container), err);
+	const struct pod_list *list = remote_value_last(&k8s->pods);
+
+	if (rc != CODE_OK && !was_listed(k8s, container))
+		return rc;
+	return list != NULL ? pod_list_select(list, container, selectors, err) : CODE_NOT_FOUND;
 }
 
-/* A container runs before the kubelet lists it. */
-static enum code poll_for(struct k8s *k8s, const struct container *container, struct buf *selectors, struct err *err)
+/* A container runs before the kubelet lists it. ABORTED: only selectors of the pod were added. */
+static enum code poll_for(struct k8s *k8s, const struct container *container, const struct cache *entries,
+			  struct buf *selectors, struct err *err)
 {
+	int64_t began_ms = clock_mono_ms();
+
 	for (int64_t attempt = 1;; attempt++) {
 		enum code rc = look_up(k8s, container, selectors, err);
+		const struct pod_list *list = remote_value_last(&k8s->pods);
 
 		if (rc != CODE_NOT_FOUND)
 			return rc;
+		/* A list from before the call may not show that the caller is an ephemeral container. */
+		if (entries != NULL && list != NULL && k8s->pods.fetched_ms >= began_ms &&
+		    starting_pod_select(list, container, entries, attempt < k8s->keys->attempts, selectors)) {
+			k8s->pods.is_changing = true;
+			return CODE_ABORTED;
+		}
 		if (attempt >= k8s->keys->attempts)
 			break;
 		log_debug("Container id not found", KV("pod_uid", container->pod), KV("container_id", container->id), KV_NUM("attempt", attempt));
@@ -145,6 +157,7 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 	struct k8s *k8s = attestor->self;
 	size_t start = selectors->len;
 	struct container container;
+	enum code rc;
 
 	if (k8s->keys->without_kubelet == TRI_TRUE)
 		return CODE_OK;
@@ -163,8 +176,28 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 							 container.delegated)
 					       : CODE_OK;
 	k8s->pool = workload->pool;
-	TRY(poll_for(k8s, &container, selectors, err));
-	return k8s->namespaces != NULL ? add_namespace_labels(k8s, workload, selectors, start, err) : CODE_OK;
+	rc = poll_for(k8s, &container, workload->entries, selectors, err);
+	if (rc != CODE_OK && rc != CODE_ABORTED)
+		return rc;
+	if (k8s->namespaces != NULL)
+		TRY(add_namespace_labels(k8s, workload, selectors, start, err));
+	return rc == CODE_OK ? CODE_OK : err_set(err, CODE_ABORTED, "%s", "");
+}
+
+/* Cached data counts, because a rollout replaces all unready agents at once, and their successors would have none. */
+static enum code probe(const struct workload_attestor *attestor, const struct workload *agent, struct buf *selectors,
+		       struct err *err)
+{
+	struct k8s *k8s = attestor->self;
+
+	if (k8s->keys->without_kubelet == TRI_TRUE)
+		return CODE_OK;
+	k8s->pool = agent->pool;
+	if (remote_value_last(&k8s->pods) == NULL)
+		TRY(remote_value_update(&k8s->pods, true, err));
+	if (k8s->namespaces == NULL)
+		return CODE_OK;
+	return namespaces_select(k8s->namespaces, agent, "default", selectors, err); /* it cannot be deleted */
 }
 
 /* --- the plugin --- */
@@ -178,7 +211,11 @@ static enum code open_k8s(const struct config *config __attribute__((unused)), s
 	if (kubelet_open(&keys->access, &kubelet, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to configure plugin \"k8s\"");
 	attestor->self = k8s = xmemdup(&(struct k8s){ .keys = keys, .kubelet = kubelet }, sizeof *k8s);
-	condition_init(&k8s->news);
+	k8s->pods = (struct remote_value){ .name = "the kubelet's pod list",
+					   .fetch = fetch_pods,
+					   .hold_ms = keys->retry_ms / 2,
+					   .failure_hold_ms = FAILURE_HELD_MS,
+					   .refresh_ms = REFRESH_MS };
 	if (keys->namespace_labels == TRI_TRUE)
 		k8s->namespaces = namespaces_new();
 	return CODE_OK;
@@ -278,7 +315,12 @@ static enum code check(struct check *c, void *data, struct err *err)
 	TRY(check_interval("reload_interval", keys->reload, RELOAD_MS, &keys->access.reload_ms, err));
 	if (keys->attempts <= 0)
 		keys->attempts = ATTEMPTS;
-	workload_attestor_add(c, &(struct workload_attestor){ .name = "k8s", .keys = keys, .open = open_k8s, .close = close_k8s, .attest = attest });
+	workload_attestor_add(c, &(struct workload_attestor){ .name = "k8s",
+							      .keys = keys,
+							      .open = open_k8s,
+							      .close = close_k8s,
+							      .attest = attest,
+							      .probe = probe });
 	return CODE_OK;
 }
 

@@ -39,8 +39,10 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 
 static enum code check(struct check *c, void *data __attribute__((unused)), struct err *err __attribute__((unused)))
 {
-	workload_attestor_add(c, &(struct workload_attestor){
-					 .name = "systemd", .attest = attest, .self = task_conn_semaphore(c->arena) });
+	workload_attestor_add(c, &(struct workload_attestor){ .name = "systemd",
+							      .attest = attest,
+							      .probe = attest,
+							      .self = task_conn_semaphore(c->arena) });
 	return CODE_OK;
 }
 

@@ -1,12 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/health.h"
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
-#include "cli/health.h"
+#include "health.pb-c.h"
 
-static enum code healthcheck(struct cli *cli, const void *options, struct err *err)
+struct agent_health_options {
+	struct health_options health; /* first */
+	bool live;
+};
+
+static enum code ask_live(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	static const struct health_subject agent = { "agent", "Agent", ask };
-	enum code rc = health_report(cli, options, &agent, err);
+	Pb__HealthCheckRequest request = PB__HEALTH_CHECK_REQUEST__INIT;
+
+	request.service = "live";
+	rpc.request = &request;
+	return ask(cli, rpc, err);
+}
+
+static enum code healthcheck(struct cli *cli, const void *data, struct err *err)
+{
+	const struct agent_health_options *options = data;
+	const struct health_subject agent = { "agent", "Agent", options->live ? ask_live : ask };
+	enum code rc = health_report(cli, &options->health, &agent, err);
 
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "Agent is unhealthy");
 }
@@ -16,6 +32,10 @@ static const struct flag flags[] = {
 	CLI_OURS(struct health_options, cli.timeout_ns, "timeout", FLAG_TYPE_DURATION, NULL, CLI_TIMEOUT_NS,
 		 "Time limit for the check"),
 	HEALTH_FLAGS,
+	CLI_OURS(struct agent_health_options, live, "live", FLAG_TYPE_BOOL, NULL, 0,
+		 "Check liveness instead of readiness; needs -socketPath $RUNTIME_DIRECTORY/status.sock"),
 	FLAG_END,
 };
-const struct cli_command cmd_agent_healthcheck = { { "health", flags }, sizeof(struct health_options), healthcheck, .bare = true };
+const struct cli_command cmd_agent_healthcheck = {
+	{ "health", flags }, sizeof(struct agent_health_options), healthcheck, .bare = true
+};

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What the agent tells of itself at its sockets: gRPC's health check, SPIRE's debug API. */
-#include "agent/serve/rpc.h"
+#include "agent/serve/sockets.h"
 
+#include "agent/attest/probes.h"
 #include "agent_api.pb-c.h"
 #include "base/clock.h"
 #include "base/id.h"
@@ -16,7 +17,8 @@ static enum code check_health(struct rpc_call *call, const void *request, struct
 	if (((const Pb__HealthCheckRequest *)request)->service[0] != '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "per-service health is not supported");
 	out.status = PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING;
-	if (agent_check_known(call->agent, NULL) == CODE_OK && agent_check_ready(call->agent, NULL) == CODE_OK)
+	if (agent_check_known(call->agent, NULL) == CODE_OK && agent_check_ready(call->agent, NULL) == CODE_OK &&
+	    attestor_probes_check(call->agent->config, NULL) == CODE_OK)
 		out.status = PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING;
 	return rpc_send(call, &out, err);
 }
@@ -26,6 +28,25 @@ static const struct rpc_method health_methods[] = {
 	{ 0 },
 };
 const struct rpc_service health_service = { "grpc.health.v1.Health", "Health", "health", NULL, false, health_methods };
+
+/* The checks of the health port, on the status socket. That socket is private, so an error may name its cause. */
+static enum code check_probe(struct rpc_call *call, const void *request, struct arena *arena __attribute__((unused)),
+			     struct err *err)
+{
+	Pb__HealthCheckResponse out = PB__HEALTH_CHECK_RESPONSE__INIT;
+	bool is_live = strcmp(((const Pb__HealthCheckRequest *)request)->service, "live") == 0;
+
+	if ((is_live ? sockets_check_live(call->agent, err) : sockets_check_ready(call->agent, err)) != CODE_OK)
+		return err->code = CODE_FAILED_PRECONDITION;
+	out.status = PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING;
+	return rpc_send(call, &out, err);
+}
+
+static const struct rpc_method probe_methods[] = {
+	{ "Check", GRPC_UNARY, &pb__health_check_request__descriptor, check_probe },
+	{ 0 },
+};
+const struct rpc_service probe_service = { "grpc.health.v1.Health", "Health", NULL, NULL, false, probe_methods };
 
 static void add_cert(Pb__AgentInfo *out, struct span der, const struct x509_facts *facts, struct arena *arena)
 {

@@ -152,6 +152,7 @@ static enum code attest_locked(struct rpc_call *call, struct caller_state *state
 	OWN_ATTEMPT attempt = { .socket = call->socket, .process = call->grpc.conn->account };
 	struct workload_attestation *last;
 
+	attempt.workload.entries = call->agent->cache;
 	TRY(run_attestors(&attempt, call->pid, err));
 	last = state->attesting.last;
 	state->attesting.last_number = state->attesting.n_started;
@@ -240,6 +241,7 @@ enum code attestation_of_selectors(struct rpc_call *call, struct buf *selectors,
 static void retry_once(struct workload_attestation *attestation)
 {
 	OWN_ATTEMPT attempt = { .workload.is_retry = true,
+				.workload.entries = attestation->socket->agent->cache,
 				.socket = attestation->socket,
 				.process = attestation->process };
 	struct err err;

@@ -6,9 +6,11 @@
 #include "agent/serve/pages_tls.h"
 #include "base/clock.h"
 #include "base/json_writer.h"
-#include "net/http.h"
+#include "base/task.h"
 #include "net/statsd.h"
 #include "plugin_host/external.h"
+
+enum { PORT_RETRY_MS = 500, PORT_WARN_AFTER = 240 };
 
 static void serve_health(void *ctx, const struct http_request *request, struct http_answer *answer)
 {
@@ -22,10 +24,7 @@ static void serve_health(void *ctx, const struct http_request *request, struct h
 		return;
 	}
 	answer->content_type = "application/json";
-	/* A restart can mount the socket's directory again, but would take the path from a successor. */
-	if (!ready && agent->sockets->public.lost.code != CODE_ALREADY_EXISTS)
-		why = agent->sockets->public.lost;
-	answer->status = (ready ? sockets_check_ready(agent, &why) : why.code) != CODE_OK ? 500 : 200;
+	answer->status = (ready ? sockets_check_ready : sockets_check_live)(agent, &why) != CODE_OK ? 500 : 200;
 	json_write_object(&answer->body,
 			  J_OBJECT("agent", J_IF(answer->status != 200, J_STR("make_new_x509_err", why.text))));
 	buf_put(&answer->body, '\n');
@@ -93,32 +92,64 @@ static void serve_metrics(void *ctx, const struct http_request *request __attrib
 static enum code open_metrics(struct agent *agent, struct err *err)
 {
 	const struct config *config = agent->config;
-	struct http_options options = { .share = SHARE_METRICS, .handler = serve_metrics, .ctx = agent };
+	struct sockets *sockets = agent->sockets;
 
-	if (config->metrics_tls.enabled)
-		TRY(agent_pages_tls_new(agent, &options, &agent->sockets->metrics_tls, err));
-	if (http_listen(loop_self(), config->prometheus_host, config->prometheus_port, &options,
-			&agent->sockets->metrics, err) != CODE_OK)
-		log_warn("Failed to open the metrics port; continuing without metrics",
-			 KV("subsystem_name", "telemetry"), KV("error", err->text));
-	return CODE_OK;
+	if (!config->prometheus_enabled || sockets->metrics != NULL)
+		return CODE_OK;
+	return http_listen(loop_self(), config->prometheus_host, config->prometheus_port, &sockets->metrics_options,
+			   &sockets->metrics, err);
 }
 
-enum code pages_open(struct agent *agent, struct err *err)
+static enum code open_health(struct agent *agent, struct err *err)
 {
 	const struct config *config = agent->config;
 	const struct http_options health = { .share = SHARE_HEALTH, .handler = serve_health, .ctx = agent };
 	struct sockets *sockets = agent->sockets;
 
-	sockets->page = config_metric_page(config, sockets->host);
-	sockets->statsd = statsd_start(config, refresh_gauges, agent);
-	if (config->prometheus_enabled)
-		TRY(open_metrics(agent, err));
-	if (!config->health_enabled)
+	if (!config->health_enabled || sockets->health != NULL)
 		return CODE_OK;
 	TRY(http_listen(loop_self(), config->health_address, config->health_port, &health, &sockets->health, err));
 	log_info("Serving health checks", KV("subsystem_name", "health"), KV("address", config->health_address), KV_NUM("port", config->health_port));
 	return CODE_OK;
+}
+
+/* In a handover, the previous agent has the ports until it exits. */
+static void open_when_free(void *arg)
+{
+	struct agent *agent = arg;
+
+	for (int64_t attempt = 0; !task_cancelled() && !agent->sockets->is_closing; attempt++) {
+		struct err err;
+		bool has_metrics = open_metrics(agent, &err) == CODE_OK;
+
+		if (open_health(agent, &err) == CODE_OK && has_metrics)
+			return;
+		if (attempt == PORT_WARN_AFTER)
+			log_warn("Cannot open the health or metrics port; retrying", KV("error", err.text),
+				 KV("remedy", "unless the previous agent still runs, choose another address or port"));
+		task_sleep(PORT_RETRY_MS);
+	}
+}
+
+enum code pages_open(struct agent *agent, struct err *err)
+{
+	const struct config *config = agent->config;
+	struct sockets *sockets = agent->sockets;
+
+	sockets->page = config_metric_page(config, sockets->host);
+	sockets->statsd = statsd_start(config, refresh_gauges, agent);
+	sockets->metrics_options =
+		(struct http_options){ .share = SHARE_METRICS, .handler = serve_metrics, .ctx = agent };
+	if (config->prometheus_enabled && config->metrics_tls.enabled)
+		TRY(agent_pages_tls_new(agent, &sockets->metrics_options, &sockets->metrics_tls, err));
+	if (agent->handover != NULL) {
+		task_spawn(loop_self(), "open ports", open_when_free, agent);
+		return CODE_OK;
+	}
+	if (open_metrics(agent, err) != CODE_OK)
+		log_warn("Failed to open the metrics port; continuing without metrics",
+			 KV("subsystem_name", "telemetry"), KV("error", err->text));
+	return open_health(agent, err);
 }
 
 static void free_tls(void *tls)
@@ -130,6 +161,7 @@ void pages_close(struct agent *agent)
 {
 	struct sockets *sockets = agent->sockets;
 
+	sockets->is_closing = true;
 	statsd_stop(TAKE(sockets->statsd));
 	http_close(TAKE(sockets->health));
 	if (sockets->metrics != NULL)

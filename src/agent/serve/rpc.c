@@ -37,6 +37,7 @@ struct rpc_conn {
 	size_t buffered, unread;  /* as last measured: all buffers, and the responses among them */
 	size_t unsent;            /* `unread`, and the responses that are queued in streams */
 	uint64_t peeked_round;    /* see may_read */
+	int64_t accepted_ms;
 };
 
 static struct rpc_conn *conn_of(const struct rpc_call *call)
@@ -512,6 +513,7 @@ static void accepted(void *ctx, int fd)
 	conn->grpc.message_max = REQUEST_MAX;
 	conn->grpc.decoded_max = DECODED_MAX;
 	conn->fd = fd;
+	conn->accepted_ms = clock_mono_ms();
 	list_init(&conn->link);
 	list_init(&conn->measure_link);
 	if (caller_open(&conn->caller, fd, &socket->total, &conn->grpc.account, &err) != CODE_OK) {
@@ -528,7 +530,31 @@ static void accepted(void *ctx, int fd)
 	free(conn);
 }
 
-enum code rpc_listen(struct rpc_socket *socket, const char *path, struct err *err)
+bool rpc_has_unanswered(const struct rpc_socket *socket)
+{
+	if (socket->listener == NULL)
+		return false;
+	LIST_FOR (conn, &socket->conns)
+		LIST_FOR (item, &LIST_ITEM(conn, struct rpc_conn, link)->grpc.calls) {
+			const struct grpc_call *call = LIST_ITEM(item, struct grpc_call, link);
+
+			if (!call->has_responded && (call->state == GRPC_RUNNING || call->state == GRPC_PARKED))
+				return true;
+		}
+	return false;
+}
+
+void rpc_drain(struct rpc_socket *socket, int64_t accepted_before_ms, int64_t finish_ms)
+{
+	LIST_FOR_SAFE (item, &socket->conns) {
+		struct rpc_conn *conn = LIST_ITEM(item, struct rpc_conn, link);
+
+		if (conn->grpc.h2 != NULL && conn->accepted_ms < accepted_before_ms)
+			h2_drain(conn->grpc.h2, finish_ms / 2, finish_ms);
+	}
+}
+
+void rpc_init(struct rpc_socket *socket)
 {
 	static const struct grpc_call_hooks hooks = { sizeof(struct rpc_call), on_admit, on_run, on_resume, on_done };
 
@@ -548,7 +574,6 @@ enum code rpc_listen(struct rpc_socket *socket, const char *path, struct err *er
 	socket->measuring.message.deliver = measure_all;
 	schedule_init(&socket->schedule);
 	socket->slab = slab_new(H2_SLAB);
-	return rpc_bind(socket, path, err);
 }
 
 enum code rpc_bind(struct rpc_socket *socket, const char *path, struct err *err)

@@ -36,7 +36,7 @@ struct rpc_service {
 	const struct rpc_method *methods; /* ends with one that has no name */
 };
 extern const struct rpc_service workload_service, sds_service, health_service, delegated_service, debug_service;
-extern const struct rpc_service status_service;
+extern const struct rpc_service status_service, probe_service;
 
 struct rpc_socket {
 	struct agent *agent;
@@ -84,10 +84,14 @@ struct rpc_call {
 	int64_t started_us;
 };
 
-/* Starts serving. The caller has set `agent`, `services` and `max`. Call rpc_free after the loop has ended. */
-enum code rpc_listen(struct rpc_socket *socket, const char *path, struct err *err);
+/* The caller has set `agent`, `services` and `max`. Call rpc_free after the loop has ended. */
+void rpc_init(struct rpc_socket *socket);
 enum code rpc_bind(struct rpc_socket *socket, const char *path, struct err *err); /* the caller owns the old listener */
 void rpc_free(struct rpc_socket *socket);
+
+bool rpc_has_unanswered(const struct rpc_socket *socket); /* whether a call waits for its first response */
+/* Sends GOAWAY on the connections that were accepted before that time, and closes them after `finish_ms`. */
+void rpc_drain(struct rpc_socket *socket, int64_t accepted_before_ms, int64_t finish_ms);
 
 /* The cache has changed: calls `push` of each watcher, at once or when it is the caller's turn. */
 void rpc_notify(struct rpc_socket *socket);

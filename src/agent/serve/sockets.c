@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/serve/sockets.h"
 
+#include "agent/attest/probes.h"
+#include "agent/serve/handover.h"
 #include "base/blocking.h"
 #include "base/file.h"
 #include "base/memory.h"
@@ -17,7 +19,7 @@
 
 enum { CONNECTIONS_MAX = 8192, CONNECTION_BYTES = 16 << 10, BYTES_MAX = 64 << 20, ADMIN_CONNECTIONS = 128, FILES_KEPT = 128 };
 
-enum { STATUS_CONNECTIONS = 16, WATCH_MS = 2000 };
+enum { STATUS_CONNECTIONS = 16, WATCH_MS = 2000, HANDOVER_WATCH_MS = 500, STANDBY_WATCH_MS = 100 };
 enum { SUCCESSOR_MS = 250 }; /* for a successor that has removed the socket, and does not listen yet */
 
 static size_t least(uint64_t a, uint64_t b)
@@ -59,9 +61,14 @@ static enum code make_directory(const char *path, struct err *err)
 	return rc;
 }
 
-static enum code set_mode(const char *path, mode_t mode, struct err *err)
+static enum code bind_path(struct rpc_socket *socket, const char *path, struct err *err)
 {
-	return chmod(path, mode) == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "chmod", path);
+	bool is_public = socket == &socket->agent->sockets->public;
+
+	if (socket->agent->handover != NULL)
+		return handover_bind(socket, path, is_public ? 0777 : 0770, err);
+	TRY(rpc_bind(socket, path, err));
+	return !is_public || chmod(path, 0777) == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "chmod", path);
 }
 
 static enum code check_path(void *listener, struct err *err __attribute__((unused)))
@@ -76,6 +83,7 @@ static enum code repair_path(struct rpc_socket *socket, const struct listener *f
 	struct listener *old = socket->listener;
 	pid_t pid = 0;
 	int why = place_probe(path, &pid);
+	enum code rc;
 
 	if (why == 0)
 		return pid == getpid() ? CODE_OK : err_set(err, CODE_ALREADY_EXISTS, "another process took %s", path);
@@ -83,11 +91,32 @@ static enum code repair_path(struct rpc_socket *socket, const struct listener *f
 		return err_errno(err, CODE_UNAVAILABLE, why, "connect", path);
 	TRY(make_directory(path, err));
 	TRY(place_make_parents(path, true, err)); /* or another user could keep trying to redirect the chmod */
-	TRY(rpc_bind(socket, path, err));
+	rc = bind_path(socket, path, err);
+	if (socket->listener == old)
+		return rc;
 	if (old != first)
 		listener_close(old);
 	log_warn("The socket was removed or replaced; listening again", KV("address", path));
-	return socket == &socket->agent->sockets->public ? set_mode(path, 0777, err) : CODE_OK;
+	return rc;
+}
+
+static int64_t watch_interval_ms(const struct rpc_socket *socket)
+{
+	if (socket->agent->handover == NULL || socket == &socket->agent->sockets->status)
+		return WATCH_MS;
+	return handover_is_standby(socket) ? STANDBY_WATCH_MS : HANDOVER_WATCH_MS;
+}
+
+static void set_lost(struct rpc_socket *socket, const struct err *why)
+{
+	bool is_new = why->code != CODE_OK && why->code != socket->lost.code;
+
+	socket->lost = *why;
+	if (is_new && handover_is_standby(socket))
+		log_info("Another agent has taken over the socket; standing by",
+			 KV("address", listener_address(socket->listener)));
+	else if (is_new)
+		log_error("Clients cannot reach the agent's socket; retrying", KV("error", why->text));
 }
 
 /* Owns the socket's listeners. The first one stays open, because a container may have mounted its file. */
@@ -96,14 +125,15 @@ static void watch_path(void *arg)
 	struct rpc_socket *socket = arg;
 	struct listener *first = socket->listener;
 
-	while (task_sleep(WATCH_MS) == CODE_OK) {
+	while (task_sleep(watch_interval_ms(socket)) == CODE_OK) {
 		struct err why = { 0 };
 
 		if (offload_call(check_path, socket->listener, NULL) != CODE_OK &&
-		    task_sleep(SUCCESSOR_MS) == CODE_OK && repair_path(socket, first, &why) != CODE_OK &&
-		    why.code != socket->lost.code)
-			log_error("Clients cannot reach the agent's socket; retrying", KV("error", why.text));
-		socket->lost = why;
+		    task_sleep(socket->agent->handover != NULL ? 0 : SUCCESSOR_MS) == CODE_OK)
+			repair_path(socket, first, &why);
+		set_lost(socket, &why);
+		if (handover_is_standby(socket))
+			handover_drain(socket);
 	}
 	if (first != socket->listener)
 		listener_close(first);
@@ -112,15 +142,40 @@ static void watch_path(void *arg)
 
 static enum code open_socket(struct rpc_socket *socket, const char *path, struct err *err)
 {
-	TRY(rpc_listen(socket, path, err));
-	task_spawn(loop_self(), "watch a socket", watch_path, socket);
-	return CODE_OK;
+	enum code rc;
+
+	rpc_init(socket);
+	rc = bind_path(socket, path, err);
+	if (socket->listener != NULL)
+		task_spawn(loop_self(), "watch a socket", watch_path, socket);
+	return rc;
+}
+
+static enum code check_reachable(const struct rpc_socket *socket, struct err *err)
+{
+	if (socket->lost.code == CODE_OK || handover_is_standby(socket))
+		return CODE_OK;
+	*err = socket->lost;
+	return err->code;
 }
 
 enum code sockets_check_ready(const struct agent *agent, struct err *err)
 {
-	*err = agent->sockets->public.lost.code != CODE_OK ? agent->sockets->public.lost : agent->sockets->admin.lost;
-	return err->code != CODE_OK ? err->code : agent_check_ready(agent, err);
+	TRY(check_reachable(&agent->sockets->public, err));
+	TRY(check_reachable(&agent->sockets->admin, err));
+	TRY(attestor_probes_check(agent->config, err));
+	TRY(agent_check_ready(agent, err));
+	if (agent->handover != NULL && !agent->sockets->are_open)
+		return err_set(err, CODE_UNAVAILABLE, "the agent has not taken over the socket yet");
+	return CODE_OK;
+}
+
+/* A restart can mount the socket's directory again, but would take the path from a successor. */
+enum code sockets_check_live(const struct agent *agent, struct err *err)
+{
+	const struct rpc_socket *socket = &agent->sockets->public;
+
+	return socket->lost.code == CODE_ALREADY_EXISTS ? CODE_OK : check_reachable(socket, err);
 }
 
 static enum code serve_public(struct agent *agent, struct err *err)
@@ -144,7 +199,6 @@ static enum code serve_public(struct agent *agent, struct err *err)
 	}
 	TRY(make_directory(path, err));
 	TRY(open_socket(socket, path, err));
-	TRY(set_mode(path, 0777, err));
 	log_info(starting, KV("subsystem_name", "endpoints"), KV("address", path), KV("network", "unix"));
 	return CODE_OK;
 }
@@ -160,6 +214,7 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	sockets->public.max[RESOURCE_CONNECTIONS] = (ptrdiff_t)connections_max(agent->config, memory);
 	sockets->public.max[RESOURCE_BYTES] = (ptrdiff_t)least(BYTES_MAX, memory / 4);
 	TRY(serve_public(agent, err));
+	sockets->are_open = true;
 	if (admin == NULL)
 		return CODE_OK;
 	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service } };
@@ -177,10 +232,10 @@ void sockets_open_status(struct agent *agent)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct err err = { 0 };
 
-	if (!systemd_listens() || directories == NULL || directories[0] != '/')
+	if ((!systemd_listens() && agent->handover == NULL) || directories == NULL || directories[0] != '/')
 		return;
 	path = arena_printf(arena, "%.*s/" AGENT_STATUS_SOCKET, (int)strcspn(directories, ":"), directories);
-	*socket = (struct rpc_socket){ agent, { &status_service } };
+	*socket = (struct rpc_socket){ agent, { &status_service, &probe_service } };
 	socket->max[RESOURCE_CONNECTIONS] = STATUS_CONNECTIONS;
 	socket->max[RESOURCE_BYTES] = BYTES_MAX;
 	if (open_socket(socket, path, &err) != CODE_OK)

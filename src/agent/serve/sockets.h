@@ -3,13 +3,17 @@
 #define AGENT_SERVE_SOCKETS_H
 
 #include "agent/serve/rpc.h"
+#include "net/http.h"
 
 #define AGENT_STATUS_SOCKET "status.sock" /* in $RUNTIME_DIRECTORY */
 
 /* Where an agent listens. */
 struct sockets {
 	struct rpc_socket public, admin, status;
+	bool are_open; /* the first two, as far as they are configured */
 	struct http_server *health, *metrics;
+	struct http_options metrics_options;
+	bool is_closing;
 	struct agent_pages_tls *metrics_tls;
 	struct statsd *statsd;
 	struct buf rate_buckets; /* rate_limit.c */
@@ -19,12 +23,13 @@ struct sockets {
 
 enum code pages_open(struct agent *agent, struct err *err);   /* health and metrics: from the start */
 void pages_close(struct agent *agent);
-/* Only for a systemd service, from the start: `status` must also work while the agent cannot attest. */
+/* For a systemd service and for -handover, from the start: `status` and probes must work before the agent serves. */
 void sockets_open_status(struct agent *agent);
 enum code sockets_open(struct agent *agent, struct err *err); /* once it has an SVID */
 void sockets_notify(struct agent *agent);                     /* begins a round of the cache */
 void sockets_close(struct agent *agent);                      /* the pages; the sockets close as the loop stops */
 void sockets_free(struct agent *agent);                       /* after the loop */
 enum code sockets_check_ready(const struct agent *agent, struct err *err); /* includes agent_check_ready */
+enum code sockets_check_live(const struct agent *agent, struct err *err);  /* fails if a restart can help */
 
 #endif

@@ -51,6 +51,13 @@ struct members {
 	bool is_unsaved, is_saving, has_logged_failure;
 };
 
+/* When an agent may act while another agent with its ID may be running (agent/serve/handover.h). Both may wait. */
+struct agent;
+struct handover_policy {
+	bool (*may_attest)(const struct agent *agent);
+	bool (*may_serve)(const struct agent *agent);
+};
+
 struct agent {
 	const struct config *config;
 	struct conn_pool *pool;
@@ -72,6 +79,8 @@ struct agent {
 	int64_t bootstrap_since_s;
 	bool rebootstraps;
 	bool must_attest;
+	const struct handover_policy *handover; /* NULL without -handover */
+	int64_t superseded_ms;      /* when the agent last learned that another agent has attested with its ID */
 	int64_t file_wait_until_ms; /* for a bundle or credentials that it cannot read; 0: it is not waiting */
 
 	struct condition work;     /* agent_live waits for it */

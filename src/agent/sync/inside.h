@@ -136,6 +136,8 @@ bool holds_valid_svid(const struct agent *agent); /* of a workload, X.509 or JWT
 bool is_final(enum code rc); /* an attestation that has failed with this code is not worth repeating */
 /* A file that the agent needs to attest is unusable. True for the first minute, while it may still be written. */
 bool may_wait_for_file(struct agent *agent);
+/* Whether a call has failed only because the other agent of a handover has attested. Callers then keep waiting. */
+bool is_superseded(const struct agent *agent, enum code rc, const struct err *err);
 void count_call(const struct agent *agent, const char *name, enum code rc, int64_t began_ms);
 void sync_soon(struct agent *agent);
 void await_sync(struct agent *agent, uint32_t number, int64_t within_ms);

@@ -15,6 +15,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+enum { HANDOVER_RETRIES = 10 };
+
 static void key_of(const struct record *record, const struct strings *audiences, struct arena *arena, uint8_t out[EVP_MAX_MD_SIZE])
 {
 	const char **sorted = arena_memdup(arena, audiences->items, audiences->n * sizeof *sorted);
@@ -50,7 +52,10 @@ static enum code ask(struct agent *agent, const char *entry_id, const struct str
 	request.audience = audiences->items;
 	request.n_audience = audiences->n;
 	rc = uplink_call(agent->uplink, &method, &request, arena, &answer, err);
-	if (rc == CODE_PERMISSION_DENIED && err->reason > 0) { /* the agent's SVID is just being replaced; or a sync finds out what else */
+	/* The agent's SVID may just be being replaced. Otherwise a sync finds the cause. */
+	for (int n = 0; rc == CODE_PERMISSION_DENIED && err->reason > 0; n++) {
+		if (n >= (is_superseded(agent, rc, err) && !agent->is_failing ? HANDOVER_RETRIES : 1))
+			break;
 		sync_soon(agent);
 		await_sync(agent, agent->syncs_begun + 1, CALL_TIMEOUT_MS);
 		rc = uplink_call(agent->uplink, &method, &request, arena, &answer, err);

@@ -20,6 +20,7 @@ enum {
 	DELTA_SYNC_MS = 60 * 60 * 1000, /* bounds the harm of a notification that a server has failed to send */
 	ASK_EVERY_MS = 1000,
 	FILE_WAIT_MS = 60 * 1000, /* like SPIRE's agent, and less than systemd's start timeout */
+	HANDOVER_POLL_MS = 50,
 	MANY_CHANGES = 200,
 	JWT_CALLS_MAX = 128, /* a quarter of a second at a server's default rate limit */
 };
@@ -180,6 +181,12 @@ static void note_unverified(struct agent *agent)
 	agent->must_attest = true;
 }
 
+bool is_superseded(const struct agent *agent, enum code rc, const struct err *err)
+{
+	return agent->handover != NULL && agent->own.can_reattest && rc == CODE_PERMISSION_DENIED &&
+	       err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE;
+}
+
 /* What a call has come to. Not OK: the agent ends. */
 static enum code judge(struct agent *agent, enum code rc, const char *line, struct err *err)
 {
@@ -195,6 +202,12 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 	}
 	if (own_svid_switch(agent)) { /* the denial is about the previous SVID */
 		sync_soon(agent);
+		return CODE_OK;
+	}
+	if (is_superseded(agent, rc, err)) {
+		log_info("Another agent has attested with this agent's ID, as in a handover", MANAGER);
+		agent->superseded_ms = clock_mono_ms();
+		agent->must_attest = true;
 		return CODE_OK;
 	}
 	if ((size_t)err->reason < sizeof denial_causes / sizeof *denial_causes)
@@ -295,12 +308,21 @@ static enum code use_renewed_svid(struct agent *agent, struct err *err __attribu
 	return CODE_OK;
 }
 
+static bool postpones_for_handover(struct agent *agent)
+{
+	if (agent->handover == NULL || agent->handover->may_attest(agent))
+		return false;
+	agent->own_backoff.until_ms = clock_mono_ms() + HANDOVER_POLL_MS;
+	return true;
+}
+
 static enum code keep_own(struct agent *agent, struct err *err)
 {
 	bool must = agent->must_attest || has_ended(agent), attests = must || agent->own.can_reattest;
 	enum code rc;
 
-	if ((!must && clock_wall_s() < own_svid_due_s(agent)) || clock_mono_ms() < agent->own_backoff.until_ms)
+	if ((!must && clock_wall_s() < own_svid_due_s(agent)) || clock_mono_ms() < agent->own_backoff.until_ms ||
+	    postpones_for_handover(agent))
 		return CODE_OK;
 	if (renews_in_sync(agent)) {
 		agent->sync_due_ms = 0;
@@ -423,7 +445,7 @@ static enum code keep_in_sync(struct agent *agent, struct err *err)
 		agent->unverified_since_ms = agent->sign_backoff.until_ms = 0;
 	if (agent->cache->changes != before)
 		agent->sign_due_s = 0;
-	agent->is_failing = rc != CODE_OK;
+	agent->is_failing = rc != CODE_OK && !is_superseded(agent, rc, err);
 	return judge(agent, rc, "Synchronize failed", err);
 }
 
@@ -441,7 +463,7 @@ static enum code keep_signed(struct agent *agent, struct err *err)
 		return CODE_OK;
 	rc = sign_some(agent, err);
 	back_off(agent, &agent->sign_backoff, rc);
-	agent->is_failing = rc != CODE_OK;
+	agent->is_failing = rc != CODE_OK && !is_superseded(agent, rc, err);
 	return judge(agent, rc, "SVID sync failed", err);
 }
 
@@ -519,9 +541,18 @@ static enum code take_turn(struct agent *agent, struct err *err)
 	return CODE_OK;
 }
 
+static enum code begin_serving(struct agent *agent, bool *is_serving, struct err *err)
+{
+	if (*is_serving || (agent->handover != NULL && (!agent->handover->may_serve(agent) || task_cancelled())))
+		return CODE_OK;
+	*is_serving = true;
+	return agent->ready(agent, err);
+}
+
 enum code agent_live(struct agent *agent, struct err *err)
 {
 	uint64_t trimmed = 0;
+	bool is_serving = false;
 
 	log_info(agent->has_cached_bundle ? "Bundle loaded" : "Bundle is not found", ATTESTOR, KV("trust_domain_id", agent->config->trust_domain));
 	log_info(agent->own.arena != NULL ? "SVID loaded" : "SVID is not found. Starting node attestation", ATTESTOR, KV("spiffe_id", agent->own.spiffe_id));
@@ -535,12 +566,13 @@ enum code agent_live(struct agent *agent, struct err *err)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "rebootstrap_mode is \"always\", but the server does not allow this agent to re-attest; "
 			       "set rebootstrap_mode to \"auto\"");
-	TRY(agent->ready(agent, err));
+	TRY(begin_serving(agent, &is_serving, err));
 	task_spawn(loop_self(), "watch for changes", await_news, agent);
 	do {
 		uint64_t work;
 
 		TRY(take_turn(agent, err));
+		TRY(begin_serving(agent, &is_serving, err));
 		work = agent->cache->changes + agent->n_requested;
 		log_readiness(agent);
 		if (agent->sign_due_s > clock_wall_s() && (trimmed == 0 || work > trimmed + MANY_CHANGES)) {

@@ -2,6 +2,21 @@
 {{- $agent := .Values.agent }}
 {{- $config := include "trefoil.agentConfig" . }}
 {{- $bundle := print "bundle." (include "trefoil.bundleFormat" .) }}
+{{- $handover := include "trefoil.handover" . }}
+{{- $annotations := dict }}
+{{- if $handover }}{{/* For check-cluster.yaml in other releases. */}}
+  {{- $_ := set $annotations "trefoil/host-ports" (list $agent.healthPort $agent.metricsPort | compact | toJson) }}
+{{- end }}
+{{- with include "trefoil.agentPriorityClass" . }}
+# Some clusters allow system-node-critical only in kube-system. This class has the highest value that others may have.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+{{ include "trefoil.metadata" (dict "root" $ "name" . "global" true) }}
+value: 1000000000
+preemptionPolicy: Never # An upgrade of the agents must not evict workloads.
+description: Protects Trefoil's agents and the SPIFFE CSI driver from preemption.
+---
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 {{ include "trefoil.metadata" (dict "root" . "name" "spire-agent") }}
@@ -20,9 +35,14 @@ kind: ServiceAccount
 ---
 apiVersion: apps/v1
 kind: DaemonSet
-{{ include "trefoil.metadata" (dict "root" . "name" "spire-agent" "labels" (dict "app" "spire-agent")) }}
+{{ include "trefoil.metadata" (dict "root" . "name" "spire-agent" "labels" (dict "app" "spire-agent")
+     "annotations" $annotations) }}
 spec:
   selector: { matchLabels: { app: spire-agent } }
+  minReadySeconds: 10
+  {{- if $handover }}
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
+  {{- end }}
   template:
     {{- include "trefoil.podMetadata" (dict "root" . "app" "spire-agent" "values" $agent
           "config" $config) | nindent 4 }}
@@ -31,7 +51,7 @@ spec:
       hostPID: true # The agent identifies callers by their process ID.
       hostNetwork: true # The agent reaches the kubelet on localhost.
       dnsPolicy: ClusterFirstWithHostNet
-      {{- include "trefoil.placement" (list . $agent) }}
+      {{- include "trefoil.agentPlacement" . }}
       # The agent runs as root because root owns the socket directory.
       securityContext: { runAsUser: 0, runAsGroup: 0, seccompProfile: { type: RuntimeDefault } }
       containers:
@@ -39,7 +59,7 @@ spec:
           image: {{ $agent.image | default (include "trefoil.image" .) | toYaml }}
           {{- include "trefoil.fields" (dict "imagePullPolicy" .Values.image.pullPolicy "indent" 10) }}
           command: [/opt/spire/bin/spire-agent, run]
-          args: [-expandEnv, -config, /run/spire/config/agent.conf]
+          args: [-expandEnv, -config, /run/spire/config/agent.conf{{ if $handover }}, -handover{{ end }}]
           env:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: RUNTIME_DIRECTORY, value: /var/lib/spire }
@@ -47,6 +67,20 @@ spec:
           envFrom:
             {{- with $agent.extraEnvFrom }}{{ toYaml . | nindent 12 }}{{ end }}
             - { configMapRef: { name: trefoil-settings } }
+          {{- if $handover }}
+          # Two agents share the node's network during an upgrade. A declared port would keep the new pod from being
+          # scheduled, and an HTTP probe would reach the old pod.
+          {{- $check := "/opt/spire/bin/spire-agent, healthcheck, -verbose, -socketPath, /var/lib/spire/status.sock" }}
+          livenessProbe:
+            exec: { command: [{{ $check }}, -live] }
+            initialDelaySeconds: 15
+            periodSeconds: 30
+            timeoutSeconds: 10
+          readinessProbe:
+            exec: { command: [{{ $check }}] }
+            periodSeconds: 10
+            timeoutSeconds: 10
+          {{- else }}
           ports:
             - { name: healthz, containerPort: {{ $agent.healthPort }} }
             {{- with $agent.metricsPort }}
@@ -54,6 +88,7 @@ spec:
             {{- end }}
           livenessProbe: { httpGet: { path: /live, port: healthz }, initialDelaySeconds: 15, periodSeconds: 30 }
           readinessProbe: { httpGet: { path: /ready, port: healthz }, periodSeconds: 10 }
+          {{- end }}
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false

@@ -103,6 +103,9 @@ nothing during `helm template`, and `helm rollback` renders no templates, so the
       {{- range (first $pod.containers).ports -}}
         {{- if and $pod.hostNetwork (has (int .containerPort) $ports) }}{{ $conflict = true }}{{ end -}}
       {{- end -}}
+      {{- range dig "annotations" "trefoil/host-ports" "[]" .metadata | fromJsonArray -}}
+        {{- if has (int .) $ports }}{{ $conflict = true }}{{ end -}}
+      {{- end -}}
       {{- if $conflict -}}
         {{- fail (printf (print "the agents in the namespace %s use the same socket directory or port: choose other "
               "values for agent.socketDir, agent.healthPort and csiDriver.name, or set agent.enabled=false")

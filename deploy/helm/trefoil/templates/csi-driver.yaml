@@ -17,11 +17,12 @@ kind: DaemonSet
 {{ include "trefoil.metadata" (dict "root" . "name" "spiffe-csi-driver" "labels" (dict "app" "spiffe-csi-driver")) }}
 spec:
   selector: { matchLabels: { app: spiffe-csi-driver } }
+  minReadySeconds: 10
   template:
     {{- include "trefoil.podMetadata" (dict "root" . "app" "spiffe-csi-driver") | nindent 4 }}
     spec:
       automountServiceAccountToken: false
-      {{- include "trefoil.placement" (list . .Values.agent) }}
+      {{- include "trefoil.agentPlacement" . }}
       containers:
         - name: spiffe-csi-driver
           image: {{ toYaml $csi.image }}
@@ -42,6 +43,10 @@ spec:
           args:
             - -csi-address=/plugin/csi.sock
             - -kubelet-registration-path={{ $kubelet }}/plugins/{{ $csi.name }}/csi.sock
+            - -http-endpoint=:9809
+          # Fails if the registration socket is gone. The driver itself has no health endpoint.
+          livenessProbe: { httpGet: { path: /healthz, port: 9809 }, initialDelaySeconds: 30, timeoutSeconds: 10 }
+          readinessProbe: { httpGet: { path: /healthz, port: 9809 }, timeoutSeconds: 10 }
           {{- include "trefoil.fields" (dict "resources" $csi.resources "indent" 10) }}
           volumeMounts:
             - { name: plugin, mountPath: /plugin }

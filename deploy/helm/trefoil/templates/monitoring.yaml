@@ -12,9 +12,21 @@ kind: PodMonitor
 spec:
   selector: { matchLabels: { app: {{ $app }} } }
   podMetricsEndpoints:
-    - port: metrics
-      # The default is the pod's IP address, which changes with each restart.
-      relabelings: [{ action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance }]
+    - relabelings:
+        # The default is the pod's IP address, which changes with each restart.
+        - { action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance }
+      {{- if and (eq $app "spire-agent") (include "trefoil.handover" $) }}
+        # These pods declare no port.
+        {{- range $regex, $host := dict "([^:]+)" "${1}" "(.*:.*)" "[${1}]" }}
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_ip]
+          regex: {{ quote $regex }}
+          replacement: "{{ $host }}:{{ $.Values.agent.metricsPort }}"
+          targetLabel: __address__
+        {{- end }}
+      {{- else }}
+      port: metrics
+      {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

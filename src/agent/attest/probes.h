@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_ATTEST_PROBES_H
+#define AGENT_ATTEST_PROBES_H
+
+#include "agent/attest/workload.h"
+
+/* Checks in the background that each workload attestor can use the service that it depends on. */
+void attestor_probes_start(const struct config *config, struct conn_pool *pool);
+
+/* UNAVAILABLE, with the cause, unless the last probe of each attestor has succeeded. OK if no probes were started. */
+enum code attestor_probes_check(const struct config *config, struct err *err);
+
+#endif
