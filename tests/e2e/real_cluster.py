@@ -193,9 +193,9 @@ class Probers:
     The pods belong to a DaemonSet, so a drain leaves them running. The count begins when all pods have their SVIDs.
     """
 
-    def __init__(self, cluster, namespace="probe", name="prober", annotated=True, nodes=NODES):
+    def __init__(self, cluster, namespace="probe", name="prober", annotated=True, nodes=NODES, every="1s"):
         self.cluster, self.namespace, self.name, self.counted = cluster, namespace, name, {}
-        pod = workload(namespace, "trust", "probe", "-every=1s", "-workload=" + SOCKET, annotated=annotated)
+        pod = workload(namespace, "trust", "probe", "-every=" + every, "-workload=" + SOCKET, annotated=annotated)
         pod["metadata"]["labels"] = {"app": name}
         cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}},
                       {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": name, "namespace": namespace},

@@ -1,0 +1,94 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The agents on real kubelets: upgrades, bad values, kubelet outages and postStart hooks."""
+from lib import TD, check, has, same, until
+from real_cluster import NODES, SOCKET, Probers, scenario, workload
+
+K8S = "agent.config.plugins.WorkloadAttestor.k8s.plugin_data."
+
+
+def agents(cluster):
+    pods = cluster.get("pods", "-l", "app=spire-agent")["items"]
+    return {pod["metadata"]["name"]: pod["status"].get("containerStatuses", [{}])[0] for pod in pods}
+
+
+def settled_agents(cluster):
+    cluster.await_rollout()
+    return until("the old agents are gone", lambda: len(pods := agents(cluster)) == len(NODES) and pods, 30)
+
+
+def stalled_agent(cluster, before, cause):
+    """Waits until the events of the only new agent name the cause."""
+    name, = until("a new agent exists", lambda: agents(cluster).keys() - before.keys(), 20)
+    until("the events name the cause",
+          lambda: cause in cluster.kubectl("get", "events", "--field-selector=involvedObject.name=" + name), 30)
+    same("ready agents", {name for name, status in agents(cluster).items() if status.get("ready")}, set(before))
+
+
+@scenario("kubelets-agent-upgrade")
+def upgrade(cluster):
+    metrics = "agent.metricsPort=9989"
+    cluster.install(metrics)
+    before, probers = settled_agents(cluster), Probers(cluster)
+    cluster.install(metrics, K8S + "skip_kubelet_verification=false", wait=False)
+    stalled_agent(cluster, before, "unable to list pods")
+    cluster.helm("rollback", "trefoil")
+    same("agents after the rollback", settled_agents(cluster).keys(), before.keys())
+    cluster.install(metrics, "agent.config.plugins.NodeAttestor.k8s_psat.plugin_data.cluster=wrong", wait=False)
+    stalled_agent(cluster, before, "Back-off restarting")
+
+    busy = Probers(cluster, name="busy", every="20ms")
+    cluster.install(metrics, "agent.config.agent.jwt_svid_cache_max_size=500")
+    check(not settled_agents(cluster).keys() & before.keys(), "an old agent is left")
+    busy.check("the upgrade")
+    probers.check("the bad values and the upgrade")
+    cluster.world.note = "%d rounds, the slowest in %d ms" % (
+        sum(len(busy.rounds(node)) for node in NODES), max(r["ms"] for node in NODES for r in busy.rounds(node)))
+    cluster.kubectl("delete", "-n", "probe", "daemonset/busy")
+    for port, path in (9982, "ready"), (9989, "metrics"):
+        cluster.script("on", 1, "curl", "-fsS", "--retry", 30, "--retry-connrefused", f"127.0.0.1:{port}/{path}")
+
+
+@scenario("kubelets-agent-outage")
+def outage(cluster):
+    """The workloads' only entry needs a container selector and a namespace label."""
+    cluster.install(K8S + "enable_namespace_labels=true")
+    before, alias = settled_agents(cluster), f"spiffe://{TD}/nodes"
+    cluster.trefoil("entry", "create", "-node", "-spiffeID", alias, "-selector", "k8s_psat:cluster:kubernetes")
+    cluster.trefoil("entry", "create", "-parentID", alias, "-spiffeID", f"spiffe://{TD}/labeled", "-selector",
+                    "k8s:container-name:main", "-selector", "k8s:ns-label:kubernetes.io/metadata.name:labeled")
+    probers = Probers(cluster, "labeled", annotated=False)
+
+    def await_warning(node, data):
+        until("the agent logs that it uses " + data, lambda: any(
+            "with cached data" in line and data in line
+            for line in cluster.log(node, "spire", "spire-agent-*").splitlines()), 60)
+
+    def restart_kubelet(node):
+        cluster.script("on", node, "sh", "-c", "kill -KILL $(cat /run/kubelet.pid)")
+    with cluster.frozen("kubelet", 1):
+        await_warning(1, "pod list")
+        probers.check("a hung kubelet")
+    restart_kubelet(2)
+    until("the kubelet is back", lambda: "current data again" in cluster.log(2, "spire", "spire-agent-*"), 30)
+    with cluster.frozen():
+        await_warning(3, "labels of namespace")
+        restart_kubelet(1)
+        await_warning(3, "pod list")
+        probers.check("an outage of the API server")
+    until("the kubelet is back", lambda: cluster.log(1, "spire", "spire-agent-*").count("current data again") > 2, 60)
+    probers.check("the recovery")
+    same("restarts", {name: status["restartCount"] for name, status in agents(cluster).items()},
+         {name: status["restartCount"] for name, status in before.items()})
+
+
+@scenario("kubelets-agent-hook")
+def hook(cluster):
+    cluster.install()
+    pod = workload("default", "trefoil-agent", "api", "watch", "-socketPath", SOCKET, image="trefoil:" + cluster.tag)
+    pod["metadata"]["name"] = "hooked"
+    # The timeout is shorter than the agent's 30 s search for a container.
+    fetch = ["trefoil-agent", "api", "fetch", "x509", "-timeout", "25s", "-socketPath", SOCKET]
+    pod["spec"]["containers"][0]["lifecycle"] = {"postStart": {"exec": {"command": fetch}}}
+    cluster.apply({"apiVersion": "v1", "kind": "Pod", **pod})
+    cluster.kubectl("wait", "-n", "default", "--for=condition=Ready", "--timeout=3m", "pod/hooked")
+    has("the SVID", cluster.kubectl("exec", "-n", "default", "hooked", "--", *fetch), "/ns/default/sa/default")
