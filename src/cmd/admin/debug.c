@@ -6,6 +6,7 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "cli/print.h"
+#include "cli/table.h"
 
 #include "cluster.pb-c.h"
 #include "debug.pb-c.h"
@@ -19,15 +20,24 @@ struct tasks_options {
 
 static void print_plugins(const Pb__ClusterTasks *tasks)
 {
-	if (tasks->n_plugins > 0)
-		printf("\n%-18s  %-20s  %-8s  %-8s  %-5s  %s\n", "PLUGIN", "NAME", "PID", "RESTARTS", "CALLS", "STATE");
+	OWN_STRUCT(text_table) table = TABLE_NEW("PLUGIN", "NAME", "PID", "RESTARTS", "CALLS", "STATE");
+
+	if (tasks->n_plugins == 0)
+		return;
+	table_keep_layout(table, (const struct table_column[]){ { 18, 2 }, { 20, 2 }, { 8, 2 }, { 8, 2 }, { 5, 2 } });
 	for (size_t i = 0; i < tasks->n_plugins; i++) {
 		const Pb__ClusterPlugin *plugin = tasks->plugins[i];
 
-		printf("%-18s  %-20s  %-8d  %-8u  %-5u  %s for %" PRId64 " s%s%s\n", plugin->type, plugin->name,
-		       plugin->pid, plugin->restarts, plugin->calls, plugin->runs ? "running" : "not running",
-		       plugin->for_ms / 1000, plugin->why[0] != '\0' ? ": " : "", plugin->why);
+		table_cell(table, plugin->type);
+		table_cell(table, plugin->name);
+		table_cellf(table, "%d", plugin->pid);
+		table_cellf(table, "%u", plugin->restarts);
+		table_cellf(table, "%u", plugin->calls);
+		table_cellf(table, "%s for %" PRId64 " s%s%s", plugin->runs ? "running" : "not running",
+			    plugin->for_ms / 1000, plugin->why[0] != '\0' ? ": " : "", plugin->why);
 	}
+	putchar('\n');
+	table_print(table, stdout);
 }
 
 static void print_json(const Pb__ClusterTasks *tasks)
@@ -55,22 +65,33 @@ static void print_json(const Pb__ClusterTasks *tasks)
 		     J_ARRAY("plugins", J_FROM(&plugins)));
 }
 
+static void add_task(struct text_table *table, const char *loop, const char *task, const char *state, int64_t ms)
+{
+	table_cell(table, loop);
+	table_cell(table, task);
+	if (ms < 0)
+		table_cell(table, state);
+	else
+		table_cellf(table, "%s%" PRId64 " ms", state, ms);
+}
+
 static void print_pretty(const Pb__ClusterTasks *tasks)
 {
-	printf("%-15s  %-20s  %s\n", "LOOP", "TASK", "WAITS");
+	OWN_STRUCT(text_table) table = TABLE_NEW("LOOP", "TASK", "WAITS");
+
+	table_keep_layout(table, (const struct table_column[]){ { 15, 2 }, { 20, 2 } });
 	for (size_t i = 0; i < tasks->n_loops; i++) {
 		const Pb__ClusterLoop *loop = tasks->loops[i];
 
 		if (loop->stuck)
-			printf("%-15s  %-20s  no progress for %" PRId64 " ms\n", loop->name, "(stuck)", loop->idle_ms);
+			add_task(table, loop->name, "(stuck)", "no progress for ", loop->idle_ms);
 		else if (loop->n_tasks == 0)
-			printf("%-15s  %-20s  -\n", loop->name, "(none)");
+			add_task(table, loop->name, "(none)", "-", -1);
 		for (size_t t = 0; t < loop->n_tasks; t++)
-			if (loop->tasks[t]->waits_ms < 0)
-				printf("%-15s  %-20s  running\n", loop->name, loop->tasks[t]->name);
-			else
-				printf("%-15s  %-20s  %" PRId64 " ms\n", loop->name, loop->tasks[t]->name, loop->tasks[t]->waits_ms);
+			add_task(table, loop->name, loop->tasks[t]->name, loop->tasks[t]->waits_ms < 0 ? "running" : "",
+				 loop->tasks[t]->waits_ms);
 	}
+	table_print(table, stdout);
 	print_plugins(tasks);
 }
 

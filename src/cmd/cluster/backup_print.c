@@ -7,6 +7,7 @@
 #include "backup/summary.h"
 #include "base/gotime.h"
 #include "cli/print.h"
+#include "cli/table.h"
 
 #include <string.h>
 
@@ -52,10 +53,14 @@ const char *backup_describe(const Pb__BackupOverview *overview, struct arena *ar
 
 /* --- the table --- */
 
-static void print_row(FILE *out, const char *name, const char *node, const char *age, const char *usable_until,
-		      const char *result)
+static void add_row(struct text_table *table, const char *name, const char *node, const char *age,
+		    const char *usable_until, const char *result)
 {
-	fprintf(out, "%-16s %-16s %7s  %-20s  %s\n", printable(name), printable(node), age, usable_until, result);
+	table_cell(table, name);
+	table_cell(table, node);
+	table_cell(table, age);
+	table_cell(table, usable_until);
+	table_cell(table, result);
 }
 
 static const char *result_of(const Pb__BackupState *block)
@@ -83,7 +88,7 @@ static bool is_unreported(const Pb__BackupOverview *overview, const char *node)
 }
 
 /* `node` is empty for a single server. */
-static void print_node(FILE *out, const Pb__BackupOverview *overview, const char *node)
+static void add_node(struct text_table *table, const Pb__BackupOverview *overview, const char *node)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	bool has_block = false;
@@ -94,24 +99,27 @@ static void print_node(FILE *out, const Pb__BackupOverview *overview, const char
 		if (strcmp(block->node, node) != 0)
 			continue;
 		has_block = true;
-		print_row(out, block->name, node[0] != '\0' ? node : "-", age_of(overview, block, arena),
-			  time_text(block->usable_until, "-", arena), result_of(block));
+		add_row(table, block->name, node[0] != '\0' ? node : "-", age_of(overview, block, arena),
+			time_text(block->usable_until, "-", arena), result_of(block));
 	}
 	if (!has_block)
-		print_row(out, "-", node, "-", "-", is_unreported(overview, node) ? "unknown" : "unconfigured");
+		add_row(table, "-", node, "-", "-", is_unreported(overview, node) ? "unknown" : "unconfigured");
 }
 
 void backup_print_table(FILE *out, const Pb__ClusterStatus *status)
 {
+	OWN_STRUCT(text_table) table = TABLE_NEW("BACKUP", "NODE", ">AGE", "USABLE UNTIL", "STATUS");
+
 	if (status->backups == NULL || status->backups->n_blocks == 0)
 		return;
 	fputc('\n', out);
-	print_row(out, "BACKUP", "NODE", "AGE", "USABLE UNTIL", "STATUS");
+	table_keep_layout(table, (const struct table_column[]){ { 16, 1 }, { 16, 1 }, { 7, 2 }, { 20, 2 } });
 	if (status->n_members == 0)
-		print_node(out, status->backups, status->node);
+		add_node(table, status->backups, status->node);
 	for (size_t i = 0; i < status->n_members; i++)
 		if (member_state_of(status->members[i]) != STATE_REMOVED)
-			print_node(out, status->backups, status->members[i]->name);
+			add_node(table, status->backups, status->members[i]->name);
+	table_print(table, out);
 }
 
 /* --- JSON --- */

@@ -3,7 +3,6 @@
 
 #include "api/cluster/cluster_decode.h"
 #include "base/arena.h"
-#include "cli/print.h"
 #include "cli/table.h"
 
 #include <inttypes.h>
@@ -53,29 +52,6 @@ static struct row row_of(const Pb__ClusterMember *member, struct arena *arena)
 	return row;
 }
 
-/* Scripts may rely on these widths. */
-static void print_fixed(FILE *out, const char *const *cells, bool with_zones)
-{
-	fprintf(out, "%-16s %-10s %-12s %-22s %-22s", printable(cells[MEMBER]), printable(cells[ROLE]),
-		printable(cells[STATE]), printable(cells[PEER_ADDRESS]), printable(cells[API_ADDRESS]));
-	fprintf(out, " %10s %6s %10s", cells[APPLIED], cells[LAG], cells[CONTACT]);
-	if (with_zones)
-		fprintf(out, "  %-8s %s\n", printable(cells[SOFTWARE]), printable(cells[ZONE]));
-	else
-		fprintf(out, "  %s\n", printable(cells[SOFTWARE]));
-}
-
-static void print_for_pipe(FILE *out, const struct row *rows, size_t n, bool with_zones)
-{
-	const char *names[COLUMNS];
-
-	for (enum column column = 0; column < COLUMNS; column++)
-		names[column] = headers[column] + (headers[column][0] == '>');
-	print_fixed(out, names, with_zones);
-	for (size_t i = 0; i < n; i++)
-		print_fixed(out, rows[i].cells, with_zones);
-}
-
 static struct text_table *make_table(const struct row *rows, size_t n, const bool *hidden)
 {
 	const char *shown[COLUMNS + 1] = { 0 };
@@ -95,6 +71,17 @@ static struct text_table *make_table(const struct row *rows, size_t n, const boo
 				table_style(table, rows[i].state_style);
 		}
 	return table;
+}
+
+static void print_for_pipe(FILE *out, const struct row *rows, size_t n, bool with_zones)
+{
+	static const struct table_column layout[] = { { 16, 1 }, { 10, 1 }, { 12, 1 }, { 22, 1 }, { 22, 1 },
+						      { 10, 1 }, { 6, 1 },  { 10, 2 }, { 8, 1 } };
+	const bool hidden[COLUMNS] = { [ZONE] = !with_zones };
+	OWN_STRUCT(text_table) table = make_table(rows, n, hidden);
+
+	table_keep_layout(table, layout);
+	table_print(table, out);
 }
 
 static void print_for_terminal(FILE *out, const struct row *rows, size_t n, bool with_zones)
