@@ -211,15 +211,21 @@ spec:
         runAsUser: 1000
         seccompProfile:
           type: RuntimeDefault
+      # Separate nodes are only preferred. A strict spread constraint accepts two pods on one node while another node is
+      # drained, and later rejects the same placement, which strands a pod with a local volume.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app: trefoil
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector: { matchLabels: { app: trefoil } }
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
-          nodeTaintsPolicy: Honor # Do not count tainted nodes as empty.
           labelSelector: { matchLabels: { app: trefoil } }
       containers:
         - name: spire-server

@@ -48,7 +48,7 @@ server:
     fsGroup: 1000
     fsGroupChangePolicy: OnRootMismatch
     seccompProfile: { type: RuntimeDefault }
-  # Replaces the default, which spreads the pods evenly over nodes, and over zones if possible.
+  # Replaces the default, which spreads the pods over nodes and zones if possible.
   # The pods have the label `app: trefoil`.
   topologySpreadConstraints: []
   resources: # Requests and limits of each server.

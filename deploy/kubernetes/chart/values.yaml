@@ -43,6 +43,6 @@ spire-server:
   topologySpreadConstraints:
     - maxSkew: 1
       topologyKey: kubernetes.io/hostname
-      whenUnsatisfiable: DoNotSchedule
+      whenUnsatisfiable: ScheduleAnyway # DoNotSchedule can strand a pod with a local volume after a drain.
       nodeTaintsPolicy: Honor
       labelSelector: { matchLabels: { app.kubernetes.io/name: server, app.kubernetes.io/component: server } }

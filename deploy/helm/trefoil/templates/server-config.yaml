@@ -21,7 +21,8 @@ kind: ConfigMap
 # The servers publish the bootstrap bundle here. Applying this object again keeps that data.
 apiVersion: v1
 kind: ConfigMap
-{{ include "trefoil.metadata" (dict "root" . "name" "spire-bundle") }}
+{{ include "trefoil.metadata" (dict "root" . "name" "spire-bundle"
+     "keep" (not .Values.agent.externalServer.trustBundle)) }}
 {{- with .Values.agent.externalServer.trustBundle }}
 data:
   bundle.{{ include "trefoil.bundleFormat" $ }}: {{ toJson . }}

@@ -29,7 +29,19 @@ spec:
       # A pod normally exits after about 7 s. If the other pods need its vote, it keeps running for up to this long.
       terminationGracePeriodSeconds: 300
       {{- include "trefoil.fields" (dict "securityContext" $server.podSecurityContext "indent" 6) }}
-      {{- include "trefoil.placement" (list . $server) }}
+      {{- $placed := deepCopy $server }}
+      {{- if not $server.topologySpreadConstraints }}
+      # Separate nodes are only preferred. A strict spread constraint accepts two pods on one node while another node is
+      # drained, and later rejects the same placement, which strands a pod with a local volume.
+      {{- /* A soft spread constraint would not do: beside the one for zones, it skips nodes without a zone. */}}
+      {{- $key := "preferredDuringSchedulingIgnoredDuringExecution" }}
+      {{- $term := dict "topologyKey" "kubernetes.io/hostname"
+            "labelSelector" (dict "matchLabels" (dict "app" "trefoil")) }}
+      {{- $terms := append (dig "affinity" "podAntiAffinity" $key list $server)
+            (dict "weight" 100 "podAffinityTerm" $term) }}
+      {{- $placed = mergeOverwrite $placed (dict "affinity" (dict "podAntiAffinity" (dict $key $terms))) }}
+      {{- end }}
+      {{- include "trefoil.placement" (list . $placed) }}
       topologySpreadConstraints:
         {{- with $server.topologySpreadConstraints }}
         {{- toYaml . | nindent 8 }}
@@ -37,11 +49,6 @@ spec:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector: { matchLabels: { app: trefoil } }
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
-          nodeTaintsPolicy: Honor # Do not count tainted nodes as empty.
           labelSelector: { matchLabels: { app: trefoil } }
         {{- end }}
       containers:
