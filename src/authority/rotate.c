@@ -418,10 +418,15 @@ enum code rotation_init(struct rotation *r, struct err *err)
 
 /* --- the task --- */
 
-static void note_failure(struct rotation *r, const char *what, const struct err *err)
+static bool rotate_or_log(struct rotation *r, struct slots *slots, bool publish, const char *failure)
 {
+	struct err err = { 0 };
+
+	if (rotate_kind(r, slots, publish, &err) == CODE_OK)
+		return true;
 	atomic_fetch_add_explicit(&r->failures, 1, memory_order_relaxed);
-	log_error(what, KV("subsystem_name", "ca_manager"), KV("error", err->text));
+	log_error(failure, KV("subsystem_name", "ca_manager"), KV("error", err.text));
+	return false;
 }
 
 static void check_server_svid(struct rotation *r)
@@ -435,12 +440,11 @@ static void check_server_svid(struct rotation *r)
 static void pass(struct rotation *r)
 {
 	bool publish = rotate_hears_leader(r);
-	struct err err = { 0 };
+	bool x509_ok = rotate_or_log(r, &r->x509, publish, "Unable to rotate X509 CA");
+	bool jwt_ok = rotate_or_log(r, &r->jwt, publish, "Unable to rotate JWT key");
 
-	if (rotate_kind(r, &r->x509, publish, &err) != CODE_OK)
-		note_failure(r, "Unable to rotate X509 CA", &err);
-	if (rotate_kind(r, &r->jwt, publish, &err) != CODE_OK)
-		note_failure(r, "Unable to rotate JWT key", &err);
+	if (x509_ok && jwt_ok && publish) /* without a leader, the step that fails was not tried */
+		atomic_store_explicit(&r->failures, 0, memory_order_relaxed);
 	rotate_tell_members(r);
 }
 

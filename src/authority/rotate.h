@@ -27,7 +27,7 @@ enum code rotation_init(struct rotation *rotation, struct err *err);
  * every 8 h. */
 void rotation_run(struct rotation *rotation);
 
-/* Passes since the start that failed: /live and /ready give up after ten (7.3). Thread-safe. */
+/* The rotations that have failed since the last pass without a failure (7.3). Thread-safe. */
 unsigned rotation_failures(const struct rotation *rotation);
 
 /* What an operator asks for (LocalAuthority), carried out between passes. */

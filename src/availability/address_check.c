@@ -9,6 +9,7 @@
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "kube/pod_remedy.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -150,7 +151,8 @@ static void check_member(struct address_check *check, const struct replica_clust
 	}
 	pthread_mutex_unlock(&check->lock);
 	if (warn)
-		log_warn("Member is up, but its API address is unreachable; check its api_advertise setting",
+		log_warn("Member is up, but its API address is unreachable",
+			 KV("remedy", pod_remedy(REMEDY_NETWORK, "check its api_advertise setting")),
 			 KV("subsystem_name", "raft"), KV("member", member->name), KV("address", member->api_address),
 			 KV("error", watch->why));
 	if (due)

@@ -61,7 +61,7 @@ static void check_cluster(const struct pod *pod, const struct roll *roll, const 
 		return;
 	if (strcmp(roll->cluster.id, cluster->cluster_id) != 0)
 		log_fatal("The ConfigMap and this node's data belong to different clusters; to keep this node's data, "
-			  "clear the ConfigMap's data; otherwise empty this node's data directory",
+			  "clear the ConfigMap's data; otherwise replace this pod's claim",
 			  KV("config_map", config->object), KV("cluster_id", roll->cluster.id),
 			  KV("own_cluster_id", cluster->cluster_id));
 	if (roll->cluster.epoch > cluster->epoch)

@@ -4,6 +4,7 @@
 #include "availability/availability.h"
 #include "base/reason.h"
 #include "base/task.h"
+#include "kube/pod_remedy.h"
 
 #include <stdlib.h>
 #include <unistd.h>
@@ -15,7 +16,8 @@ static void begin(struct message *message)
 {
 	struct pod *pod = LIST_ITEM(message, struct pod, begin);
 
-	if (task_spawn(pod->loop, "sync the ConfigMap", pod_keep, pod) == NULL)
+	if (task_spawn(pod->loop, "sync the ConfigMap", pod_keep, pod) == NULL ||
+	    task_spawn(pod->loop, "follow pod addresses", pod_follow_addresses, pod) == NULL)
 		abort(); /* a start has all tasks to itself */
 }
 
@@ -71,6 +73,7 @@ enum code pod_start(const struct config *config, struct replica_options *options
 	struct err why = { 0 };
 	enum code rc;
 
+	pod_remedies_enable();
 	TRY(open_pod(config, options, &pod, err));
 	options->attended = true;
 	options->joining = &pod->joining;

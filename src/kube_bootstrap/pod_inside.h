@@ -65,6 +65,8 @@ enum code pod_check_siblings(struct pod *pod, const struct roll *roll, int64_t w
 
 void pod_keep(void *pod); /* keep.c: a task, for as long as the loop runs */
 
+void pod_follow_addresses(void *pod); /* addresses.c: likewise */
+
 void pod_admit(void *pod, struct link_request *request); /* admit.c: a replica_rpc_fn */
 
 enum code settle_mark(const char *data_dir, struct err *err); /* the next pod_settle judges what this directory is worth */

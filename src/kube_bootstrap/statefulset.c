@@ -27,7 +27,7 @@ bool statefulset_excludes(const struct statefulset *set, int64_t ordinal)
 	       (ordinal < set->first || ordinal >= set->first + set->replicas);
 }
 
-static enum code get_pod(const struct pod *pod, const char *name, struct kube_asking *asking, struct kube_pod *out)
+enum code statefulset_get_pod(const struct pod *pod, const char *name, struct kube_asking *asking, struct kube_pod *out)
 {
 	struct err ignored = { 0 };
 	struct kube *kube;
@@ -66,7 +66,7 @@ enum pod_state statefulset_pod_state(const struct pod *pod, const char *name, in
 	struct kube_asking asking = { .arena = arena, .deadline_ms = deadline_ms };
 	struct kube_pod found;
 
-	if (get_pod(pod, name, &asking, &found) != CODE_OK)
+	if (statefulset_get_pod(pod, name, &asking, &found) != CODE_OK)
 		return asking.status == 404 ? POD_MISSING : POD_UNKNOWN;
 	if (is_terminating(found.object))
 		return POD_TERMINATING;
@@ -126,7 +126,7 @@ void statefulset_read(struct pod *pod, int64_t deadline_ms, struct statefulset *
 	struct kube_pod self;
 	const char *name;
 
-	if (get_pod(pod, pod->config->cluster.name, &asking, &self) != CODE_OK)
+	if (statefulset_get_pod(pod, pod->config->cluster.name, &asking, &self) != CODE_OK)
 		return;
 	pod->grace_s = count_or(json_get(self.object, "metadata"), "deletionGracePeriodSeconds",
 				count_or(json_get(self.object, "spec"), "terminationGracePeriodSeconds", pod->grace_s));

@@ -10,6 +10,10 @@
 /* The ordinal of the pod `name` in the StatefulSet of the pod `own`; -1 if `name` cannot be a pod of it. */
 int64_t statefulset_ordinal(const char *own, const char *name);
 
+/* `asking` needs only its arena and its deadline. */
+enum code statefulset_get_pod(const struct pod *pod, const char *name, struct kube_asking *asking,
+			      struct kube_pod *out);
+
 enum pod_state {
 	POD_UNKNOWN, /* the request failed */
 	POD_MISSING,

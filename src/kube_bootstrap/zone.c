@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A pod's zone is the label topology.kubernetes.io/zone of the Kubernetes node that runs it. */
+/* Reports the Kubernetes node that runs this pod. The pod's zone is that node's label topology.kubernetes.io/zone. */
 #include "kube_bootstrap/zone.h"
 
 #include "base/clock.h"
@@ -20,14 +20,19 @@ bool pod_find_zone(struct pod *pod, struct replica *replica)
 	struct kube_pod self;
 	struct kube *kube;
 	const char *zone;
+	enum code rc;
 
-	if (config->zone != NULL)
-		return true;
 	if (kube_find(config->kubernetes->kube_config_file, arena, &kube, &err) != CODE_OK)
 		return false;
 	asking.kube = kube;
-	if (kube_get_pod(&asking, pod->roll.namespace, config->name, &self, &err) != CODE_OK ||
-	    (self.node_name[0] != '\0' && kube_get_node(&asking, self.node_name, &node, &err) != CODE_OK)) {
+	rc = kube_get_pod(&asking, pod->roll.namespace, config->name, &self, &err);
+	if (rc == CODE_OK) {
+		autopilot_set_kubernetes_node(replica, self.node_name);
+		if (config->zone != NULL || self.node_name[0] == '\0')
+			return true;
+		rc = kube_get_node(&asking, self.node_name, &node, &err);
+	}
+	if (rc != CODE_OK) {
 		if (asking.status != 403 && asking.status != 404)
 			return false;
 		log_info("The zone of this pod is unknown; allow its service account to get nodes, "
@@ -35,7 +40,7 @@ bool pod_find_zone(struct pod *pod, struct replica *replica)
 			 KV("subsystem_name", "raft"), KV("error", err.text));
 		return true;
 	}
-	if (self.node_name[0] == '\0' || node.labels == NULL)
+	if (node.labels == NULL)
 		return true;
 	zone = kube_text(node.labels, "topology.kubernetes.io/zone");
 	if (zone != NULL)

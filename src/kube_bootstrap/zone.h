@@ -4,7 +4,7 @@
 
 #include "kube_bootstrap/pod_inside.h"
 
-/* Asks the API server for this pod's zone, and gives it to the autopilot. In a task of the pod's loop.
+/* Asks the API server for this pod's node and zone, and gives them to the autopilot. In a task of the pod's loop.
  * False: the API server did not answer, so ask again later. */
 bool pod_find_zone(struct pod *pod, struct replica *replica);
 

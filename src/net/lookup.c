@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A table of names under one lock, which is never held during a lookup. A name stays in the table while it has a
- * thread or a caller, or is remembered. Nothing expires: every connection starts a new lookup, and the last addresses
+ * thread or a caller, or is remembered. Every connection starts a new lookup, and the last addresses
  * only bridge the time until it answers. */
 #include "net/lookup.h"
 
@@ -20,6 +20,7 @@
 enum {
 	REMEMBERED_MAX = 64, /* nine members have 18 names; those of former members are forgotten first */
 	HUNG_MS = 1000,      /* a lookup that is pending for longer is logged */
+	PREFER_MS = 60000,   /* twice the usual lifetime of a record in Kubernetes' DNS */
 };
 
 struct name {
@@ -30,6 +31,8 @@ struct name {
 	int64_t began_ms;
 	int failure; /* getaddrinfo's number for the last lookup that ended */
 	struct addresses *last;
+	struct address preferred;
+	int64_t preferred_until_ms;
 };
 
 struct lookup {
@@ -50,6 +53,19 @@ static struct link names = { &names, &names };
 static struct addresses *copy_of(const struct addresses *all)
 {
 	return all == NULL ? NULL : xmemdup(all, sizeof *all + all->n * sizeof all->list[0]);
+}
+
+static struct addresses *copy_with_preferred(const struct name *name, const struct addresses *all)
+{
+	struct addresses *copy;
+
+	if (clock_mono_ms() >= name->preferred_until_ms)
+		return copy_of(all);
+	copy = xcalloc(1, sizeof *copy + RESOLVE_MAX * sizeof copy->list[0]);
+	copy->list[copy->n++] = name->preferred;
+	for (size_t i = 0; all != NULL && i < all->n && copy->n < RESOLVE_MAX; i++)
+		copy->list[copy->n++] = all->list[i]; /* a dial skips duplicates */
+	return copy;
 }
 
 static struct name *name_of(const char *host)
@@ -132,7 +148,7 @@ static void publish(struct name *name, int status, const struct addresses *found
 			continue;
 		lookup->is_answered = true;
 		lookup->status = status;
-		lookup->found = copy_of(found);
+		lookup->found = status == 0 ? copy_with_preferred(name, found) : NULL;
 		eventfd_write(lookup->fd, 1);
 	}
 	drop_if_unused(name);
@@ -186,6 +202,23 @@ void lookup_remember_address(const char *address)
 	host[colon - address] = '\0';
 	lookup_remember(host);
 	free(host);
+}
+
+void lookup_prefer(const char *host, const char *ip)
+{
+	OWN_STRUCT(addresses) parsed = NULL;
+	int status = 0;
+	bool is_valid = ip != NULL && resolve_at_once(ip, "0", &parsed, &status) && status == 0;
+	struct name *name;
+
+	pthread_mutex_lock(&lock);
+	name = name_of(host);
+	name->is_remembered = true;
+	name->preferred_until_ms = is_valid ? clock_mono_ms() + PREFER_MS : 0;
+	if (is_valid)
+		name->preferred = parsed->list[0];
+	forget_surplus();
+	pthread_mutex_unlock(&lock);
 }
 
 struct lookup *lookup_start(const char *host)
@@ -250,7 +283,7 @@ struct addresses *lookup_last(const struct lookup *lookup)
 	struct addresses *last;
 
 	pthread_mutex_lock(&lock);
-	last = copy_of(lookup->name->last);
+	last = copy_with_preferred(lookup->name, lookup->name->last);
 	pthread_mutex_unlock(&lock);
 	return last;
 }

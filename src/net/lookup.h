@@ -15,6 +15,9 @@
  * prove their identity with a key, because an old address may belong to somebody else. */
 void lookup_remember(const char *host);
 void lookup_remember_address(const char *address); /* HOST:PORT */
+/* Remembers the host. For one minute, its last addresses and its answers begin with `ip`, which comes from a source
+ * that is ahead of DNS. NULL, or a text that is no IP address, removes the preference. */
+void lookup_prefer(const char *host, const char *ip);
 
 /* How long a caller that has the last addresses should wait for newer ones, counted from lookup_began_ms. */
 enum { LOOKUP_GRACE_MS = 250 };

@@ -19,6 +19,13 @@ void autopilot_set_zone(struct replica *r, const char *zone)
 	pthread_mutex_unlock(&r->lock);
 }
 
+void autopilot_set_kubernetes_node(struct replica *r, const char *name)
+{
+	pthread_mutex_lock(&r->lock);
+	snprintf(member_reports_own(r)->kubernetes_node, KUBERNETES_NODE_MAX, "%s", name);
+	pthread_mutex_unlock(&r->lock);
+}
+
 void autopilot_set_refusal(struct replica *r, uint64_t id, const char *reason)
 {
 	struct member_report *member = member_reports_slot(r, id);
@@ -37,6 +44,7 @@ Pb__AutopilotReport *autopilot_report(struct replica *r, struct arena *arena)
 
 	pthread_mutex_lock(&r->lock);
 	out->zone = arena_strdup(arena, member_reports_own(r)->zone);
+	out->kubernetes_node = arena_strdup(arena, member_reports_own(r)->kubernetes_node);
 	pthread_mutex_unlock(&r->lock);
 	out->voters = settings->voters;
 	out->replace_after_ms = settings->replace_after_ms;
@@ -74,6 +82,8 @@ void autopilot_take_report(struct member_report *member, const Pb__AutopilotRepo
 	if (report == NULL)
 		return;
 	snprintf(member->zone, sizeof member->zone, "%s", config_is_zone(report->zone) ? report->zone : "");
+	snprintf(member->kubernetes_node, KUBERNETES_NODE_MAX, "%s",
+		 strlen(report->kubernetes_node) < KUBERNETES_NODE_MAX ? report->kubernetes_node : "");
 	member->autopilot = (struct config_autopilot){ .voters = report->voters,
 						       .replace_after_ms = report->replace_after_ms,
 						       .stable_for_ms = report->stable_for_ms,

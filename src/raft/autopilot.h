@@ -15,6 +15,7 @@ int64_t autopilot_paused_until_ms(struct replica *replica);            /* Unix t
 enum code autopilot_require(struct replica *replica, struct err *err); /* fails without a cluster, or if inactive */
 /* The zone that the platform reports for this node; a configured zone takes precedence. */
 void autopilot_set_zone(struct replica *replica, const char *zone);
+void autopilot_set_kubernetes_node(struct replica *replica, const char *name);
 /* No new automatic change begins until then (Unix time); 0 resumes. From a task, on any member. */
 enum code autopilot_pause(struct replica *replica, int64_t until_ms, int64_t deadline_ms, struct err *err);
 

@@ -25,6 +25,7 @@ static void copy_report(const struct member_report *report, struct arena *arena,
 	to->journal_pending = report->journal_pending;
 	to->x509 = report->x509;
 	to->jwt = report->jwt;
+	to->kubernetes_node = arena_strdup(arena, report->kubernetes_node);
 	to->refusal = arena_strdup(arena, report->refusal);
 	if (report->has_autopilot)
 		to->autopilot = arena_memdup(arena, &report->autopilot, sizeof report->autopilot);
@@ -89,6 +90,7 @@ static struct replica_member describe_member(const struct replica *r, const Pb__
 		.state = STATE_REMOVED,
 		.why = "",
 		.refusal = "",
+		.kubernetes_node = "",
 		.lacks_autopilot = !row->removed && (row->features & FEATURE_THIRD) == 0,
 		.features = admission_features(r, row),
 	};

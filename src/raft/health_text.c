@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "raft/health_text.h"
 
+#include "kube/pod_remedy.h"
 #include "raft/membership/membership.h"
 
 #include <inttypes.h>
@@ -103,7 +104,22 @@ const char *health_link_text(const struct link_health *link, const char *name, c
 
 const char *health_remedy(enum health_problem problem)
 {
-	return problems[problem].remedy;
+	const char *usual = problems[problem].remedy;
+
+	if (problem == HEALTH_UNREACHABLE)
+		return pod_remedy(REMEDY_UNREACHABLE, usual);
+	if (problem == HEALTH_NOT_FOLLOWING || problem == HEALTH_LINK_DOWN)
+		return pod_remedy(REMEDY_NETWORK, usual);
+	return problem == HEALTH_LAGGING ? pod_remedy(REMEDY_LAGGING, usual) : usual;
+}
+
+const char *health_advise_removal(const struct membership_state *state, uint64_t member, uint64_t reader,
+				  const char *remedy, struct arena *arena)
+{
+	const char *usual = membership_advise_removal(state, member, reader, remedy, arena);
+	const char *for_pod = pod_remedy(REMEDY_LOST_MEMBER, NULL);
+
+	return usual == remedy || for_pod == NULL ? usual : arena_printf(arena, "%s %s", remedy, for_pod);
 }
 
 const char *health_member_remedy(const struct replica_cluster *cluster, const struct replica_member *member,
@@ -113,6 +129,5 @@ const char *health_member_remedy(const struct replica_cluster *cluster, const st
 
 	if (problem != HEALTH_UNREACHABLE && problem != HEALTH_DISK_STALLED)
 		return health_remedy(problem);
-	return membership_advise_removal(cluster->membership, member->id, cluster->self->id, health_remedy(problem),
-					 arena);
+	return health_advise_removal(cluster->membership, member->id, cluster->self->id, health_remedy(problem), arena);
 }

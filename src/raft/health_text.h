@@ -15,6 +15,9 @@ const char *health_member_text(const struct health *health, unsigned i, const ch
 const char *health_link_text(const struct link_health *link, const char *name, const char *other_name,
 			     struct arena *arena);
 const char *health_remedy(enum health_problem problem); /* it never changes the cluster */
+/* membership_advise_removal, except that a pod leaves the cluster through the replacement of its claim. */
+const char *health_advise_removal(const struct membership_state *state, uint64_t member, uint64_t reader,
+				  const char *remedy, struct arena *arena);
 /* The remedy for the member's problem. It also names the member's removal, if the leader would accept that. */
 const char *health_member_remedy(const struct replica_cluster *cluster, const struct replica_member *member,
 				 struct arena *arena);

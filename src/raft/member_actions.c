@@ -2,7 +2,9 @@
 #include "raft/member_actions.h"
 
 #include "base/fault.h"
+#include "kube/pod_remedy.h"
 #include "raft/autopilot.h"
+#include "raft/health_text.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
@@ -176,10 +178,11 @@ static void warn_second_member(struct replica *r, const struct member_state *lea
 
 	if (!peers_is_up(r, learner->id, &link))
 		reason = link.why[0] != '\0' ? link.why : "not connected yet";
-	log_warn("Cannot add the second member yet; check that its cluster { advertise } is correct and that "
-		 "its peer port is open",
-		 KV("subsystem_name", "raft"), KV("member", learner->name),
-		 KV("address", member_table_get(r, learner->id)->address), KV("error", reason));
+	log_warn("Cannot add the second member yet", KV("subsystem_name", "raft"), KV("member", learner->name),
+		 KV("address", member_table_get(r, learner->id)->address), KV("error", reason),
+		 KV("remedy",
+		    pod_remedy(REMEDY_NETWORK,
+			       "check that its cluster { advertise } is correct and that its peer port is open")));
 }
 
 static void warn_learner(const struct membership_state *state, const struct member_state *learner, unsigned failed,
@@ -191,11 +194,10 @@ static void warn_learner(const struct membership_state *state, const struct memb
 		log_warn("A learner is waiting for promotion", KV("subsystem_name", "raft"),
 			 KV("member", learner->name), KV("reason", reason));
 	else
-		log_warn(
-			"A learner is waiting for promotion because a voter is unreachable or cannot replicate",
-			KV("subsystem_name", "raft"), KV("member", learner->name), KV("voter", voter->name),
-			KV("remedy", membership_advise_removal(state, voter->id, state->leader->id,
-							       arena_printf(arena, "Repair %s.", voter->name), arena)));
+		log_warn("A learner is waiting for promotion because a voter is unreachable or cannot replicate",
+			 KV("subsystem_name", "raft"), KV("member", learner->name), KV("voter", voter->name),
+			 KV("remedy", health_advise_removal(state, voter->id, state->leader->id,
+							    arena_printf(arena, "Repair %s.", voter->name), arena)));
 }
 
 /* Logs once for each set of failed voters. */

@@ -87,6 +87,7 @@ static Pb__Signing *encode_signing(const struct replica_signing *from, Pb__Signi
 	pb__signing__init(out);
 	out->signs = from->signs;
 	out->waits_s = from->waits_s;
+	out->rotation_fails = from->rotation_fails;
 	return from->settled ? out : NULL;
 }
 
@@ -203,7 +204,7 @@ static struct replica_signing decode_signing(const Pb__Signing *from)
 {
 	if (from == NULL)
 		return (struct replica_signing){ 0 };
-	return (struct replica_signing){ true, from->signs, from->waits_s };
+	return (struct replica_signing){ true, from->signs, from->waits_s, from->rotation_fails };
 }
 
 static void take_health(const struct replica *r, struct member_report *report, const Pb__AboutAnswer *body,

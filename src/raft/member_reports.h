@@ -7,7 +7,7 @@
 #include "raft/membership/membership.h"
 #include "raft/peer_rpc.h"
 
-enum { REFUSAL_MAX = 256 };
+enum { REFUSAL_MAX = 256, KUBERNETES_NODE_MAX = 254 };
 
 /* All that this node knows about a member beyond its row: its last report, and this node's measurements. */
 struct member_report {
@@ -34,6 +34,7 @@ struct member_report {
 	bool has_autopilot; /* it has reported the next two fields */
 	char zone[CONFIG_ZONE_MAX + 1];
 	struct config_autopilot autopilot;
+	char kubernetes_node[KUBERNETES_NODE_MAX];
 	char refusal[REFUSAL_MAX]; /* why the leader has not promoted it */
 
 	struct member_progress { /* the leader's task uses this without the lock, and resets it in each term */

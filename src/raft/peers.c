@@ -6,6 +6,7 @@
 #include "base/fault.h"
 #include "base/file_later.h"
 #include "base/rand.h"
+#include "kube/pod_remedy.h"
 #include "raft/admission.h"
 #include "raft/batches.h"
 #include "raft/departure.h"
@@ -79,9 +80,11 @@ void peers_warn_if_unreached(struct replica *r)
 {
 	if (!replica_warning_is_due(&r->peers->unreached_warning_ms, UNREACHED_MS) || peers_reach_this_node(r))
 		return;
-	log_warn("This node has joined, but no member has connected to it yet; check that cluster { advertise } is "
-		 "correct and that the peer port is open",
-		 KV("subsystem_name", "raft"), KV("address", r->cluster->advertise));
+	log_warn(
+		"This node has joined, but no member has connected to it yet", KV("subsystem_name", "raft"),
+		KV("address", r->cluster->advertise),
+		KV("remedy", pod_remedy(REMEDY_NETWORK,
+					"check that cluster { advertise } is correct and that the peer port is open")));
 }
 
 /* Adds the member, without features, if it is not listed. */

@@ -5,6 +5,7 @@
 
 #include "base/cond.h"
 #include "base/reason.h"
+#include "kube/pod_remedy.h"
 #include "raft/batches.h"
 #include "raft/capacity.h"
 #include "raft/checkpoints.h"
@@ -107,15 +108,18 @@ __attribute__((noreturn)) static void on_fatal(void *ctx __attribute__((unused))
 
 __attribute__((noreturn)) static void on_diverged(void *ctx, uint64_t leader, uint64_t index, uint64_t commit)
 {
-	log_fatal("The cluster has lost acknowledged changes that this node still has; exiting",
-		  KV("subsystem_name", "raft"), KV("leader", member_table_name(ctx, leader)),
-		  KV_NUM("conflict_index", (int64_t)index), KV_NUM("commit_index", (int64_t)commit),
-		  KV("cause", "another member was restored from an older copy of its data directory, "
-			      "and helped to elect a leader while this node was unreachable"),
-		  KV("remedy", "back up this node's data_dir. To keep the cluster's current state, run "
-			       "`cluster remove` for this node and join it again with an empty data_dir. To keep this "
-			       "node's state instead, stop all servers, run `cluster recover` here and join the others "
-			       "again"));
+	log_fatal(
+		"The cluster has lost acknowledged changes that this node still has; exiting",
+		KV("subsystem_name", "raft"), KV("leader", member_table_name(ctx, leader)),
+		KV_NUM("conflict_index", (int64_t)index), KV_NUM("commit_index", (int64_t)commit),
+		KV("cause", "another member was restored from an older copy of its data directory, "
+			    "and helped to elect a leader while this node was unreachable"),
+		KV("remedy",
+		   pod_remedy(REMEDY_DIVERGED,
+			      "back up this node's data_dir. To keep the cluster's current state, run "
+			      "`cluster remove` for this node and join it again with an empty data_dir. To keep this "
+			      "node's state instead, stop all servers, run `cluster recover` here and join the others "
+			      "again")));
 }
 
 static const struct core_io core_callbacks = {

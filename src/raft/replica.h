@@ -123,10 +123,11 @@ struct replica_view {
 void replica_view(struct replica *replica, struct replica_view *out); /* cheap: for each call, each probe */
 bool replica_is_removed(const struct replica *replica); /* replica_view.removed, without taking a lock */
 
-struct replica_signing { /* of the authorities of a kind (V8) */
-	bool settled;    /* the member has set them up since it started */
-	bool signs;      /* it has one that may be used, with its key */
-	int64_t waits_s; /* one that may not be used yet is published, and was issued then; Unix seconds, 0: none */
+struct replica_signing {     /* of the authorities of a kind (V8) */
+	bool settled;        /* the member has set them up since it started */
+	bool signs;          /* it has one that may be used, with its key */
+	int64_t waits_s;     /* one that may not be used yet is published, and was issued then; Unix seconds, 0: none */
+	bool rotation_fails; /* repeatedly, for either kind */
 };
 
 /* The view of the cluster, from which status, metrics, remedies and membership decisions are all derived. */
@@ -167,6 +168,7 @@ struct replica_member {
 	const struct config_autopilot *autopilot; /* its settings; NULL: unknown */
 	bool lacks_autopilot;                     /* its release has none, which keeps the autopilot inactive */
 	const char *refusal;                      /* why the leader has not promoted it; "": no reason is known */
+	const char *kubernetes_node;              /* "": unknown, or it is not a pod */
 };
 struct replica_cluster {
 	const char *cluster_id, *name; /* name: this node's */

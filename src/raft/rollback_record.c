@@ -7,6 +7,7 @@
 #include "raft/rollback_record.h"
 
 #include "base/file_later.h"
+#include "kube/pod_remedy.h"
 #include "raft/replica_inside.h"
 
 #include <errno.h>
@@ -59,10 +60,11 @@ enum code rollback_record_read(const struct replica *r, struct watermark *own, s
 	fclose(file);
 	if (at == NULL || !take_number(&at, ' ', &epoch) || !take_number(&at, ' ', &found.index) ||
 	    !take_number(&at, ' ', &found.term) || !take_number(&at, '\n', &found.active_term))
-		return err_set(err, CODE_DATA_LOSS,
-			       "\"%s\", which records a rollback of this data directory, is damaged: "
-			       "run `cluster remove` for this node, and rejoin it with an empty data directory",
-			       path);
+		return err_set(
+			err, CODE_DATA_LOSS, "\"%s\", which records a rollback of this data directory, is damaged: %s",
+			path,
+			pod_remedy(REMEDY_DAMAGED,
+				   "run `cluster remove` for this node, and rejoin it with an empty data directory"));
 	if (epoch == r->record.epoch)
 		*own = found;
 	return CODE_OK;

@@ -10,6 +10,7 @@
 #include "base/fault.h"
 #include "base/offload.h"
 #include "base/task.h"
+#include "kube/pod_remedy.h"
 #include "server/server.h"
 
 #include <inttypes.h>
@@ -217,8 +218,10 @@ void agent_census_report(struct agent_census census, struct arena *arena, Pb__Cl
 {
 	struct cluster_problem problem = {
 		.code = "agents_missing",
-		.remedy = "`" NAME " agent list -output table` shows the agents. On their machines, run `" NAME
-			  "-agent status`, and check that server_address leads to a current member.",
+		.remedy =
+			pod_remedy(REMEDY_AGENTS,
+				   "`" NAME " agent list -output table` shows the agents. On their machines, run `" NAME
+				   "-agent status`, and check that server_address leads to a current member."),
 		.degrades = census.missing > 0 && 10 * census.missing >= 9 * census.expected,
 	};
 

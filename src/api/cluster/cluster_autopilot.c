@@ -6,7 +6,9 @@
 #include "api/cluster/cluster_problems.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
+#include "kube/pod_remedy.h"
 #include "raft/autopilot.h"
+#include "raft/health_text.h"
 #include "raft/membership/membership.h"
 #include "server/server.h"
 
@@ -35,7 +37,7 @@ static void add_waiting_learner(struct call *call, const struct replica_cluster 
 	}
 	remedy = arena_printf(call->arena, "Check the process, log, disk and network of %s.", culprit->name);
 	if (!member_replicates(culprit))
-		remedy = membership_advise_removal(state, culprit->id, cluster->self->id, remedy, call->arena);
+		remedy = health_advise_removal(state, culprit->id, cluster->self->id, remedy, call->arena);
 	if (failed != 0 && status->replace_after_s != 0)
 		remedy = arena_printf(call->arena, "The autopilot replaces %s after %s.\n%s", culprit->name,
 				      duration(call, status->replace_after_s * 1000), remedy);
@@ -62,9 +64,10 @@ static void add_zone_majority(struct call *call, const struct replica_cluster *c
 						     "zone %s holds %u of %u voters, "
 						     "so the cluster loses its quorum if that zone fails",
 						     zone, in_zone, cluster->voters),
-				.remedy = cluster_write_remedy(call->arena, status,
-							       "Use at least three zones: add a member with `" NAME
-							       " cluster token -spare`.") });
+				.remedy = cluster_write_remedy(
+					call->arena, status,
+					pod_remedy(REMEDY_ZONES, "Use at least three zones: add a member with `" NAME
+								 " cluster token -spare`.")) });
 		return;
 	}
 }
@@ -105,7 +108,9 @@ static void add_settings(struct call *call, Pb__ClusterStatus *status, const str
 			.other_member = reference->name,
 			.text = arena_printf(call->arena, "the autopilot settings of %s differ from those of %s: %s",
 					     member->name, reference->name, what),
-			.remedy = "The leader's settings apply. Use the same autopilot {} block on every member." });
+			.remedy = pod_remedy(
+				REMEDY_ROLLOUT,
+				"The leader's settings apply. Use the same autopilot {} block on every member.") });
 }
 
 static void add_inactive(struct call *call, Pb__ClusterStatus *status, const struct replica_member *member)

@@ -4,6 +4,7 @@
 #include "api/cluster/strays.h"
 #include "base/clock.h"
 #include "base/sort.h"
+#include "kube/pod_remedy.h"
 #include "proto/pb.h"
 #include "raft/health_text.h"
 
@@ -177,16 +178,19 @@ static void check_member(const struct findings *findings)
 		return;
 	if (member->api_unreachable[0] != '\0')
 		add(findings, ADVICE, "api_unreachable",
-		    "Check the member's api_advertise setting and the firewall rules for that port.",
+		    pod_remedy(REMEDY_NETWORK,
+			       "Check the member's api_advertise setting and the firewall rules for that port."),
 		    "%s is up, but this node cannot reach its API address %s (%s)", member->name, member->api_address,
 		    member->api_unreachable);
 	check_ca(findings);
 	if (member->disk_free_mb > 0 && member->disk_free_mb < DISK_LOW_MB)
 		add(findings, member->disk_free_mb < DISK_FULL_MB ? DEGRADES : ADVICE, "disk_low",
-		    "Free up space on the volume that holds its data_dir, or enlarge the volume.",
+		    pod_remedy(REMEDY_DISK,
+			       "Free up space on the volume that holds its data_dir, or enlarge the volume."),
 		    "%s has only %" PRIu64 " MiB of free disk space", member->name, member->disk_free_mb);
 	if (member->holds_back)
-		add(findings, ADVICE, "old_version", "Upgrade the member. Newer features are unavailable until then.",
+		add(findings, ADVICE, "old_version",
+		    pod_remedy(REMEDY_ROLLOUT, "Upgrade the member. Newer features are unavailable until then."),
 		    "%s (version %s) does not support all features of the other members", member->name,
 		    member->version);
 	if (llabs(ahead_ms) > CLOCK_MS)
@@ -217,14 +221,18 @@ static const char *no_quorum_remedy(const Pb__ClusterStatus *status)
 	for (size_t i = 0; i < status->n_members; i++)
 		answering += status->members[i]->voter && is_reachable(status->members[i]);
 	if (status->cut_off)
-		return "This node is cut off from a cluster that has a leader. Check its network, its advertise "
-		       "address and the MTU. Do not recover it: that would create a second cluster.";
+		return pod_remedy(
+			REMEDY_CUT_OFF,
+			"This node is cut off from a cluster that has a leader. Check its network, its advertise "
+			"address and the MTU. Do not recover it: that would create a second cluster.");
 	if (answering > status->voters / 2)
 		return "A majority of the voters answers, so no recovery is needed. Repair their problems and the "
 		       "network between them, or wait for the election to end.";
-	return "Start the voters that are down. If they are running, repair the network between them and this node. "
-	       "Only if they are permanently lost, run `" NAME
-	       " cluster recover` (docs/incidents/disaster-recovery.md).";
+	return pod_remedy(
+		REMEDY_NO_QUORUM,
+		"Start the voters that are down. If they are running, repair the network between them and this node. "
+		"Only if they are permanently lost, run `" NAME
+		" cluster recover` (docs/incidents/disaster-recovery.md).");
 }
 
 /* This problem comes first, because a small screen shows only the first problems. */
@@ -264,7 +272,8 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_r
 	if (!status->quorum)
 		add_no_quorum(&findings);
 	if (status->differs[0] != '\0')
-		add(&findings, DEGRADES, "state_differs", cluster_write_remedy(arena, status, divergence_remedy), "%s",
+		add(&findings, DEGRADES, "state_differs",
+		    cluster_write_remedy(arena, status, pod_remedy(REMEDY_TIE, divergence_remedy)), "%s",
 		    status->differs);
 	for (size_t i = 0; i < status->n_members; i++) {
 		findings.member = status->members[i];
@@ -274,10 +283,13 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_r
 	findings.member = NULL;
 	if (status->voters == 2)
 		add(&findings, ADVICE, "two_voters",
-		    cluster_write_remedy(arena, status, "Add a third member: run `" NAME " cluster token`."),
+		    cluster_write_remedy(
+			    arena, status,
+			    pod_remedy(REMEDY_VOTERS, "Add a third member: run `" NAME " cluster token`.")),
 		    "a cluster of two voters cannot survive a failure");
 	if (has_mixed_versions(status))
-		add(&findings, ADVICE, "mixed_versions", "Finish the upgrade (docs/operate/upgrade.md).",
+		add(&findings, ADVICE, "mixed_versions",
+		    pod_remedy(REMEDY_ROLLOUT, "Finish the upgrade (docs/operate/upgrade.md)."),
 		    "the members run different versions");
 	strays_add_problems(arena, status);
 	if (!status->quorum)

@@ -5,6 +5,7 @@
 
 #include "api/cluster/cluster_problems.h"
 #include "base/string_list.h"
+#include "kube/pod_remedy.h"
 #include "server/compared_settings.h"
 #include "server/settings_report.h"
 #include "store/shared_settings.h"
@@ -41,8 +42,10 @@ static void add_progress(const struct survey *survey, const char *name, const Pb
 		problem.text =
 			arena_printf(arena, "the configuration file of %s overrides the shared settings: %s", name,
 				     strings_join(arena, progress->overridden, progress->n_overridden, ", "));
-		problem.remedy = "To use the shared values, delete these settings from the file, and run `" NAME
-				 " restart` on that node.";
+		problem.remedy =
+			pod_remedy(REMEDY_OVERRIDDEN,
+				   "To use the shared values, delete these settings from the file, and run `" NAME
+				   " restart` on that node.");
 	}
 	if (problem.code != NULL)
 		cluster_add_problem(arena, survey->status, &problem);
@@ -84,10 +87,11 @@ static void add_differences(const struct survey *survey, const struct peer *peer
 		return;
 	problem.text = arena_printf(arena, "the settings of %s differ from those of %s: %s", problem.member,
 				    problem.other_member, keys);
-	problem.remedy = cluster_write_remedy(arena, survey->status,
-					      "Give the nodes the same files. Or run `" NAME
-					      " settings import` on the node whose configuration is "
-					      "right, which shares it. `" NAME " doctor` shows the values.");
+	problem.remedy = cluster_write_remedy(
+		arena, survey->status,
+		pod_remedy(REMEDY_ROLLOUT, "Give the nodes the same files. Or run `" NAME
+					   " settings import` on the node whose configuration is "
+					   "right, which shares it. `" NAME " doctor` shows the values."));
 	cluster_add_problem(arena, survey->status, &problem);
 }
 

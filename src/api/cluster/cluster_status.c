@@ -8,6 +8,7 @@
 #include "api/cluster/cluster_autopilot.h"
 #include "api/cluster/cluster_backups.h"
 #include "api/cluster/cluster_cas.h"
+#include "api/cluster/cluster_placement.h"
 #include "api/cluster/cluster_settings.h"
 #include "api/cluster/cluster_upstream.h"
 #include "api/cluster/strays.h"
@@ -118,6 +119,7 @@ Pb__ClusterMember *cluster_describe_member(struct call *call, const struct repli
 	out->slow = from->slow;
 	out->voter = from->voter;
 	out->zone = from->zone;
+	out->kubernetes_node = from->kubernetes_node;
 	out->peer_address = from->address;
 	out->api_address = from->api_address;
 	out->version = from->software;
@@ -276,6 +278,8 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	view_close(TAKE(view));
 	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
 	add_health_problems(call->arena, &cluster, out);
+	if (call->server->config->cluster.kubernetes != NULL)
+		cluster_add_placement(call->arena, &cluster, out);
 	cluster_add_autopilot_problems(call, &cluster, out);
 	TRY(cluster_add_settings_problems(call, out));
 	out->backups = backup_overview_collect(call->server, &cluster, call->arena);

@@ -170,8 +170,11 @@ static bool put_health(struct pages *pages, struct buf *out, bool *stuck)
 	rc = check_signing(pages, &err);
 	well &= put_check(out, "server.ca", "sign_x509_svid_err", rc, &err);
 	rc = check_rotation(pages, &err);
-	well &= put_check(out, "server.ca.rotator", "rotation_err", rc, &err);
-	if (!has_no_cluster(pages->server->availability))
+	put_check(out, "server.ca.rotator", "rotation_err", rc, &err);
+	/* An upstream CA's outage affects all members, so those that can sign stay ready. `status` warns. */
+	if (has_no_cluster(pages->server->availability))
+		well &= rc == CODE_OK;
+	else
 		put_raft(pages, out);
 	put_service(pages, out);
 	put_plugins(out);

@@ -99,6 +99,20 @@ static void print_reattestable(const struct page *page)
 		      "%" PRIu64 " %s (those that renew by re-attesting)%s", n, n == 1 ? "agent" : "agents", expiry);
 }
 
+static void print_voters(const struct page *page)
+{
+	const Pb__ClusterStatus *status = page->status;
+	uint32_t pods = status->survives,
+		 nodes = status->kubernetes != NULL ? status->kubernetes->survives_nodes : pods;
+	const char *limit = "";
+
+	if (nodes < pods)
+		limit = arena_printf(page->arena, " pod failure%s, but %" PRIu32 " Kubernetes node failure%s",
+				     pods == 1 ? "" : "s", nodes, nodes == 1 ? "" : "s");
+	field(page, "Voters", nodes == 0 && status->voters > 1 ? STYLE_WARNING : STYLE_PLAIN,
+	      "%" PRIu32 " (survives %" PRIu32 "%s)", status->voters, pods, limit);
+}
+
 static void print_cluster(const struct page *page)
 {
 	const Pb__ClusterStatus *status = page->status;
@@ -118,8 +132,7 @@ static void print_cluster(const struct page *page)
 		field(page, "Term", STYLE_PLAIN, "%" PRIu64, status->term);
 		field(page, "Quorum", quorum_style, "%s", status->quorum ? "yes" : "no");
 	}
-	field(page, "Voters", status->survives == 0 && status->voters > 1 ? STYLE_WARNING : STYLE_PLAIN,
-	      "%" PRIu32 " (survives %" PRIu32 ")", status->voters, status->survives);
+	print_voters(page);
 	if (spares > 0 || !page->is_terminal)
 		field(page, "Spares", STYLE_PLAIN, "%zu", spares);
 	if (is_full) {

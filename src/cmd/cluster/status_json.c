@@ -14,19 +14,20 @@ static void put_member(struct buf *out, const Pb__ClusterMember *m)
 {
 	char time[GO_TIME_MAX];
 
-	json_write_object(
-		out, J_NUM("id", m->id), J_STR("name", m->name), J_STR("role", m->role), J_BOOL("voter", m->voter),
-		J_STR("state", m->state), J_STR("peer_address", m->peer_address), J_STR("api_address", m->api_address),
-		J_NUM("applied", m->applied), J_NUM("lag", m->lag), J_NUM("last_contact_ms", m->last_contact_ms),
-		J_STR("version", m->version), J_STR("x509_authority", m->x509_authority),
-		J_STR("x509_ca_expires_at", time_or_empty(m->x509_ca_expires_at, time)),
-		J_NUM("disk_free_mb", m->disk_free_mb), J_STR("peer_key", m->peer_key),
-		J_STR("former_peer_key", m->former_peer_key), J_NUM("clock_ahead_ms", m->clock_ahead_ms),
-		J_BOOL("healthy", member_state_of(m) == STATE_UP && !m->slow), J_NUM("lag_ms", m->lag_ms),
-		J_NUM("disk_wait_ms", m->disk_wait_ms), J_NUM("apply_wait_ms", m->apply_wait_ms),
-		J_NUM("sign_wait_ms", m->sign_wait_ms), J_OPT("out_of_service", m->out_of_service),
-		J_OPT("zone", m->zone), J_OPT("why", m->why), J_OPT("asked", m->asked),
-		J_OPT("api_unreachable", m->api_unreachable), J_IF(m->holds_back, J_BOOL("holds_back", true)));
+	json_write_object(out, J_NUM("id", m->id), J_STR("name", m->name), J_STR("role", m->role),
+			  J_BOOL("voter", m->voter), J_STR("state", m->state), J_STR("peer_address", m->peer_address),
+			  J_STR("api_address", m->api_address), J_NUM("applied", m->applied), J_NUM("lag", m->lag),
+			  J_NUM("last_contact_ms", m->last_contact_ms), J_STR("version", m->version),
+			  J_STR("x509_authority", m->x509_authority),
+			  J_STR("x509_ca_expires_at", time_or_empty(m->x509_ca_expires_at, time)),
+			  J_NUM("disk_free_mb", m->disk_free_mb), J_STR("peer_key", m->peer_key),
+			  J_STR("former_peer_key", m->former_peer_key), J_NUM("clock_ahead_ms", m->clock_ahead_ms),
+			  J_BOOL("healthy", member_state_of(m) == STATE_UP && !m->slow), J_NUM("lag_ms", m->lag_ms),
+			  J_NUM("disk_wait_ms", m->disk_wait_ms), J_NUM("apply_wait_ms", m->apply_wait_ms),
+			  J_NUM("sign_wait_ms", m->sign_wait_ms), J_OPT("out_of_service", m->out_of_service),
+			  J_OPT("zone", m->zone), J_OPT("kubernetes_node", m->kubernetes_node), J_OPT("why", m->why),
+			  J_OPT("asked", m->asked), J_OPT("api_unreachable", m->api_unreachable),
+			  J_IF(m->holds_back, J_BOOL("holds_back", true)));
 }
 
 static void put_orphan(struct buf *out, const Pb__StrayAuthority *orphan)
@@ -119,6 +120,8 @@ static void put_cluster(struct buf *out, const Pb__ClusterStatus *status)
 		   J_ARRAY("members", J_FROM(&members)), J_OPT("differs", status->differs),
 		   J_IF(waiting.len > 0, J_ARRAY("waiting_authorities", J_FROM(&waiting))),
 		   J_IF(orphans.len > 0, J_ARRAY("stray_authorities", J_FROM(&orphans))));
+	if (status->kubernetes != NULL)
+		json_write(out, J_NUM("survives_nodes", status->kubernetes->survives_nodes));
 }
 
 void status_report_put_json_members(struct buf *out, const struct status_report *report)

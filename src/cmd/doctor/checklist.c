@@ -8,6 +8,7 @@
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "base/string_list.h"
+#include "kube/pod_remedy.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -85,10 +86,11 @@ static void check_voters(struct assessment *a)
 	if (status->n_members == 0)
 		WARN(a, "Turn it into a cluster of three nodes.", "a single server cannot survive a failure");
 	else if (status->voters == 1)
-		WARN(a, "Add two members: run `" NAME " cluster token`.", "one voter cannot survive a failure");
+		WARN(a, pod_remedy(REMEDY_VOTERS, "Add two members: run `" NAME " cluster token`."),
+		     "one voter cannot survive a failure");
 	else if (status->voters > 2 && status->voters % 2 == 0)
-		WARN(a, "Add a voter, or make one a spare.", "%u voters survive no more failures than %u",
-		     status->voters, status->voters - 1);
+		WARN(a, pod_remedy(REMEDY_VOTERS, "Add a voter, or make one a spare."),
+		     "%u voters survive no more failures than %u", status->voters, status->voters - 1);
 }
 
 static void check_failure_domains(struct assessment *a)
@@ -149,8 +151,9 @@ static void check_setting(struct assessment *a, const Pb__NodeSetting *own)
 	}
 	if (strcmp(usual, own->value) != 0)
 		WARN(a,
-		     "Delete the setting from the nodes' files, restart them, and share it with `" NAME
-		     " settings set`.",
+		     pod_remedy(REMEDY_ROLLOUT,
+				"Delete the setting from the nodes' files, restart them, and share it with `" NAME
+				" settings set`."),
 		     "%s is %s, but %s on %s", own->key, setting_text(own->value), setting_text(usual), on);
 }
 
@@ -171,7 +174,7 @@ static void check_resources(struct assessment *a, const Pb__NodeFacts *facts)
 	size_t i = 0;
 
 	if (facts->open_files_max != 0 && facts->open_files_max < facts->agents + LIMIT_FILES_KEPT)
-		WARN(a, "Raise LimitNOFILE in the systemd unit.",
+		WARN(a, pod_remedy(REMEDY_OPEN_FILES, "Raise LimitNOFILE in the systemd unit."),
 		     "the limit of %" PRIu64 " open files is too low for %" PRIu64 " agents", facts->open_files_max,
 		     facts->agents);
 	while (i < sizeof sizes / sizeof *sizes && facts->agents < sizes[i].agents)
@@ -179,10 +182,11 @@ static void check_resources(struct assessment *a, const Pb__NodeFacts *facts)
 	if (i == sizeof sizes / sizeof *sizes)
 		return;
 	if (facts->cores != 0 && facts->cores < sizes[i].cores)
-		WARN(a, "Give the node more cores.", "%" PRIu64 " agents need about %" PRIu64 " cores, not %u",
-		     facts->agents, sizes[i].cores, facts->cores);
+		WARN(a, pod_remedy(REMEDY_RESOURCES, "Give the node more cores."),
+		     "%" PRIu64 " agents need about %" PRIu64 " cores, not %u", facts->agents, sizes[i].cores,
+		     facts->cores);
 	if (disk_facts(a, facts) != NULL && facts->disk->memory_bytes >> 20 < sizes[i].memory_mb * 2 / 3)
-		WARN(a, "Give the node more memory.",
+		WARN(a, pod_remedy(REMEDY_RESOURCES, "Give the node more memory."),
 		     "%" PRIu64 " agents need about %" PRIu64 " MiB of memory, not %" PRIu64 " MiB", facts->agents,
 		     sizes[i].memory_mb, facts->disk->memory_bytes >> 20);
 }
@@ -219,7 +223,7 @@ static void check_upstream(struct assessment *a, const Pb__NodeFacts *facts)
 			remedy = "Give this node the other members' upstream CA (docs/operate/settings.md), and rotate "
 				 "the CAs.";
 	if (facts->upstream_authority[0] == '\0')
-		WARN(a, remedy,
+		WARN(a, pod_remedy(REMEDY_UPSTREAM, remedy),
 		     "there is no upstream CA, so a copy of the trust bundle, or a backup, is outdated within %s",
 		     duration(a, facts->ca_ttl_s));
 }
@@ -261,7 +265,9 @@ static void check_lifetimes(struct assessment *a, const Pb__NodeFacts *facts)
 static void check_key_encryption(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (facts->keys_unencrypted)
-		WARN(a, "Set encryption_key_credential in KeyManager \"disk\", or use an HSM.",
+		WARN(a,
+		     pod_remedy(REMEDY_KEY_ENCRYPTION,
+				"Set encryption_key_credential in KeyManager \"disk\", or use an HSM."),
 		     "the private CA keys are stored unencrypted");
 }
 
@@ -283,9 +289,10 @@ static void check_signer_permissions(struct assessment *a, const Pb__NodeFacts *
 static void check_audit_log(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (!facts->audit_log)
-		WARN(a, "Run `" NAME " settings set server.audit_log_enabled=true`.", "the audit log is off");
+		WARN(a, pod_remedy(REMEDY_AUDIT_LOG, "Run `" NAME " settings set server.audit_log_enabled=true`."),
+		     "the audit log is off");
 	else if (!facts->audit_log_chain)
-		WARN(a, "Run `" NAME " settings set server.audit_log_chain=true`.",
+		WARN(a, pod_remedy(REMEDY_AUDIT_LOG, "Run `" NAME " settings set server.audit_log_chain=true`."),
 		     "changes to the audit log cannot be detected");
 }
 
@@ -311,20 +318,21 @@ static void check_plugin_checksums(struct assessment *a, const Pb__NodeFacts *fa
 static void check_backups(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (facts->n_backups == 0 && !is_signer(a, a->member))
-		WARN(a, "Turn them on with `" NAME " snapshot schedule`.", "no backups are scheduled");
+		WARN(a, pod_remedy(REMEDY_BACKUPS, "Turn them on with `" NAME " snapshot schedule`."),
+		     "no backups are scheduled");
 }
 
 static void check_backup_location(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (facts->n_backups > 0 && disk_facts(a, facts) != NULL &&
 	    facts->disk->n_backups_on_data_disk >= facts->n_backups)
-		WARN(a, "Schedule backups to S3, or to a mount of another machine.",
+		WARN(a, pod_remedy(REMEDY_BACKUPS, "Schedule backups to S3, or to a mount of another machine."),
 		     "all backups are on the same file system as data_dir");
 }
 
 static void check_metrics(struct assessment *a, const Pb__NodeFacts *facts)
 {
-	static const char scrape[] = "Add the node to Prometheus, and check the firewall.";
+	const char *scrape = pod_remedy(REMEDY_SCRAPE, "Add the node to Prometheus, and check the firewall.");
 
 	if (facts->statsd)
 		return;
@@ -344,8 +352,8 @@ const struct checklist_item checklist[] = {
 	{ "reports", "Every member reports its settings", "incidents/troubleshooting.md#create-a-support-bundle",
 	  .check_cluster = check_reports },
 	{ "voters", "The cluster has three or five voters", "deploy/cluster.md", "two_voters", check_voters },
-	{ "failure-domains", "No address or zone has too many voters", "operate/autopilot.md", "zone_majority",
-	  check_failure_domains },
+	{ "failure-domains", "No machine or zone has too many voters", "operate/autopilot.md",
+	  "zone_majority shared_node", check_failure_domains },
 	{ "versions", "All members run the same version", "operate/upgrade.md",
 	  "mixed_versions old_version autopilot_inactive" },
 	{ "settings", "Shared settings are equal on all members", "operate/settings.md",
@@ -364,8 +372,8 @@ const struct checklist_item checklist[] = {
 	{ "spare", "You have decided whether to keep a spare", "operate/autopilot.md" },
 
 	{ "upstream-ca", "The nodes use an upstream CA", "deploy/upstream-ca.md", .check_member = check_upstream },
-	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md", "ca_expires upstream_ca_expires",
-	  check_ca_expiry },
+	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md",
+	  "ca_expires upstream_ca_expires rotation_failing", check_ca_expiry },
 	{ "key-manager", "The keys survive a restart", "deploy/key-storage.md", .check_member = check_key_manager },
 	{ "lifetimes", "SVID lifetimes fit the CA's lifetime", "reference/server-config.md#server",
 	  .check_member = check_lifetimes },

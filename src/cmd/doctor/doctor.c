@@ -9,6 +9,7 @@
 #include "cmd/cluster/status_report.h"
 #include "cmd/doctor/report.h"
 #include "cmd/doctor/support_bundle.h"
+#include "kube/pod_remedy.h"
 #include "proto/pb.h"
 
 #include <string.h>
@@ -142,6 +143,8 @@ static enum code run(struct cli *cli, const void *flags, struct err *err)
 		TRY(support_bundle_check_path(path, err));
 	TRY(collect(cli, &evidence, err));
 	warn_of_unknown_members(skips, &evidence);
+	if (evidence.status->kubernetes != NULL)
+		pod_remedies_enable();
 	all = checklist_assess(&evidence, skips, cli->arena);
 	if (path[0] != '\0')
 		TRY(support_bundle_write(cli, path, all, err));

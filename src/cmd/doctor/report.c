@@ -5,6 +5,7 @@
 #include "cli/cli.h"
 #include "cli/table.h"
 #include "cli/terminal.h"
+#include "kube/pod_remedy.h"
 
 #include <string.h>
 
@@ -170,7 +171,8 @@ void doctor_print(FILE *out, const struct assessment *all, bool lists_all)
 				if ((int)all[i].findings[k].result == result && !all[i].findings[k].skipped)
 					print_finding(out, &all[i], &all[i].findings[k]);
 	if (doctor_verdict(all) != RESULT_OK)
-		fputs("\nThe package installs the manual in /usr/share/doc/" NAME ".\n", out);
+		fprintf(out, "\n%s\n",
+			pod_remedy(REMEDY_MANUAL, "The package installs the manual in /usr/share/doc/" NAME "."));
 	if (lists_all)
 		print_items(out, all);
 }

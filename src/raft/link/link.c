@@ -8,6 +8,7 @@
 #include "base/arena.h"
 #include "base/clock.h"
 #include "base/rand.h"
+#include "kube/pod_remedy.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -174,9 +175,8 @@ static void update_peer(struct peer *peer, const struct link_member *row)
 		char why[200];
 
 		peer->removed = true;
-		snprintf(why, sizeof why,
-			 "'%s' was removed from the cluster: to add it again, rejoin it with an empty data directory",
-			 peer->name);
+		snprintf(why, sizeof why, "'%s' was removed from the cluster: %s", peer->name,
+			 pod_remedy(REMEDY_REJOIN, "to add it again, rejoin it with an empty data directory"));
 		peer->told |= UINT32_C(1) << LINK_REFUSED_REMOVED; /* the owner knows */
 		cut(peer, true, why);
 	}

@@ -16,6 +16,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "kube/pod_remedy.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -255,9 +256,10 @@ static enum link_refusal decide(const struct peer *peer, const struct evidence *
 	if (live->starts == 0) {
 		err_set(why, CODE_PERMISSION_DENIED,
 			"'%s' has incarnation number %llu, but number %llu has already been seen: its data directory "
-			"was rolled back to an older copy, or is in use by two processes; remove the member from the "
-			"cluster and rejoin it with an empty data directory",
-			peer->name, (unsigned long long)newcomer->starts, (unsigned long long)record->starts);
+			"was rolled back to an older copy, or is in use by two processes; %s",
+			peer->name, (unsigned long long)newcomer->starts, (unsigned long long)record->starts,
+			pod_remedy(REMEDY_REJOIN,
+				   "remove the member from the cluster and rejoin it with an empty data directory"));
 		return LINK_REFUSED_ROLLED_BACK;
 	}
 	if (newcomer->starts >= live->starts)

@@ -7,6 +7,7 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
+#include "kube/pod_remedy.h"
 #include "link.pb-c.h"
 #include "store/codec.h"
 
@@ -174,8 +175,9 @@ static void judge_cluster(const struct own *own, const Pb__NodeHello *words, boo
 	else if (!stranger && words->epoch != own->epoch)
 		REFUSE(v, LINK_REFUSED_EPOCH,
 		       "'%s' is at epoch %llu, but '%s' is at epoch %llu: the cluster was restored or recovered "
-		       "without '%s'; rejoin that node with an empty data directory",
-		       words->name, (unsigned long long)words->epoch, own->name, (unsigned long long)own->epoch, old);
+		       "without '%s'; %s",
+		       words->name, (unsigned long long)words->epoch, own->name, (unsigned long long)own->epoch, old,
+		       pod_remedy(REMEDY_REJOIN, "rejoin that node with an empty data directory"));
 }
 
 /* The member that its key says, and no other? */
@@ -195,15 +197,14 @@ static void judge_member(struct wire *wire, const struct own *own, const Pb__Nod
 	if (peer == NULL) {
 		REFUSE(v, LINK_REFUSED_UNKNOWN_KEY,
 		       "'%s' presented a key (sha256 %.16s...) that '%s' does not recognize as a member's key: if the "
-		       "node has just joined, this resolves itself; if it never joined or was removed, join it with a "
-		       "cluster token and an empty data directory",
-		       words->name, pin_hex(&wire->pins[0], hex), own->name);
+		       "node has just joined, this resolves itself; if it never joined or was removed, %s",
+		       words->name, pin_hex(&wire->pins[0], hex), own->name,
+		       pod_remedy(REMEDY_UNKNOWN_KEY, "join it with a cluster token and an empty data directory"));
 		return;
 	}
 	if (peer->removed) {
-		REFUSE(v, LINK_REFUSED_REMOVED,
-		       "'%s' was removed from the cluster: to add it again, rejoin it with an empty data directory",
-		       peer->name);
+		REFUSE(v, LINK_REFUSED_REMOVED, "'%s' was removed from the cluster: %s", peer->name,
+		       pod_remedy(REMEDY_REJOIN, "to add it again, rejoin it with an empty data directory"));
 		return;
 	}
 	if (peer->node_id[0] != '\0' && strcmp(words->node_id, peer->node_id) != 0) {

@@ -13,6 +13,7 @@
 #include "base/rand.h"
 #include "base/secret.h"
 #include "ca/key.h"
+#include "kube/pod_remedy.h"
 #include "net/tls.h"
 
 #include <openssl/ec.h>
@@ -262,10 +263,9 @@ static enum code encode(const struct peer_key *key, struct buf *out, struct err 
 static enum code damaged(const char *path, const char *what, struct err *err)
 {
 	ERR_clear_error();
-	return err_set(err, CODE_DATA_LOSS,
-		       "\"%s\" %s: restore the file, or remove this node from the cluster and rejoin it with an empty "
-		       "data directory",
-		       path, what);
+	return err_set(err, CODE_DATA_LOSS, "\"%s\" %s: %s", path, what,
+		       pod_remedy(REMEDY_DAMAGED, "restore the file, or remove this node from the cluster and "
+						  "rejoin it with an empty data directory"));
 }
 
 static enum code read_file(int fd, const char *path, struct buf *out, struct err *err)

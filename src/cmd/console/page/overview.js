@@ -44,6 +44,10 @@ function summary(status) {
       : `${status.node} has stopped signing.`;
     return `${reachable} Changes are not possible. ${signing}`;
   }
+  if (status.survives_nodes < status.survives) {
+    return `${reachable} The cluster survives ${count(status.survives, "pod failure")}, ` +
+      `but ${count(status.survives_nodes, "Kubernetes node failure")}.`;
+  }
   return `${reachable} ` + (status.survives > 0 ? `The cluster survives ${count(status.survives, "failure")}.`
     : "The cluster cannot survive the failure of a voter.");
 }
