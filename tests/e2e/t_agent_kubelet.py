@@ -36,6 +36,12 @@ def pod_entry(name, *selectors):
     return {**entry(name), "selectors": [{"type": "k8s", "value": value} for value in selectors]}
 
 
+def only_pod(number):
+    pod = pods(number + 1)["items"][-1]
+    pod["metadata"]["annotations"] = {"kubernetes.io/config.source": "api"}
+    return {"items": [pod]}
+
+
 def is_ready(agent):
     return run([OUR_AGENT, "healthcheck", "-socketPath", agent.sock])[0] == 0
 
@@ -61,7 +67,7 @@ def readiness(w):
 
 @test("agent-kubelet-outage")
 def outage(w):
-    server, kubelet, release = w.server().start(), Mock({"/pods": pods(1)}), threading.Event()
+    server, kubelet, release = w.server().start(), Mock({"/pods": only_pod(0)}), threading.Event()
     create(server, pod_entry("web", "ns:shop", "container-name:app"))
     enter(w, group(0))
     agent = with_kubelet(w, server, kubelet, TREFOIL_SET="attestor.probe_ms=100", **IN_POD)
@@ -82,8 +88,11 @@ def outage(w):
     same("the status of an unknown container", ask(agent)[0], 14)
     enter(w, group(0))
 
+    kubelet.answers["/pods"], before = pods(0), len(kubelet.asked)
+    until("a restarted kubelet lists no pods", lambda: is_served() and len(kubelet.asked) > before + 2, 20)
+
     # Callers that waited for the timeout would each cause a request.
-    kubelet.answers["/pods"], before = lambda: release.wait() and pods(0), len(kubelet.asked)
+    kubelet.answers["/pods"], before = lambda: release.wait() and only_pod(2), len(kubelet.asked)
     until("the kubelet hangs", lambda: is_served() and len(kubelet.asked) > before, 20)
     for _ in range(30):
         is_served()

@@ -3,6 +3,7 @@
 from lib import TD, check, has, same, until
 from real_cluster import NODES, SOCKET, Probers, scenario, workload
 
+NODE2_PODS = "/api/v1/nodes/node2/proxy/pods"
 K8S = "agent.config.plugins.WorkloadAttestor.k8s.plugin_data."
 
 
@@ -20,7 +21,7 @@ def stalled_agent(cluster, before, cause):
     """Waits until the events of the only new agent name the cause."""
     name, = until("a new agent exists", lambda: agents(cluster).keys() - before.keys(), 20)
     until("the events name the cause",
-          lambda: cause in cluster.kubectl("get", "events", "--field-selector=involvedObject.name=" + name), 30)
+          lambda: cause in cluster.kubectl("describe", "pod", name), 30)
     same("ready agents", {name for name, status in agents(cluster).items() if status.get("ready")}, set(before))
 
 
@@ -69,7 +70,8 @@ def outage(cluster):
         await_warning(1, "pod list")
         probers.check("a hung kubelet")
     restart_kubelet(2)
-    until("the kubelet is back", lambda: "current data again" in cluster.log(2, "spire", "spire-agent-*"), 30)
+    # The kubelet then answers, but may not have loaded its pods yet.
+    until("the kubelet is back", lambda: cluster.attempt("kubectl", "get", "--raw", NODE2_PODS)[0] == 0, 30)
     with cluster.frozen():
         await_warning(3, "labels of namespace")
         restart_kubelet(1)

@@ -63,6 +63,7 @@ static bool has_ephemeral(const struct json *spec, const struct json *status)
 static void add_pod(struct pod_list *list, const struct json *pod)
 {
 	const struct json *meta = json_get(pod, "metadata"), *spec = json_get(pod, "spec"), *status = json_get(pod, "status");
+	const char *source = json_text_of(json_get(meta, "annotations"), "kubernetes.io/config.source");
 	struct listed *containers = NULL;
 	OWN_BUF own = { 0 };
 
@@ -84,6 +85,7 @@ static void add_pod(struct pod_list *list, const struct json *pod)
 	}
 	keep(list->arena, json_text_of(meta, "uid"), &own, containers, &list->pods);
 	list->pods->has_ephemeral = has_ephemeral(spec, status);
+	list->has_api_pods |= strcmp(source, "api") == 0;
 }
 
 static enum code on_pod(void *ctx, const struct json *pod, const struct json *items __attribute__((unused)),

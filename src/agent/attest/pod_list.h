@@ -10,6 +10,7 @@ struct pod_list {
 	struct arena *arena, *pod_arena; /* for the selectors; for the pod that pod_list_read is parsing */
 	struct listed *pods;
 	bool without_containers; /* disable_container_selectors */
+	bool has_api_pods;       /* as opposed to static pods */
 };
 
 /* Adds the pods of a PodList in JSON. The document can have megabytes, so only one pod is in memory at a time. */

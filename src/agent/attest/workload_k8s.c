@@ -75,6 +75,7 @@ struct k8s {
 	struct kubelet *kubelet;
 	struct namespaces *namespaces; /* NULL without enable_namespace_labels */
 	struct conn_pool *pool;
+	bool is_in_pod;           /* so a complete list has at least the agent's own pod */
 	struct remote_value pods; /* a struct pod_list */
 };
 
@@ -84,8 +85,13 @@ static enum code fetch_pods(struct remote_value *remote, struct arena *arena, co
 {
 	struct k8s *k8s = LIST_ITEM(remote, struct k8s, pods);
 	struct pod_list list = { .arena = arena, .without_containers = k8s->keys->without_containers == TRI_TRUE };
+	const struct pod_list *last;
 
 	TRY(kubelet_list(k8s->kubelet, k8s->pool, &list, err));
+	last = remote_value_last(remote);
+	if (last != NULL && last->has_api_pods && !list.has_api_pods && k8s->is_in_pod)
+		return err_set(err, CODE_UNAVAILABLE,
+			       "the kubelet lists no pod from the API server, probably because it has just restarted");
 	*out = arena_memdup(arena, &list, sizeof list);
 	return CODE_OK;
 }
@@ -211,6 +217,7 @@ static enum code open_k8s(const struct config *config __attribute__((unused)), s
 	if (kubelet_open(&keys->access, &kubelet, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to configure plugin \"k8s\"");
 	attestor->self = k8s = xmemdup(&(struct k8s){ .keys = keys, .kubelet = kubelet }, sizeof *k8s);
+	k8s->is_in_pod = getenv("KUBERNETES_SERVICE_HOST") != NULL;
 	k8s->pods = (struct remote_value){ .name = "the kubelet's pod list",
 					   .fetch = fetch_pods,
 					   .hold_ms = keys->retry_ms / 2,
