@@ -147,7 +147,7 @@ def commands(*words):
     below = re.findall(r"^    (\w[\w-]*)", text.partition("Usage:" if not words else "Subcommands:")[2], re.M)
     if below:
         return {head: flags for word in below for head, flags in commands(*words, word).items()}
-    flags, arguments = [], re.search(r"^Usage: .*?((?: \[?[A-Z]+\]?(?:\.{3})?)*) \[flags\]$", text, re.M)[1]
+    flags, arguments = [], re.search(r"^Usage: .*?((?: \[?[A-Z]+\]?(?:\.{3})?)*) \[flags\]", text, re.M)[1]
     for flag, kind, help in re.findall(r"^  -(\S+)(?: (\S+))?((?:\n {8}.*)+)", text, re.M):
         default = re.search(r"\(default (\S+)\)$", help)
         flags.append("-" + flag + (" " + kind if kind else "") + (" " + default[1] if default else ""))
