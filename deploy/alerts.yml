@@ -91,6 +91,26 @@ groups:
           remedy: >-
             Correct the pods' annotations. The leader's log lists each pod and what its annotation may contain.
 
+      # Fires when requests for Pod Certificates have been pending for 5 minutes. Their pods cannot start or renew.
+      - alert: PodCertificatesArePending
+        expr: max by (cluster) (trefoil_pod_certificates_pending) > 0
+        for: 5m
+        annotations:
+          summary: >-
+            {{ $value }} requests for Pod Certificates in Kubernetes cluster {{ $labels.cluster }} cannot be signed
+          remedy: >-
+            Run `trefoil status` to see the cause.
+
+      # Fires when a node has been unable to watch those requests, or to publish the trust bundles, for 5 minutes.
+      - alert: PodCertificateApiFails
+        expr: trefoil_pod_certificates_api_failing > 0
+        for: 5m
+        annotations:
+          summary: >-
+            {{ $labels.instance }} cannot use {{ $labels.resource }} in Kubernetes cluster {{ $labels.cluster }}
+          remedy: >-
+            Run `trefoil status` on that node to see the cause.
+
       # Fires when a CA expires within 30 days and has less than 15% (a node's active CA) or 50% (an upstream CA) of
       # its lifetime left. A node normally rotates its CA while a sixth of the lifetime is left.
       - alert: RootEnds

@@ -2,7 +2,9 @@
 #include "authority/node_report.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "ca/keyring.h"
+#include "config/pod_certificates.h"
 #include "proto/pb.h"
 
 #include <pthread.h>
@@ -92,7 +94,7 @@ static void add_reader(Pb__AuthorityNode *out, const char *name, int64_t delay_s
 
 static void add_readers(Pb__AuthorityNode *out, const struct config *config, struct arena *arena)
 {
-	out->bundle_readers = arena_alloc(arena, 3 * sizeof *out->bundle_readers);
+	out->bundle_readers = arena_alloc(arena, 4 * sizeof *out->bundle_readers);
 	out->bundle_delay_s = config->cluster.enabled ? config->cluster.authority_spread_s : SINGLE_SPREAD_S;
 	if (config->bundle_endpoint.enabled)
 		add_reader(out, "clients of the bundle endpoint", config->bundle_endpoint.refresh_hint_s);
@@ -101,6 +103,11 @@ static void add_readers(Pb__AuthorityNode *out, const struct config *config, str
 	if (config->istio != NULL) {
 		out->istio_ttl_s = config->default_x509_svid_ttl_s;
 		add_reader(out, "Istio proxies", out->istio_ttl_s); /* they get the bundle only with a certificate */
+	}
+	if (config->pod_certificates != NULL) {
+		out->pod_renewal_s =
+			fault_number("pod_certificates.wait_s", config->pod_certificates->refresh_s + KUBELET_DELAY_S);
+		add_reader(out, "pods with Pod Certificates", fault_number("pod_certificates.wait_s", KUBELET_DELAY_S));
 	}
 }
 

@@ -33,6 +33,11 @@ static const char table[] =
 	       "is queued. Only the leader reports this metric.")
 	METRIC(NAME "_registrar_seen_timestamp_seconds", gauge, "cluster kind=pods,nodes",
 	       "Unix time of the last response that the registrar received from the Kubernetes API server.")
+	METRIC(NAME "_pod_certificates_pending", gauge, "cluster",
+	       "Number of pending requests for Pod Certificates that this node has tried and failed to answer.")
+	METRIC(NAME "_pod_certificates_api_failing", gauge,
+	       "cluster resource=clustertrustbundles,podcertificaterequests",
+	       "1 if this node cannot use the Kubernetes resource, and otherwise 0.")
 
 	/* --- Rejected requests --- */
 	METRIC(NAME "_denied_total", counter,

@@ -639,6 +639,7 @@ enum code config_load(const struct config_flags *flags, struct arena *arena, str
 	TRY(check_cluster_kubernetes(&c, err));
 	TRY(check_registrar(&c, err));
 	TRY(check_istio(&c, err));
+	TRY(check_pod_certificates(&c, err));
 	TRY(check_backups(&c, err));
 	TRY(check_unknown(&c, err)); /* in the blocks that were read since */
 	return check_effects(&c, err);

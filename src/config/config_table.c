@@ -457,6 +457,8 @@ static const struct option root_options[] = {
 	      "Create entries automatically for annotated Kubernetes pods. See docs/use/integrations.md"),
 	BLOCK(NODE, raw_config, istio, "istio", &section_istio,
 	      "Serve Istio's certificate API on the API port. See docs/use/integrations.md"),
+	BLOCK(NODE, raw_config, pod_certificates, "pod_certificates", &section_pod_certificates,
+	      "Sign the certificates that kubelets request for pods. See docs/kubernetes/pod-certificates.md"),
 	BLOCK(LABELLED, raw_config, backups, "backup", &section_backup,
 	      "Write backups on a schedule. Each block has its own name and destination. See "
 	      "docs/operate/backup-restore.md"),

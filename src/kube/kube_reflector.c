@@ -41,8 +41,10 @@ static enum code back_off(struct reflection *r, const struct err *err)
 
 static enum code list_all(struct reflection *r, struct err *err)
 {
-	if (!kube_list_continues(r->follow))
+	if (!kube_list_continues(r->follow)) {
+		r->follow->wants_list = false;
 		TRY(r->callbacks->list_begin(r->follow->ctx, err));
+	}
 	TRY(kube_list(r->follow, err));
 	r->callbacks->list_end(r->follow->ctx);
 	r->callbacks->success(r->follow->ctx);
@@ -73,6 +75,8 @@ static enum code keep_watching(struct reflection *r, struct err *err)
 			r->callbacks->success(r->follow->ctx);
 		if (rc == CODE_OK && clock_mono_ms() - began_ms < SHORT_MS)
 			TRY(task_sleep(SHORT_MS));
+		if (rc == CODE_OK && r->follow->wants_list)
+			break;
 	}
 	return CODE_OK;
 }

@@ -207,6 +207,31 @@ tests:
               remedy: >-
                 Look in the node's log for the most recently rejected caller. See docs/reference/limits.md for the limits.
 
+  - name: pending Pod Certificates, and a bundle that cannot be published
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_pod_certificates_pending{cluster="demo",instance="n1"}', values: '1 0 2x10'}
+      - {series: 'trefoil_pod_certificates_pending{cluster="demo",instance="n2"}', values: '1 0 2x10'}
+      - series: 'trefoil_pod_certificates_api_failing{cluster="demo",instance="n1",resource="clustertrustbundles"}'
+        values: '1 0 1x10'
+    alert_rule_test:
+      - {eval_time: 6m, alertname: PodCertificatesArePending, exp_alerts: []}
+      - {eval_time: 6m, alertname: PodCertificateApiFails, exp_alerts: []}
+      - eval_time: 8m
+        alertname: PodCertificatesArePending
+        exp_alerts:
+          - exp_labels: {cluster: demo}
+            exp_annotations:
+              summary: 2 requests for Pod Certificates in Kubernetes cluster demo cannot be signed
+              remedy: Run `trefoil status` to see the cause.
+      - eval_time: 8m
+        alertname: PodCertificateApiFails
+        exp_alerts:
+          - exp_labels: {cluster: demo, instance: n1, resource: clustertrustbundles}
+            exp_annotations:
+              summary: n1 cannot use clustertrustbundles in Kubernetes cluster demo
+              remedy: Run `trefoil status` on that node to see the cause.
+
   - name: refused pods in one Kubernetes cluster, and no updates from another
     interval: 1m
     input_series:

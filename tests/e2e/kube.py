@@ -11,7 +11,7 @@ CORE, ROLES, TYPES = "/api/v1/", "/apis/rbac.authorization.k8s.io/v1/", {"PATCH"
 class Kube:
     """`admin` may do everything; kubeconfigs are w.dir/NAME.kubeconfig. address: where it listens."""
 
-    def __init__(self, w, address="127.0.0.1"):
+    def __init__(self, w, address="127.0.0.1", flags=()):
         self.world, self.admin, self.port = w, os.urandom(16).hex(), free_port()
         self.address, self.idle, self.lock = address, [], threading.Lock()
         program = peer_tool("kube")
@@ -27,7 +27,7 @@ class Kube:
             program, "--etcd-servers=" + etcd, "--bind-address=" + address, "--advertise-address=" + address, "--secure-port=%d" % self.port,
             "--cert-dir=certs", "--allow-privileged", "--token-auth-file=tokens", "--authorization-mode=RBAC", "--endpoint-reconciler-type=none",
             "--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file=sa.pub",
-            "--service-account-signing-key-file=sa.key", "--service-cluster-ip-range=10.96.0.0/16"])
+            "--service-account-signing-key-file=sa.key", "--service-cluster-ip-range=10.96.0.0/16", *flags])
         self.ca = w.dir + "/certs/apiserver.crt"
         self.start()
 
@@ -57,10 +57,10 @@ class Kube:
         context = ssl.create_default_context(cafile=self.ca)
         return http.client.HTTPSConnection(self.address, self.port, context=context, timeout=30)
 
-    def ask(self, method, path, body=None, kind="application/json"):
+    def ask(self, method, path, body=None, kind="application/json", headers=()):
         """-> (status, object); status 0: nobody answers."""
         data = body if isinstance(body, (bytes, type(None))) else json.dumps(body).encode()
-        headers = {"Authorization": "Bearer " + self.admin, "Content-Type": TYPES.get(method, kind)}
+        headers = {"Authorization": "Bearer " + self.admin, "Content-Type": TYPES.get(method, kind), **dict(headers)}
         try:
             pid, link = self.process.pid, self.connection()
             link.request(method, path, data, headers)

@@ -68,6 +68,11 @@ server:
 # changes do not affect the entries. If the text has a mistake, the first pods exit and log its line.
 initialEntries: ""
 
+podCertificates: # The kubelet writes X509-SVIDs into volumes. See docs/kubernetes/pod-certificates.md.
+  namespaces: [] # Turns the signer on for the pods of these namespaces.
+  signerName: "" # Default: TRUST_DOMAIN/svid.
+  federatedBundles: [] # Federated trust domains whose bundles the pods can mount.
+
 upstreamAuthority:
   existingSecret: "" # Has the files ca.crt, ca.key and root.crt from `trefoil upstreamauthority init`.
 

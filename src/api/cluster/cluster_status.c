@@ -17,6 +17,7 @@
 #include "availability/availability.h"
 #include "backup/overview.h"
 #include "base/clock.h"
+#include "pod_certificates/pod_certificates.h"
 #include "raft/health_text.h"
 #include "raft/membership/membership.h"
 #include "server/server.h"
@@ -210,6 +211,22 @@ static enum code add_totals(struct call *call, struct view *view, Pb__ClusterSta
 	return view_agent_count(view, NULL, &out->totals->agents, call->err);
 }
 
+/* These are only warnings, because any pod can cause one, and the Raft cluster is not affected. */
+static void add_certificate_problems(struct call *call, Pb__ClusterStatus *out)
+{
+	struct strings texts = pod_certificates_problems(call->server->pod_certificates, call->arena);
+	struct cluster_problem problem = {
+		.code = "pod_certificates",
+		.remedy = "Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
+			  "requirements and permissions.",
+	};
+
+	for (size_t i = 0; i < texts.n; i++) {
+		problem.text = texts.items[i];
+		cluster_add_problem(call->arena, out, &problem);
+	}
+}
+
 static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
 {
 	OWN_STRUCT(view) view = NULL;
@@ -223,6 +240,7 @@ static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
 	TRY(add_totals(call, view, out));
 	TRY(cluster_add_cas(call, view, out));
 	view_close(TAKE(view));
+	add_certificate_problems(call, out);
 	return cluster_add_settings_problems(call, out);
 }
 
@@ -285,6 +303,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	out->backups = backup_overview_collect(call->server, &cluster, call->arena);
 	cluster_add_backup_problems(call->arena, out);
 	TRY(cluster_add_upstream_problems(call, out));
+	add_certificate_problems(call, out);
 	cluster_conclude(call->arena, out, may_remove_any(cluster.membership));
 	if (cluster.leader == 0)
 		cluster_add_lost_address(call, out);

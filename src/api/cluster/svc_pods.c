@@ -5,13 +5,14 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "cluster.pb-c.h"
+#include "pod_certificates/pod_certificates.h"
 #include "proto/pb.h"
 #include "registrar/registrar.h"
 #include "server/server.h"
 
 enum { ASK_MS = 2000 };
 
-enum code cluster_pods(struct call *call, const void *request, void *reply)
+static enum code ask_registrar(struct call *call, const void *request, void *reply)
 {
 	int64_t until_ms = clock_sooner(call->deadline_ms, ASK_MS);
 	struct server *server = call->server;
@@ -35,5 +36,16 @@ enum code cluster_pods(struct call *call, const void *request, void *reply)
 	}
 	TRY(pb_parse(&pb__cluster_pods__descriptor, answer, call->arena, (void **)&word, call->err));
 	*(Pb__ClusterPods *)reply = *word;
+	return CODE_OK;
+}
+
+/* The part about Pod Certificates needs no leader. */
+enum code cluster_pods(struct call *call, const void *request, void *reply)
+{
+	enum code rc = ask_registrar(call, request, reply);
+
+	if (call->server->pod_certificates == NULL || rc == CODE_CANCELLED)
+		return rc;
+	pod_certificates_explain(call, ((const Pb__ClusterPodsRequest *)request)->path, reply);
 	return CODE_OK;
 }

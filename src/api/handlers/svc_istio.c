@@ -6,6 +6,7 @@
  *   token ---> identity (istio.c) ---> state: limits ---> CSR: its key alone ---> signature ---> chain and roots
  *
  * A refusal is told as istiod tells it: a stranger hears no reason. That stands in the log and in the audit log. */
+#include "api/attest/account_identity.h"
 #include "api/attest/istio.h"
 #include "api/auth/auth.h"
 #include "api/auth/may_sign.h"
@@ -18,9 +19,7 @@
 #include "bundle/pem.h"
 #include "ca/csr.h"
 #include "istio.pb-c.h"
-#include "server/admin_ids.h"
 #include "server/server.h"
-#include "store/role.h"
 
 #include <string.h>
 
@@ -35,70 +34,13 @@ static enum code refuse(struct call *call, enum code code, const char *text)
 
 /* --- what the state has of the identity --- */
 
-struct known {
-	struct view *view;
-	struct arena *arena;
-	int64_t ttl_s;          /* of entries, the least; 0: none says */
-	bool entries, in_reach; /* there are some; one of them has a parent that is not banned */
-	bool rights;
-};
-
-static enum code is_banned(struct view *view, const char *id, struct arena *arena, bool *out, struct err *err)
-{
-	struct agent_record agent;
-	enum code rc = view_agent(view, id, arena, &agent, err);
-
-	*out = rc == CODE_OK && agent.serial[0] == '\0';
-	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
-}
-
-static enum code add_entry(const struct entry_row *row, void *ctx, struct err *err)
-{
-	struct known *known = ctx;
-	const Pb__Entry *entry;
-	bool banned;
-
-	TRY(pb_parse(&pb__entry__descriptor, row->blob, known->arena, (void **)&entry, err));
-	if (entry->x509_svid_ttl > 0 && (known->ttl_s == 0 || entry->x509_svid_ttl < known->ttl_s))
-		known->ttl_s = entry->x509_svid_ttl;
-	known->entries = true;
-	known->rights |= row->admin || row->downstream;
-	if (known->in_reach)
-		return CODE_OK;
-	TRY(is_banned(known->view, row->parent_id, known->arena, &banned, err));
-	known->in_reach = !banned;
-	return CODE_OK;
-}
-
-static enum code judge(struct call *call, struct view *view, const char *id, int64_t *ttl_s)
-{
-	struct known known = { .view = view, .arena = call->arena };
-	bool has_role;
-
-	TRY(view_is_role_member(view, id, &has_role, call->err));
-	if (has_role)
-		return err_set(call->err, CODE_UNAUTHENTICATED,
-			       "'%s' is a member of a role on this server, so it is issued only through agents", id);
-	TRY(view_entries(view, &(struct entry_filter){ .spiffe_id = id }, 0, 0, add_entry, &known, call->err));
-	if (known.rights || admin_ids_have(call->server, id))
-		return err_set(
-			call->err, CODE_UNAUTHENTICATED,
-			"'%s' has admin or downstream rights on this server, so it is issued only through agents", id);
-	if (known.entries && !known.in_reach)
-		return err_set(call->err, CODE_UNAUTHENTICATED, "all agents that are authorized for '%s' are banned",
-			       id);
-	if (known.ttl_s > 0 && known.ttl_s < *ttl_s)
-		*ttl_s = known.ttl_s;
-	return CODE_OK;
-}
-
 static enum code check_state(struct call *call, const struct istio_caller *who, const char *id, int64_t *ttl_s)
 {
 	OWN_STRUCT(view) view = NULL;
 	const struct node_ban *bans;
 
 	TRY(call_view(call, &view));
-	TRY(judge(call, view, id, ttl_s));
+	TRY(account_identity_check(call, view, id, ttl_s));
 	TRY(node_bans_read(view, call->arena, &bans, call->err));
 	view_close(TAKE(view));
 	return istio_check_bans(call, who, bans, call->err);
@@ -185,15 +127,9 @@ static bool impersonates(const Pb__IstioMetadata *metadata)
 
 static enum code identify(struct call *call, struct istio_caller *who, struct spiffe_id *id)
 {
-	const char *path;
-
 	TRY(istio_identify(call, who, call->err));
 	CALL_AUDIT_ADD(call, KV("cluster", who->cluster));
-	if (id_check_segment(who->account.namespace, call->err) != CODE_OK || id_check_segment(who->account.name, call->err) != CODE_OK)
-		return err_wrap(call->err, CODE_UNAUTHENTICATED,
-				"the namespace or service account name is not valid in a SPIFFE ID");
-	path = arena_printf(call->arena, "/ns/%s/sa/%s", who->account.namespace, who->account.name);
-	TRY(id_from_parts(call->server->td, path, call->arena, id, call->err));
+	TRY(account_identity(call, &who->account, id));
 	CALL_AUDIT_ADD(call, KV("spiffe_id", id->text));
 	return CODE_OK;
 }

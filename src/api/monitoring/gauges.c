@@ -13,6 +13,7 @@
 #include "base/metric.h"
 #include "ca/x509.h"
 #include "plugin_host/external.h"
+#include "pod_certificates/pod_certificates.h"
 #include "raft/capacity.h"
 #include "raft/health_text.h"
 #include "store/view_history.h"
@@ -415,6 +416,7 @@ void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_
 		gauge(NAME "_cluster_state_differs", replica_differs(server->replica, text));
 	fill_members(server, arena);
 	external_fill_gauges();
+	pod_certificates_fill_gauges(server->pod_certificates);
 	fill_own_backups(server, backup_failures, arena);
 	if (view_open(reader, &view, NULL) != CODE_OK)
 		return;
@@ -430,6 +432,8 @@ void gauges_forget_states(void)
 {
 	forget_members();
 	metric_forget(NAME "_backup_failing");
+	metric_forget(NAME "_pod_certificates_api_failing");
+	metric_forget(NAME "_pod_certificates_pending");
 	metric_forget(NAME "_registrar_pods");
 	metric_forget(NAME "_upstream_authority_files_unusable");
 }

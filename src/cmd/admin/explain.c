@@ -138,13 +138,26 @@ static void print_json(struct cli *cli, const struct explanation *result)
 	OWN_BUF entries = { 0 }, more = { 0 };
 
 	for (size_t i = 0; has_entries(result) && i < result->n_chains; i++)
-		put_chain(&entries, &result->chains[i], cli->arena);
+		if (&result->chains[i] != result->certificates)
+			put_chain(&entries, &result->chains[i], cli->arena);
 	if (!has_entries(result))
 		put_cause(&more, result->chains[0].steps[0].cause);
+	if (result->certificates != NULL) {
+		OWN_BUF chain = { 0 };
+
+		put_chain(&chain, result->certificates, cli->arena);
+		json_write(&more, J_RAW("pod_certificates", buf_text(&chain)));
+	}
 	put_pods(result->pods, &more);
 	print_object(stdout, J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", result->issued),
 		     J_IF(result->unknown, J_BOOL("unknown", true)), J_ARRAY("entries", J_FROM(&entries)),
 		     J_FROM(&more));
+}
+
+/* Other chains go from the entry to an agent first. */
+static bool is_for_certificates(const struct explain_chain *chain)
+{
+	return chain->n_steps > 1 && chain->steps[1].part == EXPLAIN_WORKLOAD;
 }
 
 static void print_pretty(struct cli *cli, const struct explain_question *question, const struct explanation *result)
@@ -158,7 +171,8 @@ static void print_pretty(struct cli *cli, const struct explain_question *questio
 	if (result->issued)
 		printf("%s is issued\n", result->spiffe_id);
 	print_pods(cli, result->pods);
-	if (result->issued && has_entries(result) && question->selectors.n == 0 && result->chains[0].pod == NULL)
+	if (result->issued && has_entries(result) && question->selectors.n == 0 && result->chains[0].pod == NULL &&
+	    !is_for_certificates(&result->chains[0]))
 		terminal_say("Only workloads with all of the entry's selectors get this SPIFFE ID. To check a "
 			     "workload, pass each of its\nselectors with -selector. The agent logs them in the "
 			     "`selectors` field of its `No identity issued` error.");

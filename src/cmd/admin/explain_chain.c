@@ -8,6 +8,7 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "cli/terminal.h"
+#include "cmd/admin/explain_certificates.h"
 #include "cmd/admin/explain_history.h"
 #include "cmd/admin/explain_lookup.h"
 #include "cmd/admin/explain_selectors.h"
@@ -556,6 +557,14 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 
 	chain->n = chain->n_climbs = 0;
 	check_part(chain, EXPLAIN_ENTRY, id_text(chain, entry->spiffe_id), entry);
+	if (explain_certificate_cluster(entry) != NULL) { /* explain_add_certificates replaces the second step */
+		SAY(chain, LINK_OK, "entry %s has options for Pod Certificates", entry->id);
+		if (caller_may(chain->roles, PERMIT_CLUSTER_READ))
+			SAY(chain, LINK_BROKEN, "no agent receives the entry");
+		else
+			say_hidden(chain, "the state of Pod Certificates");
+		return CODE_OK;
+	}
 	SAY(chain, LINK_OK, "entry %s matches workloads with the selectors %s and has the parent ID %s", entry->id,
 	    wanted, id_text(chain, entry->parent_id));
 	if (!entry->store_svid && strcmp(entry->parent_id->path, "/spire/server") != 0)
@@ -603,8 +612,10 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 /* --- the question --- */
 
 /* SPIRE lacks the call, and earlier releases name no pods of entries. */
-static void add_pods(struct cli *cli, const Pb__SPIFFEID *id, struct explanation *result)
+static void add_pods(const struct chain *chain, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse *found,
+		     struct explanation *result)
 {
+	struct cli *cli = chain->cli;
 	Pb__ClusterPodsRequest request = PB__CLUSTER_PODS_REQUEST__INIT;
 	Pb__ClusterPods *pods;
 	struct err ignored;
@@ -618,6 +629,8 @@ static void add_pods(struct cli *cli, const Pb__SPIFFEID *id, struct explanation
 	result->pods = pods->n_pods > 0 ? pods : NULL;
 	for (size_t i = 0; i < pods->n_named && i < result->n_chains; i++)
 		result->chains[i].pod = pods->named[i]->name[0] != '\0' ? pods->named[i] : NULL;
+	if (chain->agent == NULL && chain->n_selectors == 0 && strcmp(id->trust_domain, chain->td) == 0)
+		explain_add_certificates(pods, found->entries, found->n_entries, cli->arena, result);
 }
 
 static enum code read_question(struct chain *chain, const struct explain_question *question, Pb__SPIFFEID **id,
@@ -709,7 +722,7 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 		keep_chain(&chain, found->entries[i]->id, &result);
 	}
 	if (caller_may(chain.roles, PERMIT_CLUSTER_READ))
-		add_pods(cli, id, &result);
+		add_pods(&chain, id, found, &result);
 	explain_add_causes(&lookups, &result);
 	*out = result;
 	return CODE_OK;

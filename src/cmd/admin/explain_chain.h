@@ -66,6 +66,7 @@ struct explanation {
 	struct explain_chain *chains; /* one for each entry, and at least one */
 	size_t n_chains;
 	const Pb__ClusterPods *pods; /* that request the SPIFFE ID and are refused; NULL: none is known */
+	const struct explain_chain *certificates; /* the last chain, if it is about Pod Certificates without an entry */
 };
 
 /* The result is in cli->arena. */

@@ -243,6 +243,9 @@ static struct lines list_warnings(const struct rotation_plan *plan, struct arena
 		ADD_LINE(&warnings,
 			 "with -emergency, JWT-SVIDs that are in use become invalid. Federated trust domains, "
 			 "nested servers and Istio proxies fail until they have the new trust bundle");
+	if (plan->policy->emergency && plan->policy->pod_renewal_s != 0)
+		ADD_LINE(&warnings,
+			 "kubelets do not renew Pod Certificates early: delete the pods that have one afterwards");
 	return warnings;
 }
 

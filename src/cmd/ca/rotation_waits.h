@@ -26,6 +26,7 @@ struct rotation_policy {
 	struct name_list bundle_readers; /* the kinds of clients, other than agents, that get the trust bundle */
 	int64_t spread_s;                /* how long such clients need to receive a change */
 	int64_t istio_ttl_s;             /* 0: Istio is not served */
+	int64_t pod_renewal_s;           /* 0: no Pod Certificates are issued */
 	int64_t jwt_ttl_s;               /* the longest of any entry or member */
 };
 

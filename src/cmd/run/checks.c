@@ -12,6 +12,7 @@
 #include "cmd/run/initial_entries.h"
 #include "config/istio.h"
 #include "config/kubernetes.h"
+#include "config/pod_certificates.h"
 #include "config/registrar.h"
 #include "federation/poll.h"
 #include "kube_bootstrap/pod.h"
@@ -171,12 +172,18 @@ static enum code check_kubernetes(struct preflight *preflight, struct err *err _
 	const struct config *config = preflight->config;
 	const struct config_registrar *registrar = config->registrar;
 	const struct config_istio_cluster *istio = config->istio == NULL ? NULL : config->istio->clusters.items;
+	const struct config_pod_certificates *signer = config->pod_certificates;
+	const struct config_certificate_cluster *served = signer == NULL ? NULL : signer->clusters.items;
 
 	for (size_t i = 0; istio != NULL && i < config->istio->clusters.n; i++)
 		check_cluster(preflight,
 			      "Cannot load the kubeconfig of a Kubernetes cluster; its Istio proxies cannot get "
 			      "certificates",
 			      istio[i].name, istio[i].kube_config_file);
+	for (size_t i = 0; served != NULL && i < signer->clusters.n; i++)
+		check_cluster(preflight,
+			      "Cannot load the kubeconfig of a Kubernetes cluster; it gets no Pod Certificates",
+			      served[i].name, served[i].kube_config_file);
 	for (size_t i = 0; registrar != NULL && i < registrar->n_clusters; i++)
 		check_cluster(preflight, "Registrar cannot load the kubeconfig of a Kubernetes cluster",
 			      registrar->clusters[i].name, registrar->clusters[i].kube_config_file);

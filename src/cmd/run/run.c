@@ -47,6 +47,7 @@
 #include "net/tls.h"
 #include "net/tls_provider.h"
 #include "plugin_host/external.h"
+#include "pod_certificates/pod_certificates.h"
 #include "publish/publish.h"
 #include "raft/departure.h"
 #include "raft/leader_requests.h"
@@ -284,6 +285,7 @@ static enum code build(struct run *run)
 		pod_guard_readiness(run->pod, server->availability);
 	TRY(refresher_new(server, &server->refresher, &run->err));
 	TRY(registrar_new(server, &server->registrar, &run->err));
+	TRY(pod_certificates_new(server, &server->pod_certificates, &run->err));
 	TRY(rotation_new(server, run->loop, run->keys, &server->rotation, &run->err));
 	if (server->availability != NULL)
 		run->deputy = deputy_open(server);
@@ -417,6 +419,7 @@ static enum code serve_until_stopped(struct run *run)
 		TRY(endpoint_start(run->endpoint, run->keys, &run->err));
 	refresher_start(server->refresher);
 	registrar_start(server->registrar);
+	pod_certificates_start(server->pod_certificates);
 	rotation_run(server->rotation);
 	prune_run(server, run->loop);
 	attest_run(&run->config, run->loop);
@@ -453,6 +456,7 @@ static void live(void *arg)
 	atomic_store(&run->server.stopping, true);
 	availability_stop(run->server.availability);
 	registrar_stop(run->server.registrar);
+	pod_certificates_stop(run->server.pod_certificates);
 	refresher_stop(run->server.refresher); /* answers who waits for it, while they are there */
 	endpoint_stop(run->endpoint);
 	serve_stop(run->serve);
@@ -478,6 +482,7 @@ static void take_down(struct run *run)
 	deputy_free(run->deputy);
 	refresher_free(server->refresher);
 	registrar_free(server->registrar);
+	pod_certificates_free(server->pod_certificates);
 	loop_free(run->loop);
 	availability_close(server->availability);
 	for (struct attestor *attestor = run->config.attestors; attestor != NULL; attestor = attestor->next)

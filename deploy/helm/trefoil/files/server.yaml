@@ -72,6 +72,14 @@ registrar:
       {{ $cluster }}: {}
 {{- end }}
 
+{{- if (.Values.podCertificates).namespaces }}
+pod_certificates:
+  signer_name: {{ include "trefoil.signerName" . | quote }}
+  federated_bundles: {{ .Values.podCertificates.federatedBundles | default list | toJson }}
+  clusters:
+    {{ $cluster }}: { namespaces: {{ toJson .Values.podCertificates.namespaces }} }
+{{- end }}
+
 health_checks: { listener_enabled: true, bind_address: 0.0.0.0, bind_port: "8080" }
 
 telemetry:

@@ -110,6 +110,10 @@ subjects:
   - { kind: ServiceAccount, namespace: {{ toYaml .root.Release.Namespace }}, name: {{ .account }} }
 {{- end }}
 
+{{- define "trefoil.signerName" -}}
+{{- .Values.podCertificates.signerName | default (printf "%s/svid" (replace "_" "-" .Values.trustDomain)) -}}
+{{- end }}
+
 {{/* (list VALUE DETECTED): not empty if VALUE is true, or if it is "auto" and DETECTED is true. */}}
 {{- define "trefoil.switch" -}}
 {{- if ternary (last .) (first .) (eq (toString (first .)) "auto") }}true{{ end -}}

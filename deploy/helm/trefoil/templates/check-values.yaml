@@ -35,6 +35,22 @@
   {{- end -}}
 {{- end -}}
 
+{{- $certificates := .Values.podCertificates | default dict -}}
+{{- if $certificates.namespaces -}}
+  {{- $signer := include "trefoil.signerName" . -}}
+  {{- $pattern := replace "LABEL" "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?" `^LABEL(\.LABEL)+/LABEL(\.LABEL)*$` -}}
+  {{- if not $server.enabled -}}
+    {{- fail "podCertificates has no effect without servers: remove it, or set server.enabled=true" -}}
+  {{- else if or (not (regexMatch $pattern $signer)) (contains ".kubernetes.io/" (print "." $signer)) -}}
+    {{- fail (printf "%q cannot name a signer: set podCertificates.signerName to a name like example.org/svid"
+          $signer) -}}
+  {{- else if has .Values.trustDomain ($certificates.federatedBundles | default list) -}}
+    {{- fail "the local bundle is always published: remove trustDomain from podCertificates.federatedBundles" -}}
+  {{- end -}}
+{{- else if or $certificates.signerName $certificates.federatedBundles -}}
+  {{- fail "podCertificates needs at least one namespace: set podCertificates.namespaces" -}}
+{{- end -}}
+
 {{- $destination := or $backup.volume.enabled $backup.s3.bucket -}}
 {{- if and (compact (values $backup.s3)) (not (and $backup.s3.bucket $backup.s3.region)) -}}
   {{- fail "backups to S3 need both backup.s3.bucket and backup.s3.region" -}}

@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Publishes each bundle as a ClusterTrustBundle. A pass lists the objects, confirms the state with the leader, and then
+ * writes with the listed resource versions. In that order, no member can replace a bundle with an older one.
+ *
+ * Every member maintains the local bundle, because the leader may be unable to reach the API server. Only the leader
+ * maintains the others, so that members with different configurations do not undo each other's writes. */
+#include "pod_certificates/inside.h"
+
+#include "api/auth/may_sign.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/json_writer.h"
+#include "base/pem_text.h"
+#include "base/task.h"
+#include "ca/x509.h"
+
+#include <string.h>
+
+#define OWNER_LABEL "app.kubernetes.io/managed-by"
+
+enum { POLL_MS = 200, PASS_EVERY_MS = 10 * 1000 };
+
+struct bundle_object {
+	const char *name, *version, *pem;
+	bool is_obsolete; /* it has the owner label, and no bundle has claimed it yet */
+	struct bundle_object *next;
+};
+
+struct pass {
+	struct call call;
+	struct signer_cluster *cluster;
+	struct certificate_api *api;
+	struct bundle_object *objects;
+	struct err failure; /* of a write. It does not end the pass, so one rejected bundle delays no other. */
+};
+
+static void on_object(void *ctx, const struct json *json, bool gone __attribute__((unused)))
+{
+	const struct json *metadata = json_get(json, "metadata");
+	struct pass *pass = ctx;
+	struct arena *arena = pass->call.arena;
+	struct bundle_object object = {
+		.name = arena_strdup(arena, json_text_of(metadata, "name")),
+		.version = arena_strdup(arena, json_text_of(metadata, "resourceVersion")),
+		.pem = arena_strdup(arena, json_text_of(json_get(json, "spec"), "trustBundle")),
+		.is_obsolete = strcmp(json_text_of(json_get(metadata, "labels"), OWNER_LABEL), NAME) == 0,
+		.next = pass->objects,
+	};
+
+	pass->objects = arena_memdup(arena, &object, sizeof object);
+}
+
+/* The API server rejects duplicates, and certificates that are not CAs. */
+static enum code append_cas(struct call *call, ProtobufCBinaryData der, struct buf *pem)
+{
+	struct span *certs;
+	size_t n;
+
+	TRY(x509_split((struct span){ der.data, der.len }, call->arena, &certs, &n, call->err));
+	for (size_t i = 0; i < n; i++) {
+		OWN_BUF block = { 0 };
+		struct x509_facts facts;
+
+		TRY(x509_read(certs[i], call->arena, &facts, call->err));
+		pem_write(&block, "CERTIFICATE", certs[i]);
+		if (facts.is_ca && strstr(buf_text(pem), buf_text(&block)) == NULL)
+			buf_puts(pem, buf_text(&block));
+	}
+	return CODE_OK;
+}
+
+static enum code read_bundle(struct call *call, const char *trust_domain, struct buf *pem)
+{
+	OWN_STRUCT(view) view = NULL;
+	Pb__Bundle *bundle;
+	enum code rc;
+
+	TRY(call_view(call, &view));
+	rc = view_bundle(view, trust_domain, call->arena, &bundle, call->err);
+	for (size_t i = 0; rc == CODE_OK && i < bundle->n_x509_authorities; i++)
+		TRY(append_cas(call, bundle->x509_authorities[i]->asn1, pem));
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+}
+
+/* After a conflict, the next pass checks what the other writer has stored. */
+static void write_object(struct pass *pass, const char *method, const char *name, const char *body)
+{
+	struct arena *arena = pass->call.arena;
+	struct kube_request request = {
+		.method = method,
+		.path = strcmp(method, "POST") == 0 ? pass->api->path
+						    : arena_printf(arena, "%s/%s", pass->api->path, name),
+		.type = strcmp(method, "PATCH") == 0 ? "application/merge-patch+json" : "application/json",
+		.body = { (const uint8_t *)body, strlen(body) },
+		.keep = true,
+		.timeout_ms = KUBE_TIMEOUT_MS,
+	};
+	struct kube *kube;
+	int status = 0;
+
+	if (kube_find(pass->api->follow.kubeconfig, arena, &kube, pass->call.err) == CODE_OK &&
+	    kube_ask(pass->api->follow.fetcher, kube, &request, arena, NULL, &status, pass->call.err) == CODE_OK)
+		log_info("Changed a ClusterTrustBundle", KV("cluster", pass->cluster->config->name), KV("name", name),
+			 KV("method", method));
+	else if (status != STATUS_CONFLICT)
+		err_set(&pass->failure, CODE_UNAVAILABLE, "%s", pass->call.err->text);
+}
+
+/* An object cannot be empty, so that of an empty or deleted bundle stays obsolete. */
+static enum code publish(struct pass *pass, const struct config_published_bundle *bundle, bool is_confirmed)
+{
+	const char *api_version = arena_printf(pass->call.arena, CERTIFICATES_GROUP "/%s", pass->api->version);
+	struct bundle_object *object = pass->objects;
+	OWN_BUF pem = { 0 }, body = { 0 };
+
+	while (object != NULL && strcmp(object->name, bundle->object_name) != 0)
+		object = object->next;
+	TRY(read_bundle(&pass->call, bundle->trust_domain, &pem));
+	if (pem.len == 0)
+		return CODE_OK;
+	if (object != NULL) {
+		object->is_obsolete = false;
+		if (!is_confirmed || strcmp(object->pem, buf_text(&pem)) == 0)
+			return CODE_OK;
+	}
+	json_write_object(&body, J_STR("apiVersion", api_version), J_STR("kind", "ClusterTrustBundle"),
+			  J_OBJECT("metadata", J_STR("name", bundle->object_name),
+				   J_OPT("resourceVersion", object != NULL ? object->version : NULL),
+				   J_OBJECT("labels", J_STR(OWNER_LABEL, NAME))),
+			  J_OBJECT("spec", J_STR("signerName", pass->cluster->block->signer_name),
+				   J_STR("trustBundle", buf_text(&pem))));
+	write_object(pass, object != NULL ? "PATCH" : "POST", bundle->object_name, buf_text(&body));
+	return CODE_OK;
+}
+
+static enum code run_pass(struct pass *pass)
+{
+	const struct config_pod_certificates *block = pass->cluster->block;
+	__attribute__((cleanup(kube_follow_done))) struct kube_follow list = pass->api->follow;
+	struct call *call = &pass->call;
+
+	if (pass->api->version == NULL || pass->api->error != NULL)
+		TRY(signer_find_version(pass->api, call->err));
+	list.each = on_object;
+	list.ctx = pass;
+	TRY(kube_list(&list, call->err));
+	if (call_confirm(call, NULL) != CODE_OK) /* no pod can start without the object, so create a missing one */
+		return call_may_sign(call) == CODE_OK ? publish(pass, &block->bundles[0], false) : CODE_OK;
+	if (!signer_leads(pass->cluster))
+		return publish(pass, &block->bundles[0], true);
+	for (size_t i = 0; i < block->n_bundles; i++)
+		TRY(publish(pass, &block->bundles[i], true));
+	for (const struct bundle_object *at = pass->objects; at != NULL; at = at->next)
+		if (at->is_obsolete && strcmp(at->name, block->bundles[0].object_name) != 0)
+			write_object(pass, "DELETE", at->name,
+				     json_object_text(call->arena, J_OBJECT("preconditions",
+									    J_STR("resourceVersion", at->version))));
+	return CODE_OK;
+}
+
+static void reconcile(struct signer_cluster *cluster)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct pass pass = { signer_call(cluster, arena), cluster, &cluster->apis[API_BUNDLES] };
+	const char *error = NULL;
+
+	if (run_pass(&pass) != CODE_OK)
+		error = pass.call.err->text;
+	else if (pass.failure.code != CODE_OK)
+		error = pass.failure.text;
+	if (!task_cancelled())
+		signer_set_error(cluster, pass.api, error);
+}
+
+/* On the leader, the result changes with each published bundle. The other members wait for their next regular pass. */
+static uint64_t bundles_version(const struct signer_cluster *cluster)
+{
+	OWN_STRUCT(view) view = NULL;
+	uint64_t hash = 0, version;
+
+	if (!signer_leads(cluster) || view_open(cluster->api->reader, &view, NULL) != CODE_OK)
+		return 0;
+	for (size_t i = 0; i < cluster->block->n_bundles; i++)
+		if (view_bundle_version(view, cluster->block->bundles[i].trust_domain, &version, NULL) == CODE_OK)
+			hash = hash * 31 + version;
+	return hash;
+}
+
+void trust_bundles_reconcile(void *cluster)
+{
+	uint64_t published = 0;
+	int64_t due_ms = 0;
+
+	do {
+		uint64_t version = bundles_version(cluster);
+
+		if (version == published && clock_mono_ms() < due_ms)
+			continue;
+		reconcile(cluster);
+		published = version;
+		due_ms = clock_mono_ms() + fault_number("pod_certificates.bundles_ms", PASS_EVERY_MS);
+	} while (task_sleep(POLL_MS) == CODE_OK);
+}
