@@ -186,6 +186,18 @@ static enum code dial(struct channel *channel, const char *address, int64_t time
 	return err_wrap(&channel->error, CODE_UNAVAILABLE, "dial unix %s", channel->options.unix_name);
 }
 
+/* A single address is often a load balancer, which keeps choosing a lost server until its health checks fail. TCP would
+ * repeat the SYN to that server, but a new connection can reach another one. */
+static enum code dial_balancer(struct channel *channel, const char *address, int *fd)
+{
+	enum { REDIALS = 6, REDIAL_MS = 250 };
+	enum code rc = dial(channel, address, QUICK_MS, fd);
+
+	for (int i = 0; i < REDIALS && rc != CODE_OK && !task_cancelled(); i++)
+		rc = dial(channel, address, REDIAL_MS, fd);
+	return rc;
+}
+
 static void on_ready(void *ctx)
 {
 	condition_wake(&((struct channel *)ctx)->changed);
@@ -265,7 +277,13 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 	/* An overloaded server also drops SYNs, and TCP repeats them more gently than new attempts would. */
 	if (!quickly && total_ms == 0 && handshake_ms < patience_ms)
 		dial_ms = handshake_ms = patience_ms;
-	rc = dial(channel, endpoint->address, dial_ms, &fd);
+	if (quickly && options->round_robin && channel->n_endpoints == 1 && options->n_addresses == 1) {
+		rc = dial_balancer(channel, endpoint->address, &fd);
+		if (rc == CODE_OK)
+			began_ms = clock_mono_ms(); /* a lost server does not make this one slow */
+	} else {
+		rc = dial(channel, endpoint->address, dial_ms, &fd);
+	}
 	if (rc != CODE_OK)
 		connection_error(channel, DIAL_FAILED);
 	else if (task_cancelled())

@@ -178,3 +178,19 @@ def no_credentials(w):
         s = w.server(name, home=name, plugins=bucket, env=env).start()
         s.wait_log(words, 15)
         s.stop()
+
+
+@test("dialing-balancer", needs="root")
+def balancer(w):
+    """As in a Kubernetes Service with lost pods, only every fifth connection to the agent's address has a server."""
+    own_network()
+    s = w.server().start()
+    nat = "-t nat -A OUTPUT -p tcp --dport %d " % s.port
+    for rule in (nat + "-m statistic --mode nth --every 5 --packet 4 -j ACCEPT",
+                 nat + "-m statistic --mode nth --every 2 --packet 0 -j DNAT --to 127.0.0.1:8",
+                 nat + "-j DNAT --to 127.0.0.1:9",  # refuses
+                 "-A INPUT -p tcp --dport 8 -j DROP"):
+        tool("iptables", "-w", *rule.split())
+    agent = w.agent(s, binary=OUR_AGENT)
+    agent.start(s.call("Agent.CreateJoinToken", {"ttl": 600})["value"])
+    check("Error while dialing" not in agent.log(), agent.log)
