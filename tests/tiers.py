@@ -32,8 +32,10 @@ def build(mode, targets="all"):
 RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan")
 RELEASE_TESTS = build("release", "test-programs")._replace(name="build-tests", after=(RELEASE.name,))
 PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
+KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-scheduler kubectl kubelet trust"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
-        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 glibc-2.34-amd64"
+        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 glibc-2.34-amd64 " \
+        "containerd coredns csi kube-scheduler kubelet podcert"
 GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
@@ -106,6 +108,8 @@ INTEROP = [
     GET_PEERS,
     DIST,
     Step("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS + (DIST.name,)),
+    # It follows e2e-interop in this lane, and takes precedence over the other lanes: Kubernetes has fixed deadlines.
+    Step("kubelets", "nice -n -10 %s kubelets-install" % E2E, "e2e", WITH_PEERS + (DIST.name,)),
     Step("suites", SUITES, "suites", WITH_PEERS),
     Step("suites-our-agent", "%s -agent %s %s" % (SUITES, AGENT, AGENT_SUITES), "suites", WITH_PEERS),
     Step("suites-stock-server", "%s -agent %s -server stock join-token" % (SUITES, AGENT), "suites", WITH_PEERS),
@@ -143,6 +147,7 @@ RELEASE_STEPS = [
     DIST,
     Step("e2e-portable-all", "%s %s -own -j %d" % (WITH_PORTABLE, E2E, 6 * CORES), after=(DIST.name,)),
     Step("e2e-dist-all", "%s dist-files dist-sbom image-contents" % E2E, after=(RELEASE.name, DIST.name)),
+    Step("kubelets-all", "%s -kubelets -j %d" % (E2E, min(CORES, 4)), after=(RELEASE.name, DIST.name)),
     Step("platforms-all", "tests/platforms/run", after=(DIST.name,)),
 ]
 
@@ -199,7 +204,7 @@ TIERS = {
     "interop": Tier("--interop", INTEROP, PEERS),
     "tsan": Tier("--interop", TSAN_STEPS, PEERS),
     "lint": Tier("--interop", [ASAN, Step("lint", "nice -n 19 tests/lint", "more", WITH_ASAN)]),
-    "release": Tier("--interop", RELEASE_STEPS, PLATFORM_PEERS),
+    "release": Tier("--interop", RELEASE_STEPS, PLATFORM_PEERS + " " + KUBELET_PEERS),
     "soak": Tier("--interop", SOAK, PEERS),
     "coverage": Tier("--coverage", COVERAGE),
 }

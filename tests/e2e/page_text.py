@@ -48,7 +48,8 @@ def commands(body):
 class PageText:
     """blocks: heading -> its console blocks, each a list of Commands. samples: heading -> its other blocks."""
 
-    def __init__(self, path, on_kubelets=False):
+    def __init__(self, path, partly=False):
+        """partly: read the blocks of a page that is exempt, for a test that types only some of them."""
         self.path, self.blocks, self.samples = path, {}, {}
         with open(os.path.join(ROOT, path)) as f:
             text = f.read()
@@ -58,7 +59,7 @@ class PageText:
                 heading = found["heading"]
             elif found["language"] != "console":
                 self.samples.setdefault(heading, []).append(textwrap.dedent(found["body"]))
-            elif not found["exempt"] and (on_kubelets or "<!-- page not run: " not in text):
+            elif not found["exempt"] and (partly or "<!-- page not run: " not in text):
                 self.blocks.setdefault(heading, []).append(commands(textwrap.dedent(found["body"])))
 
 

@@ -24,8 +24,8 @@ RECORD = os.environ.get("RECORD") == "1"
 
 
 class Page(PageText):
-    def __init__(self, path):
-        super().__init__(path)
+    def __init__(self, path, partly=False):
+        super().__init__(path, partly)
         self.typed = set()
 
     def type(self, host, heading, *numbers, **more):

@@ -125,6 +125,18 @@ class RealCluster:
         for name in self.kubectl("get", "statefulsets,daemonsets", "-o", "name").split():
             self.kubectl("rollout", "status", "--timeout=10m", name)
 
+    def status(self, pod="trefoil-0"):
+        """The output of `trefoil status` with single spaces, whatever the health. Empty if the pod does not answer."""
+        return re.sub(" +", " ", self.attempt("kubectl", "exec", "-n", "spire", pod, "--", "trefoil", "status")[1])
+
+    def await_voters(self, count=3):
+        """Waits until the cluster has this many voters, and all are up. Returns the status."""
+        line = "Voters : %d (survives %d)" % (count, (count - 1) // 2)
+        return until(line, lambda: line in (status := self.status()) and status, 60)
+
+    def uids(self, selector):
+        return {pod["metadata"]["uid"] for pod in self.get("pods", "-l", selector)["items"]}
+
     def node_of(self, pod, namespace="spire"):
         return int(self.get("-n", namespace, "pod", pod)["spec"]["nodeName"].removeprefix("node"))
 
@@ -147,6 +159,12 @@ class RealCluster:
             for link, target in links:
                 os.symlink(target, "%s%s/%s" % (root, folder, link))
             self.script("make-image", name, root, json.dumps({"Env": ["PATH=" + folder], **config}))
+
+    def tag_image(self, name, new_name):
+        """Stands in for a push to a registry."""
+        for node in NODES:
+            self.script("on", node, "ctr", "-n", "k8s.io", "images", "tag", "--force",
+                        name if "/" in name else "docker.io/library/" + name, new_name)
 
     def load_programs(self, server, agent):
         """Makes the image that `install` uses from now on. Other programs get another tag, and cause a rollout."""
@@ -223,6 +241,10 @@ class Probers:
             until("the prober on node%d runs" % node, lambda: len(self.rounds(node)) >= before + 3, 20)
         return ["node%d %s %s" % (node, r["at"], r["error"])
                 for node in nodes for r in self.rounds(node)[self.counted[node]:] if "error" in r]
+
+    def summary(self):
+        times = [r["ms"] for node, first in self.counted.items() for r in self.rounds(node)[first:]]
+        return "%d rounds, the slowest took %d ms" % (len(times), max(times))
 
     def check(self, during, nodes=NODES):
         failed = self.failures(nodes)

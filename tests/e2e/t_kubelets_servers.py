@@ -9,8 +9,8 @@ from page_text import PageText, compare
 from real_cluster import NODES, Probers, scenario
 from t_pod_status import NOT_FOR_PODS, check_alignment
 
-OPERATIONS = PageText("docs/kubernetes/operations.md", on_kubelets=True).blocks
-BACKUP = PageText("docs/kubernetes/backup.md", on_kubelets=True).blocks
+OPERATIONS = PageText("docs/kubernetes/operations.md", partly=True).blocks
+BACKUP = PageText("docs/kubernetes/backup.md", partly=True).blocks
 SPREAD, SHARED = "3 (survives 1)", "3 (survives 1 pod failure, but 0 Kubernetes node failures)"
 
 
