@@ -96,7 +96,7 @@ struct run {
 	struct sockets sockets;
 	struct agent_reloader reloader;
 	uv_signal_t signals[SIGNALS];
-	struct task *life; /* NULL once it has ended */
+	struct task *life; /* NULL after the task returns */
 	bool is_leaving;
 	enum code code;
 	struct err err;
@@ -143,7 +143,7 @@ static void leave_and_stop(void *arg)
 		task_cancel(run->life);
 }
 
-/* A second signal ends the wait for a handover. */
+/* A second signal cancels the wait for a handover. */
 static void stop(struct run *run)
 {
 	if (run->agent.handover == NULL || run->is_leaving ||

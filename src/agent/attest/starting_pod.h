@@ -5,7 +5,7 @@
 #include "agent/attest/pod_list.h"
 #include "agent/cache/cache.h"
 
-/* The kubelet lists a container only after its postStart hook has ended, and the hook may wait for an SVID.
+/* The kubelet lists a container only after its postStart hook exits, and the hook may wait for an SVID.
  *
  * Adds the selectors that the pod of an unlisted container already has, and returns true, if they suffice for an entry.
  * With `may_wait`, declines if another entry could match later, so that the caller's first response is complete. */

@@ -84,7 +84,7 @@ struct rpc_call {
 	int64_t started_us;
 };
 
-/* The caller has set `agent`, `services` and `max`. Call rpc_free after the loop has ended. */
+/* The caller has set `agent`, `services` and `max`. Call rpc_free after the loop has stopped. */
 void rpc_init(struct rpc_socket *socket);
 enum code rpc_bind(struct rpc_socket *socket, const char *path, struct err *err); /* the caller owns the old listener */
 void rpc_free(struct rpc_socket *socket);
