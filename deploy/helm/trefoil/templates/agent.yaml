@@ -39,9 +39,10 @@ kind: DaemonSet
      "annotations" $annotations) }}
 spec:
   selector: { matchLabels: { app: spire-agent } }
-  minReadySeconds: 10
   {{- if $handover }}
   updateStrategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
+  {{- else }}
+  minReadySeconds: 10
   {{- end }}
   template:
     {{- include "trefoil.podMetadata" (dict "root" . "app" "spire-agent" "values" $agent
@@ -78,6 +79,9 @@ spec:
             timeoutSeconds: 10
           readinessProbe:
             exec: { command: [{{ $check }}] }
+            # Keeps the old agent until the new one has run for a while. With minReadySeconds instead, a surge rollout
+            # can stall although the new pod is ready (observed with Kubernetes 1.34).
+            initialDelaySeconds: 10
             periodSeconds: 10
             timeoutSeconds: 10
           {{- else }}
