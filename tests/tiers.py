@@ -109,7 +109,7 @@ INTEROP = [
     DIST,
     Step("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS + (DIST.name,)),
     # It follows e2e-interop in this lane, and takes precedence over the other lanes: Kubernetes has fixed deadlines.
-    Step("kubelets", "nice -n -10 %s kubelets-install" % E2E, "e2e", WITH_PEERS + (DIST.name,)),
+    Step("kubelets", "nice -n -10 env %s kubelets-install" % E2E, "e2e", WITH_PEERS + (DIST.name,)),
     Step("suites", SUITES, "suites", WITH_PEERS),
     Step("suites-our-agent", "%s -agent %s %s" % (SUITES, AGENT, AGENT_SUITES), "suites", WITH_PEERS),
     Step("suites-stock-server", "%s -agent %s -server stock join-token" % (SUITES, AGENT), "suites", WITH_PEERS),

@@ -72,7 +72,8 @@ def continues_after_a_fault(w):
             s.start()
         else:
             first.child.send_signal(signal.SIGINT)
-        if first.exit_code() != 0:
+        # The signal can also arrive between the summary and the exit.
+        if first.exit_code() != 0 and "Created 1500," not in first.log():
             has("the first run", first.log(), "Run the same command again")
         result = undo(s, number)
         check(result["unchanged"] > 0, "the first part is lost")

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """deploy/kubernetes at a real API server."""
-import contextlib, shutil
+import contextlib, functools, shutil
 
 from cluster import Load, one_cluster, same_entries
 from kube import CORE, Kube
@@ -8,15 +8,25 @@ from kubelet import SETS, Machine, StatefulSet
 from lib import *
 from machine import cgroups, remove
 from page_text import PageText
+from t_agent_attest import certificate
 from web import Web
 
 MANIFESTS = ROOT + "/deploy/kubernetes"
 SET = "/apis/apps/v1/namespaces/spire/statefulsets/trefoil"
 
 
+@functools.cache
+def kubelet_api(machine):
+    """The machine's mock of the kubelet's API. An agent is not ready without it."""
+    web = Web(machine.world, certificate(machine.world, "node-1"), port=10250)
+    web.serve("/pods", {"items": []})
+    return web
+
+
 def start_agent(machine, space="spire", program=OUR_AGENT):
     """The pod of the agents' DaemonSet; it starts when the servers have published their bundle."""
     until("the bundle is published", lambda: machine.kube.call("GET", CORE + "namespaces/%s/configmaps/spire-bundle" % space).get("data"), 30)
+    kubelet_api(machine)
     agent = machine.daemon("spire-agent", space, (program, ["/opt/spire/bin/spire-agent", "run"]))
     until("the agent is ready", lambda: agent.ready, 60, (lambda: agent.starts > 1, agent.log))
     return agent
@@ -77,10 +87,8 @@ def overlay(w):
 def workload(machine, pod, space):
     """A pod that its kubelet lists -> what a fetch in it prints. The CSI driver's work is done here: the folder that its manifest names is mounted, for reading."""
     w, container = machine.world, "c0" * 32
-    pair = w.dir + "/kubelet.pem", w.dir + "/kubelet.key"
-    tool("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=node-1", "-out", pair[0], "-keyout", pair[1])
     status = {"containerStatuses": [{"name": "web", "image": "web", "containerID": "containerd://" + container}]}
-    Web(w, pair, port=10250).serve("/pods", {"items": [{**pod, "status": status}]})
+    kubelet_api(machine).serve("/pods", {"items": [{**pod, "status": status}]})
 
     driver = machine.kube.call("GET", SETS % space + "daemonsets/spiffe-csi-driver")["spec"]["template"]["spec"]
     sockets = w.dir + "/host" + next(v["hostPath"]["path"] for v in driver["volumes"] if v["name"] == "sockets")
@@ -118,6 +126,7 @@ def three(w):
         import yaml  # only the interop tier installs it, but every tier imports this file
         pod = yaml.safe_load(shown("Give a pod an identity"))
         pod["spec"]["nodeName"] = "node-1"
+        pod["metadata"]["annotations"] = {"spiffe.io/spiffe-id": "ns/production/sa/web"}  # no identity_namespaces
         machine.kube.account("production", "web")
         pod = machine.kube.call("POST", CORE + "namespaces/production/pods", pod)
         until("the pod of the page has its entry", lambda: "spiffe://prod.example.com/ns/production/sa/web" in nodes.pods[2].cli("entry", "show"), 30)

@@ -232,6 +232,7 @@ def least_privilege(w):
     same("the server's permissions", rules(objects, "spire-server"), {
         ("get", "configmaps", "trefoil"), ("patch", "configmaps", "trefoil"), ("get", "statefulsets", "trefoil"),
         ("patch", "configmaps", "spire-bundle"), ("create", "tokenreviews", "*"), ("get", "/openid/v1/jwks", "*"),
+        ("create", "events", "*"),
         *((verb, resource, "*") for verb in ("get", "list", "watch") for resource in ("pods", "nodes"))})
     named = {(o["kind"], o["metadata"]["name"]): o for o in objects}
     same("the CSI driver's labels", named["CSIDriver", "csi.spiffe.io"]["metadata"]["labels"],
