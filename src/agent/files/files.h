@@ -62,9 +62,9 @@ struct files {
 
 /* --- files.c --- */
 
-/* Ends the command. `why` may be NULL. Only the first call counts. */
+/* Stops the command. `why` may be NULL. Only the first call counts. */
 void files_stop(struct files *files, int exit_code, const struct err *why);
-/* Waits for wait_done(wake), which may have been called already, or until the deadline. False: the command ends. */
+/* Waits for wait_done(wake), which may have been called already, or until the deadline. False: the command exits. */
 bool files_wait(struct wait *wake, int64_t deadline_ms);
 
 struct files_retry {
