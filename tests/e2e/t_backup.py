@@ -85,8 +85,8 @@ def snapshot_save(w):
     inspect(path)
     until("no temporary copy is left", lambda: not [f for f in os.listdir(alone.data) if f.endswith(".copy.tmp")], 10)
     with open(path, "r+b") as f:
-        f.seek(len(was) // 2)
-        f.write(b"\xff\x00\xff")
+        f.seek(-16, os.SEEK_END)  # in the digest: elsewhere, a changed record length would look like a truncation
+        f.write(bytes(16))
     status, _, err = run([SERVER, "snapshot", "inspect", path])
     same("exit", status, 1)
     has("a damaged one", err, "is damaged")
