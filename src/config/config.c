@@ -582,6 +582,8 @@ static enum code check_server(struct check *c, struct err *err)
 	TRY(check_trust_domain(c, err));
 	out->ratelimit_attestation = server->ratelimit.attestation == TRI_TRUE;
 	out->ratelimit_signing = server->ratelimit.signing == TRI_TRUE;
+	out->confinement = server->confinement == TRI_TRUE;
+	out->key_process = server->key_process == TRI_TRUE;
 	check_audit(c);
 	TRY(check_federation(c, err));
 	if (server->max_attested_node_info_staleness != NULL)

@@ -171,6 +171,8 @@ struct config {
 	bool ratelimit_attestation, ratelimit_signing; /* both true unless the file says no */
 	bool audit_log_enabled, audit_log_chain; /* the second one only with the first */
 	bool audit_log_exclude_agent_sync;
+	bool confinement; /* by Landlock and seccomp; also for an agent */
+	bool key_process;
 	struct log_options log;
 	struct config_tls tls;
 

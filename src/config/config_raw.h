@@ -104,6 +104,7 @@ struct raw_server {
 	const char *ca_key_type, *jwt_key_type, *jwt_issuer;
 	struct raw_ca_subject ca_subject;
 	enum tri audit_log_enabled, audit_log_chain, audit_log_exclude_agent_sync, disable_jwt_svids;
+	enum tri confinement, key_process;
 	const char *log_file, *log_format, *log_level;
 	struct raw_log_rotation log_rotation;
 	struct raw_ratelimit ratelimit;

@@ -9,6 +9,7 @@
 #include "base/io_source.h"
 #include "base/log_queue.h"
 #include "base/systemd.h"
+#include "monitor/monitor.h"
 #include "setup/unit.h"
 
 #include <errno.h>
@@ -80,6 +81,7 @@ static struct handover read_handover(int fd, struct arena *arena)
 	out.settings = next_field(&at, end, arena);
 	out.old_settings = next_field(&at, end, arena);
 	out.failure = next_field(&at, end, arena);
+	out.monitor = (int)strtol(next_field(&at, end, arena) ?: "", NULL, 10);
 	return out;
 }
 
@@ -120,6 +122,8 @@ static enum code write_handover(const struct handover *handover, int *fd, struct
 		buf_printf(&bytes, "%c%s", fields[i] != NULL ? '+' : '-', fields[i] ?: "");
 		buf_put(&bytes, '\0');
 	}
+	if (handover->purpose == HANDOVER_START)
+		buf_printf(&bytes, "+%d", monitor_descriptor());
 	*fd = memfd_create("handover", MFD_CLOEXEC);
 	if (*fd >= 0 && file_pwrite(*fd, bytes.data, bytes.len, 0))
 		return CODE_OK;
@@ -164,6 +168,8 @@ enum code handover_restart(const struct handover *handover, struct err *err)
 	systemd_say(SYSTEMD_STARTING, "Restarting to apply the shared settings");
 	log_flush();
 	hangup_before_exec();
+	if (monitor_descriptor() > 0)
+		fcntl(monitor_descriptor(), F_SETFD, 0);
 	if (fcntl(fd, F_SETFD, 0) == 0)
 		execve(path ?: SELF, (char *const *)start.argv, (char *const *)environment_with(fd, arena));
 	err_errno_text(err, CODE_INTERNAL, errno, "cannot restart with the new shared settings", NULL);

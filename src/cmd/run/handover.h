@@ -22,6 +22,7 @@ struct handover {
 	const char *settings;     /* to use */
 	const char *old_settings; /* to fall back to if the start fails; NULL: exit instead */
 	const char *failure;      /* the error of a start with other settings, from which this is the fallback */
+	int monitor;              /* the received connection to the monitor; 0: none */
 };
 
 /* Call it first, with the arguments of `run`. Remembers them and the environment, before anything changes them. */

@@ -43,6 +43,7 @@
 #include "federation/refresh.h"
 #include "kube/kube.h"
 #include "kube_bootstrap/pod.h"
+#include "monitor/monitor.h"
 #include "net/statsd.h"
 #include "net/tls.h"
 #include "net/tls_provider.h"
@@ -134,6 +135,7 @@ struct run {
 	struct task *starting; /* ended by them too, as long as it waits for others */
 	enum code code;        /* how it went */
 	struct err err;
+	struct err monitor_err; /* reported after the errors of the configuration, which can be its cause */
 };
 
 /* --- before the loop --- */
@@ -242,6 +244,8 @@ static enum code check(struct run *run)
 
 	config_notes_log(&notes);
 	TRY(rc);
+	if (run->monitor_err.code != CODE_OK)
+		return err_set(&run->err, run->monitor_err.code, "%s", run->monitor_err.text);
 	if (!run->options.allow_dump)
 		memory_protect_secrets(run->config.upstream != NULL && run->config.upstream->is_server);
 	warn_of_datastore(&run->config);
@@ -534,6 +538,19 @@ static void end_by_signals(void)
 	signal(SIGINT, quit);
 }
 
+static void start_monitor(struct run *run)
+{
+	const struct monitor_options options = {
+		.config = &run->config,
+		.flags = &run->options.config,
+		.inherited = run->handover.monitor,
+		.prepare = NULL,
+		.key_process = NULL,
+	};
+
+	monitor_start(&options, &run->monitor_err);
+}
+
 static int run_configured(struct run *run)
 {
 	bool backups_ended;
@@ -542,8 +559,9 @@ static int run_configured(struct run *run)
 	lean_context(); /* before the first thread starts */
 	end_by_signals();
 	log_recent_start();
-	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
 	tighten_umask();
+	start_monitor(run);
+	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
 	log_configured(&run->config, run->arena);
 	signal(SIGPIPE, SIG_IGN);
 	run->code = build(run);
@@ -557,6 +575,7 @@ static int run_configured(struct run *run)
 	settings_task_free(run->settings);
 	reloader_free(run->reloader);
 	status = finish(run, run->code);
+	monitor_stop();
 	if (backups_ended)
 		return status;
 	log_flush();

@@ -77,6 +77,8 @@ class Node(cluster.Node):
     def __init__(self, sim, name, env=None, **more):
         self.number, self.meant_to_run = len(sim.servers) + 1, False
         env = env(name) if callable(env) else env
+        # The simulated world does not schedule forked processes.
+        more["server"] = more.get("server", "") + "\nconfinement = false\nkey_process = false"
         self.undo = os.path.join(sim.dir, name + ".undo")
         super().__init__(sim, name, env=dict(env or {}, SIM_NODE=str(self.number), SIM_UNDO=self.undo, SIM_DATA="%s/%s/data/" % (sim.dir, name)), **more)
 
