@@ -29,8 +29,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define NEW ".new"
-#define ACME "bundle-acme-" /* keys that no journal notes */
 #define SUBSYSTEM KV("subsystem_name", "key_manager")
 
 struct disk {
@@ -54,7 +52,7 @@ static struct disk *disk_of(struct key_manager *manager)
 static bool is_known(EVP_PKEY *key, const struct key_claim *known, size_t n)
 {
 	for (size_t i = 0; i < n; i++)
-		if (EVP_PKEY_eq(key, known[i].public_key) == 1)
+		if (key_claim_matches(&known[i], key))
 			return true;
 	return false;
 }
@@ -64,7 +62,7 @@ static bool is_ours(const struct key_table *table, const char *node, const struc
 	if (table->node != NULL && strcmp(table->node, node) == 0)
 		return true;
 	for (size_t i = 0; i < table->n; i++)
-		if (strncmp(table->entries[i].id, ACME, strlen(ACME)) != 0 &&
+		if (strncmp(table->entries[i].id, KEY_ACME_PREFIX, strlen(KEY_ACME_PREFIX)) != 0 &&
 		    !is_known(table->entries[i].key, known, n))
 			return false;
 	return true;
@@ -171,12 +169,12 @@ static bool arrange(struct key_table *table, const struct key_table *aside, cons
 
 	for (size_t i = 0; i < n; i++) {
 		const struct key_entry *have = key_table_find(table, known[i].id);
-		const struct key_entry *found = key_table_find_key(table, known[i].id, known[i].public_key);
+		const struct key_entry *found = key_table_find_claim(table, &known[i]);
 
 		if (have != NULL && have->known)
 			continue;
 		if (found == NULL) {
-			found = key_table_find_key(aside, known[i].id, known[i].public_key);
+			found = key_table_find_claim(aside, &known[i]);
 			taken |= found != NULL;
 		}
 		if (found != NULL)
@@ -281,7 +279,7 @@ static void add(struct order *order)
 	struct key_table table = key_table_copy(&disk->table);
 	OWN_BUF name = { 0 };
 
-	buf_printf(&name, "%s" NEW, order->id);
+	buf_printf(&name, "%s" KEY_NEXT_SUFFIX, order->id);
 	key_table_put(&table, buf_text(&name), order->pair, true);
 	order->code = replace(disk, &table, &order->err);
 }
@@ -293,7 +291,7 @@ static void settle_new(struct order *order)
 	struct key_table table;
 	OWN_BUF name = { 0 };
 
-	buf_printf(&name, "%s" NEW, order->id);
+	buf_printf(&name, "%s" KEY_NEXT_SUFFIX, order->id);
 	entry = key_table_find(&disk->table, buf_text(&name));
 	if (entry == NULL)
 		return;
@@ -613,6 +611,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 		.restore = restore,
 		.file = keys->keys_path,
 		.encryption = &keys->encryption,
+		.is_local = true,
 	};
 
 	TRY(plugin_require(keys->keys_path, "keys_path", err));

@@ -40,8 +40,8 @@ static enum code check(struct rotation *r, const struct key *key, const struct u
 	return CODE_OK;
 }
 
-enum code rotate_mint(struct rotation *r, const struct key *key, struct arena *arena, struct upstream_minted *out,
-		      struct err *err)
+enum code rotate_mint(struct rotation *r, const char *key_name, const struct key *key, struct arena *arena,
+		      struct upstream_minted *out, struct err *err)
 {
 	const struct x509_ca_subject subject = compose_ca_subject(r->server->config);
 	const struct upstream *upstream = r->server->config->upstream;
@@ -49,6 +49,8 @@ enum code rotate_mint(struct rotation *r, const struct key *key, struct arena *a
 		.ttl_s = r->server->config->ca_ttl_s,
 		.now_s = replica_now_ms(r->server->replica) / 1000,
 		.deadline_ms = r->running ? clock_mono_ms() + MINT_MS : INT64_MAX,
+		.key_name = key_name,
+		.public_key = key_public(key),
 	};
 	enum code rc;
 

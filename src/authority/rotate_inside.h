@@ -108,8 +108,8 @@ enum code rotate_find_stray(struct rotation *r, enum authority_kind kind, const 
 
 bool rotate_is_below(const struct rotation *r); /* is there an UpstreamAuthority? */
 /* A certificate for `key` by the authority above, checked. Waits. */
-enum code rotate_mint(struct rotation *r, const struct key *key, struct arena *arena, struct upstream_minted *out,
-		      struct err *err);
+enum code rotate_mint(struct rotation *r, const char *key_name, const struct key *key, struct arena *arena,
+		      struct upstream_minted *out, struct err *err);
 /* Logs a warning if an upstream CA of the newest CA in the journal expires soon. */
 void rotate_warn_of_expiry(struct rotation *r);
 /* Our bundle gets what these roots have more (marked, if tainted), and loses what is tainted here and no longer above.

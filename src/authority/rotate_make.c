@@ -114,7 +114,7 @@ static enum code make_x509(struct rotation *r, struct slot *slot, struct arena *
 
 	TRY(key_manager_prepare(r->keys, slot->key_id, r->x509_type, &key, err));
 	if (rotate_is_below(r)) {
-		TRY(rotate_mint(r, key, arena, minted, err));
+		TRY(rotate_mint(r, slot->key_id, key, arena, minted, err));
 		TRY(x509_authority_new(key, minted->chain[0], minted->chain, minted->n_chain, &slot->x509, err));
 		now_s = replica_now_ms(r->server->replica) / 1000;
 	} else {

@@ -80,7 +80,8 @@ static void probe(const struct server *server, enum authority_kind kind)
 static void keep_probing(const struct server *server, enum authority_kind kind)
 {
 	while (task_sleep(LOOK_MS) == CODE_OK)
-		if (sign_stall_needs_probe(kind) || is_plugin_down()) {
+		if (sign_stall_needs_probe(kind) || is_plugin_down() ||
+		    sign_check_key_process(server, kind, NULL) != CODE_OK) {
 			probe(server, kind);
 			task_sleep(PAUSE_MS);
 		}

@@ -68,12 +68,28 @@ struct keyring *sign_own(const struct server *server, enum authority_kind kind)
 	return NULL;
 }
 
+static const struct key *key_of(const struct keyring *keyring, enum authority_kind kind)
+{
+	if (kind == AUTHORITY_X509)
+		return keyring != NULL && keyring->x509 != NULL ? keyring->x509->key : NULL;
+	return keyring != NULL && keyring->jwt != NULL ? keyring->jwt->key : NULL;
+}
+
 bool sign_waits(const struct keyring *keyring, enum authority_kind kind)
 {
-	if (keyring == NULL)
-		return true;
-	return kind == AUTHORITY_X509 ? keyring->x509 != NULL && key_waits(keyring->x509->key)
-				      : keyring->jwt != NULL && key_waits(keyring->jwt->key);
+	return keyring == NULL || (key_of(keyring, kind) != NULL && key_waits(key_of(keyring, kind)));
+}
+
+static bool uses_key_process(const struct keyring *keyring, enum authority_kind kind)
+{
+	return key_of(keyring, kind) != NULL && key_is_in_key_process(key_of(keyring, kind));
+}
+
+enum code sign_check_key_process(const struct server *server, enum authority_kind kind, struct err *err)
+{
+	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
+
+	return uses_key_process(keyring, kind) ? key_check(key_of(keyring, kind), err) : CODE_OK;
 }
 
 bool sign_needs_plugin(const struct server *server, const struct keyring *keyring, enum authority_kind kind)
@@ -105,11 +121,13 @@ enum code sign_check_plugins(const struct server *server, struct err *err)
 {
 	for (enum authority_kind kind = AUTHORITY_X509; kind <= AUTHORITY_JWT; kind++)
 		if (sign_stall_ms(kind) >= SIGN_STALL_UNREADY_MS &&
-		    (sign_stall_is_unaided(kind) || !sign_by_others(server, kind)))
+		    (sign_stall_is_unaided(kind) || !sign_by_others(server, kind))) {
+			TRY(sign_check_key_process(server, kind, err));
 			return err_set(err, CODE_UNAVAILABLE,
 				       "the KeyManager or a CredentialComposer has not responded for %d s, and no "
 				       "other member can sign",
 				       (int)(sign_stall_ms(kind) / 1000));
+		}
 	return CODE_OK;
 }
 
@@ -328,8 +346,9 @@ static enum code sign(struct server *server, const struct work *work, struct key
 		rc = try_here(work, keyring, arena, err);
 	if (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED)
 		return rc;
-	TRY(ask_members(server, work->kind, &work->ask, sign_waits(keyring, work->kind), deadline_ms, arena, answer,
-			&own, err));
+	TRY(ask_members(server, work->kind, &work->ask,
+			sign_waits(keyring, work->kind) && !uses_key_process(keyring, work->kind), deadline_ms, arena,
+			answer, &own, err));
 	return own == NULL ? CODE_OK : wait_here(work, own, arena, err);
 }
 
@@ -394,13 +413,45 @@ static enum code issue_x509(struct server *server, struct keyring *keyring, cons
 	return take_x509(answer, arena, out, err);
 }
 
+static struct sign_site x509_site = { .kind = "x509" };
+
 enum code sign_x509(struct server *server, struct keyring *keyring, const struct x509_request *request,
 		    int64_t deadline_ms, struct arena *arena, struct signed_x509 *out, struct err *err)
 {
-	static struct sign_site site = { .kind = "x509" };
 	int64_t begin_us = clock_mono_us();
 
-	return counted(&site, begin_us, issue_x509(server, keyring, request, deadline_ms, arena, out, err));
+	return counted(&x509_site, begin_us, issue_x509(server, keyring, request, deadline_ms, arena, out, err));
+}
+
+size_t sign_batch_size(const struct server *server, const struct keyring *keyring)
+{
+	const struct key *key = key_of(keyring, AUTHORITY_X509);
+
+	return key != NULL && key_signs_batches(key) && server->config->composers == NULL ? KEY_BATCH_MAX : 1;
+}
+
+struct signed_x509 *sign_x509_many(const struct keyring *keyring, const struct x509_request *requests, size_t n,
+				   struct arena *arena)
+{
+	struct x509_svid *svids = arena_alloc(arena, n * sizeof *svids);
+	struct signed_x509 *out = arena_alloc(arena, n * sizeof *out);
+	int64_t begin_us = clock_mono_us(), former_ms;
+	enum code rc;
+
+	if (sign_is_stalled(AUTHORITY_X509))
+		return NULL;
+	former_ms = task_limit(clock_mono_ms() + TRY_MS);
+	sign_stall_begin(AUTHORITY_X509);
+	rc = sign_stall_end(AUTHORITY_X509, x509_issue_many(keyring->x509, requests, n, arena, svids, NULL));
+	task_limit(former_ms);
+	if (rc != CODE_OK)
+		return NULL;
+	keep_above(keyring->x509, arena, &out[0]);
+	for (size_t i = 0; i < n; i++) {
+		out[i] = (struct signed_x509){ .svid = svids[i], .above = out[0].above, .n_above = out[0].n_above };
+		counted(&x509_site, begin_us, CODE_OK);
+	}
+	return out;
 }
 
 static enum code downstream_here(const struct work *work, const struct keyring *keyring, struct arena *arena, struct err *err)

@@ -35,13 +35,21 @@ enum code sign_check_begun(const struct server *server, struct err *err);
  * has signed by `deadline_ms`, or within 10 s. An own key that is elsewhere is waited for as long as its holder does. */
 enum code sign_x509(struct server *server, struct keyring *keyring, const struct x509_request *request,
 		    int64_t deadline_ms, struct arena *arena, struct signed_x509 *out, struct err *err);
+/* How many requests to collect for sign_x509_many. With 1, use only sign_x509. */
+size_t sign_batch_size(const struct server *server, const struct keyring *keyring);
+/* Signs all requests with one message to the key process. NULL: call sign_x509 for each, which reports the cause or
+ * asks another member. */
+struct signed_x509 *sign_x509_many(const struct keyring *keyring, const struct x509_request *requests, size_t n,
+				   struct arena *arena);
 enum code sign_downstream(struct server *server, struct keyring *keyring, struct span spki, int64_t ttl_s,
 			  int64_t deadline_ms, struct arena *arena, struct signed_x509 *out, struct err *err);
 enum code sign_jwt(struct server *server, struct keyring *keyring, const struct jwt_request *request,
 		   int64_t deadline_ms, struct arena *arena, struct jwt_svid *out, struct err *err);
 
-/* Does the node's own signature of that kind call an external KeyManager or CredentialComposer? */
+/* Does the node's own signature of that kind call the key process, an HSM or an external plugin? */
 bool sign_needs_plugin(const struct server *server, const struct keyring *keyring, enum authority_kind kind);
+/* UNAVAILABLE: the key of that kind is in the key process, which is down. */
+enum code sign_check_key_process(const struct server *server, enum authority_kind kind, struct err *err);
 /* UNAVAILABLE: a plugin that signing needs does not answer, and no other member can sign. */
 enum code sign_check_plugins(const struct server *server, struct err *err);
 

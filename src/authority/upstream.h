@@ -5,6 +5,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/loop.h"
+#include "ca/key.h"
 #include "config/plugin.h"
 #include "types.pb-c.h"
 
@@ -17,6 +18,13 @@ struct upstream_request {
 	struct span csr; /* for our CA: x509_request_ca */
 	int64_t ttl_s, now_s;
 	int64_t deadline_ms; /* clock_mono_ms; INT64_MAX: at the start there is nothing to serve before */
+	const char *key_name; /* of the CSR's key in the KeyManager */
+	EVP_PKEY *public_key;
+};
+
+struct upstream_subject {
+	struct span name, spki; /* DER */
+	int64_t ttl_s, now_s;
 };
 
 struct upstream_minted {    /* all in the arena */
@@ -59,6 +67,9 @@ struct upstream {
 	/* A certificate for our CA. From the rotation's task alone; may wait. */
 	enum code (*mint)(void *self, const struct upstream_request *request, struct arena *arena,
 			  struct upstream_minted *out, struct err *err);
+	/* Like `mint`, without a CSR. A plugin that has it holds a private key, and so belongs in the key process. */
+	enum code (*certify)(void *self, const struct upstream_subject *subject, struct arena *arena,
+			     struct upstream_minted *out, struct err *err);
 	/* A JWT key of ours, or of a server below us, becomes known above; out: all that are known there. From a task of any loop; may
 	 * wait. NULL, or UNIMPLEMENTED: there is no place for them above, and they stay in our bundle alone. */
 	enum code (*publish_jwt)(void *self, const Pb__JWTKey *key, int64_t deadline_ms, struct arena *arena,

@@ -227,11 +227,10 @@ static void reload(struct disk *disk, int64_t now_s)
 	disk->loaded = fresh;
 }
 
-static enum code sign(const struct disk *disk, const struct upstream_request *request, struct arena *arena,
-		      struct span *out, struct err *err)
+static enum code read_csr(const struct disk *disk, const struct upstream_request *request, struct arena *arena,
+			  struct upstream_subject *out, struct err *err)
 {
 	const char *wanted = arena_printf(arena, "spiffe://%s", disk->trust_domain);
-	struct x509_svid made;
 	struct csr csr;
 
 	if (csr_parse(request->csr.data, request->csr.len, arena, &csr, err) != CODE_OK)
@@ -244,28 +243,28 @@ static enum code sign(const struct disk *disk, const struct upstream_request *re
 		return err_set(err, CODE_INTERNAL,
 			       "CSR with SPIFFE ID \"%s\" is invalid: must use the trust domain ID for trust domain \"%s\"",
 			       csr.uris[0], disk->trust_domain);
-	TRY(x509_sign_intermediate(disk->loaded.key, (struct span){ disk->loaded.cert.data, disk->loaded.cert.len }, csr.subject,
-				   csr.spki, wanted, request->ttl_s > 0 ? request->ttl_s : DEFAULT_TTL_S, request->now_s, arena,
-				   &made, err));
-	*out = made.cert;
+	*out = (struct upstream_subject){ csr.subject, csr.spki, request->ttl_s, request->now_s };
 	return CODE_OK;
 }
 
 /* The files are read again first. */
-static enum code mint(void *self, const struct upstream_request *request, struct arena *arena, struct upstream_minted *out,
-		      struct err *err)
+static enum code certify(void *self, const struct upstream_subject *subject, struct arena *arena,
+			 struct upstream_minted *out, struct err *err)
 {
 	struct disk *disk = self;
 	const struct loaded *loaded = &disk->loaded;
 	struct upstream_minted minted = { 0 };
-	struct span cert;
+	struct x509_svid made;
 
-	reload(disk, request->now_s);
-	if (sign(disk, request, arena, &cert, err) != CODE_OK)
+	reload(disk, subject->now_s);
+	if (x509_sign_intermediate(loaded->key, buf_span(&loaded->cert), subject->name, subject->spki,
+				   arena_printf(arena, "spiffe://%s", disk->trust_domain),
+				   subject->ttl_s > 0 ? subject->ttl_s : DEFAULT_TTL_S, subject->now_s, arena, &made,
+				   err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "unable to sign CSR");
 	minted.chain = arena_alloc(arena, (loaded->chain.n + 1) * sizeof *minted.chain);
 	minted.roots = arena_alloc(arena, loaded->roots.n * sizeof *minted.roots);
-	minted.chain[minted.n_chain++] = cert;
+	minted.chain[minted.n_chain++] = made.cert;
 	for (size_t i = 0; i < loaded->chain.n; i++)
 		minted.chain[minted.n_chain++] = cert_der(loaded->chain.list[i], arena);
 	for (size_t i = 0; i < loaded->roots.n; i++) {
@@ -277,6 +276,16 @@ static enum code mint(void *self, const struct upstream_request *request, struct
 	}
 	*out = minted;
 	return CODE_OK;
+}
+
+static enum code mint(void *self, const struct upstream_request *request, struct arena *arena,
+		      struct upstream_minted *out, struct err *err)
+{
+	struct upstream_subject subject;
+
+	if (read_csr(self, request, arena, &subject, err) != CODE_OK)
+		return err_wrap(err, CODE_INTERNAL, "unable to sign CSR");
+	return certify(self, &subject, arena, out, err);
 }
 
 static enum code check(struct check *c, void *data, struct err *err __attribute__((unused)))
@@ -292,6 +301,7 @@ static enum code check(struct check *c, void *data, struct err *err __attribute_
 		.open = open_disk,
 		.close = close_disk,
 		.mint = mint,
+		.certify = certify,
 		.trouble = trouble,
 	};
 

@@ -17,7 +17,7 @@
 #include <string.h>
 
 #define MANIFEST_NAME "manifest.json"
-#define KEYS_NAME "keys.json"
+#define KEYS_NAME KEY_FILE_IN_BACKUP
 #define SNAPSHOT_NAME "state.snap"
 
 enum { ARCHIVE_FORMAT = 1, SMALL_FILE_MAX = 4 << 20 };
@@ -91,14 +91,12 @@ static enum code write_tar(const struct archive_content *content, struct io_writ
 {
 	int64_t time_s = content->about->head->taken_at;
 	OWN_BUF manifest = { 0 };
-	OWN_SECRET keys = { 0 };
 
 	format_manifest(content, &manifest);
 	TRY(write_small(out, MANIFEST_NAME, time_s, buf_span(&manifest), err));
-	if (content->keys != NULL) {
-		TRY(key_table_format(content->keys, &keys, err));
-		TRY(write_small(out, KEYS_NAME, time_s, buf_span(&keys), err));
-	}
+	if (content->keys != NULL)
+		TRY(content->key_process != NULL ? key_backup_add_keys(content->key_process, time_s, err)
+						 : key_table_write_tar(content->keys, time_s, out, err));
 	TRY(tar_write_file(out, SNAPSHOT_NAME, time_s, content->about->len, content->snapshot, err));
 	return tar_write_end(out, err);
 }
@@ -113,6 +111,9 @@ enum code archive_write(const struct archive_content *content, struct age_recipi
 	assert(recipients.n > 0 || content->keys == NULL);
 	if (recipients.n == 0) {
 		TRY(write_tar(content, summed, err));
+	} else if (content->key_process != NULL) {
+		TRY(write_tar(content, key_backup_writer(content->key_process, summed), err));
+		TRY(key_backup_end(content->key_process, err));
 	} else {
 		TRY(age_writer_new(recipients, summed, &cipher, err));
 		TRY(write_tar(content, (struct io_writer){ age_write, cipher }, err));

@@ -5,6 +5,7 @@
 #include "base/io.h"
 #include "ca/age_key.h"
 #include "ca/keyfile.h"
+#include "keys/client.h"
 #include "store/snapshot.h"
 
 /* A backup file: a tar archive, usually encrypted with age, so that `age -d | tar x` opens it.
@@ -29,6 +30,7 @@ struct archive_content {
 	const struct key_table *keys;       /* NULL: none; needs recipients */
 	const char *key_manager;            /* the name of the node's KeyManager; NULL: unknown */
 	int64_t usable_until_s;             /* backup/validity.h */
+	struct key_backup *key_process;     /* if set, it encrypts the archive, and has the private halves of `keys` */
 };
 
 /* Without recipients, the archive is not encrypted. */

@@ -16,11 +16,14 @@
 #include "base/letter.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "base/path.h"
+#include "config/settings.h"
 #include "raft/clocks.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
@@ -44,6 +47,7 @@ struct worker {
 	atomic_bool cancelled;
 
 	/* Only for the worker's thread. */
+	off_t approvals_size; /* of the approved settings, when the keys were last requested */
 	struct reader *reader;
 	struct fetcher *fetcher;
 	struct storage *storage;
@@ -289,6 +293,10 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	if (warning[0] != '\0')
 		log_warn("The destination has backups of another history of this cluster", ABOUT(w),
 			 KV("error", warning));
+	if (capture.keys_refused != NULL && w->server->config->upstream == NULL) { /* else a restore needs no keys */
+		warning = capture.keys_refused;
+		log_warn("A shared setting needs approval", ABOUT(w), KV("error", warning));
+	}
 	if (prune(w, &capture, &entry, true, err) != CODE_OK && !task_cancelled()) {
 		log_warn("Failed to delete old backups", ABOUT(w), KV("error", err->text));
 		if (warning[0] == '\0')
@@ -360,6 +368,19 @@ static bool skips(struct worker *w)
 	return true;
 }
 
+/* A backup without the keys is repeated after an approval, and after a restart, which has forgotten the warning. */
+static bool may_get_keys_now(struct worker *w)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	off_t before = w->approvals_size;
+	struct stat st;
+
+	if (!w->record.has_keys && w->block->include_keys && key_process_backs_up(w->server->config) &&
+	    stat(path_join(arena, w->server->config->data_dir, SETTINGS_APPROVED_FILE), &st) == 0)
+		w->approvals_size = st.st_size;
+	return w->approvals_size != before;
+}
+
 static void poll_once(struct worker *w)
 {
 	struct timing_facts facts = { clock_mono_ms(), replica_now_ms(w->server->replica) / 1000,
@@ -372,6 +393,8 @@ static void poll_once(struct worker *w)
 	reason = timing_due(&w->timing, &facts);
 	if (reason == NULL && w->doubts_destination && !w->timing.has_attempted)
 		reason = "start";
+	if (availability_now(w->server->availability) != NODE_OUT && may_get_keys_now(w) && reason == NULL)
+		reason = "keys missing";
 	if (!list_empty(&w->requests))
 		attempt(w, "requested", facts.authorities);
 	else if (reason != NULL && !atomic_load(&w->server->stopping) && !skips(w))

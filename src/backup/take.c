@@ -58,6 +58,7 @@ void capture_done(struct capture *c)
 		close(c->fd);
 	c->about.head = NULL;
 	key_table_done(&c->keys);
+	key_backup_free(TAKE(c->key_process));
 }
 
 struct snapshot_guard {
@@ -122,9 +123,23 @@ static uint32_t branch_of(const struct snapshot_authorities *authorities)
 	return (uint32_t)sum;
 }
 
+static enum code copy_in_key_process(struct capture *c, struct err *err)
+{
+	struct age_recipients recipients;
+	enum code rc;
+
+	TRY(backup_recipients(c->block, c->arena, &recipients, err));
+	rc = key_backup_begin(recipients, &c->key_process, &c->keys, err);
+	if (rc != CODE_PERMISSION_DENIED)
+		return rc;
+	c->keys_refused = arena_strdup(c->arena, err->text); /* the state is still worth a backup */
+	return CODE_OK;
+}
+
 enum code capture_take(struct capture *c, const struct server *server, struct key_manager *keys, struct err *err)
 {
-	bool copies_keys = c->block->include_keys && keys->ops->copy_keys != NULL;
+	bool in_key_process = key_process_backs_up(c->config);
+	bool copies_keys = c->block->include_keys && (in_key_process || keys->ops->copy_keys != NULL);
 
 	/* A rotation between the two steps can replace a key that the snapshot still needs. */
 	for (unsigned attempt = 1;; attempt++) {
@@ -136,10 +151,13 @@ enum code capture_take(struct capture *c, const struct server *server, struct ke
 		c->branch = branch_of(&authorities);
 		if (!copies_keys)
 			return CODE_OK;
-		keys->ops->copy_keys(keys, &c->keys);
+		if (in_key_process)
+			TRY(copy_in_key_process(c, err));
+		else
+			keys->ops->copy_keys(keys, &c->keys);
 		c->has_keys = c->keys.n > 0;
 		/* With an HSM, the copy has only the keys that the node still takes from a file. */
-		if (keys->ops->keeps_private ||
+		if (!c->config->key_manager->is_local || c->keys_refused != NULL ||
 		    validity_check_keys(&authorities, server->node, &c->keys, err) == CODE_OK)
 			return CODE_OK;
 		capture_done(c);
@@ -172,8 +190,9 @@ static enum code write_archive(const struct capture *c, struct storage *storage,
 			       struct archive_sum *sum, struct err *err)
 {
 	struct io_file snapshot = { c->fd, "the temporary snapshot file" };
-	const struct archive_content content = { io_from_file(&snapshot), &c->about, c->has_keys ? &c->keys : NULL,
-						 c->config->key_manager->name, c->validity.usable_until_s };
+	const struct archive_content content = { io_from_file(&snapshot),       &c->about,
+						 c->has_keys ? &c->keys : NULL, c->config->key_manager->name,
+						 c->validity.usable_until_s,    c->key_process };
 	struct guarded_upload to = { c };
 	OWN_STRUCT(upload) upload = NULL;
 	struct age_recipients recipients;

@@ -259,9 +259,18 @@ static void put_line(enum log_level level, const char *msg, const struct log_pai
 		log_output(&line, level, record, 0, FULL_PIPE_MS);
 }
 
+static void (*diverted)(enum log_level level, const char *msg, const struct log_pair *pairs);
+
+void log_divert(void (*write)(enum log_level level, const char *msg, const struct log_pair *pairs))
+{
+	diverted = write;
+}
+
 void log_write(enum log_level level, const char *msg, const struct log_pair *pairs)
 {
-	if (log_enabled(level))
+	if (diverted != NULL)
+		diverted(level, msg, pairs);
+	else if (log_enabled(level))
 		put_line(level, msg, pairs, LINE_OWN);
 }
 

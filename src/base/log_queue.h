@@ -2,6 +2,8 @@
 #ifndef BASE_LOG_QUEUE_H
 #define BASE_LOG_QUEUE_H
 
+#include "base/log.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -27,5 +29,8 @@ bool log_is_stalled(void);
 /* In a task: waits until the queued records are written, so that a crash does not lose the record of an acknowledged
  * call. Waits half a second at most, and not at all while the log lags by more. */
 void log_await_records(int64_t deadline_ms);
+
+/* For a child process that has no log of its own: `write` gets all lines of log_write. Call it before any thread. */
+void log_divert(void (*write)(enum log_level level, const char *msg, const struct log_pair *pairs));
 
 #endif

@@ -59,6 +59,8 @@ static const char table[] =
 	       "Unix time at which the CA certificate becomes valid.")
 	METRIC(NAME "_server_svid_not_after_seconds", gauge, "",
 	       "Unix time at which this node's own X509-SVID expires.")
+	METRIC(NAME "_key_process_restarts_total", counter, "",
+	       "Restarts of the key process after it exited or stopped responding.")
 	METRIC(NAME "_upstream_authority_files_unusable", gauge, "",
 	       "1 if the files of the disk UpstreamAuthority have changed and the new files cannot be used, "
 	       "otherwise 0.")

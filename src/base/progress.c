@@ -14,6 +14,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct link running[PROGRESS_KINDS] = {
 	[PROGRESS_DISK] = { &running[PROGRESS_DISK], &running[PROGRESS_DISK] },
 	[PROGRESS_SIGNATURE] = { &running[PROGRESS_SIGNATURE], &running[PROGRESS_SIGNATURE] },
+	[PROGRESS_KEY_PROCESS] = { &running[PROGRESS_KEY_PROCESS], &running[PROGRESS_KEY_PROCESS] },
 };
 static struct {
 	int64_t ms[RECENT];

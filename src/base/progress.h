@@ -9,8 +9,9 @@
 /* Tracks operations that can hang, for the health model (raft/health.h). Code that starts such an operation registers
  * it here, and any thread can ask how long the oldest one has been running. Process-wide and thread-safe. */
 enum progress_kind {
-	PROGRESS_DISK,      /* a small write to the data directory, with its sync */
-	PROGRESS_SIGNATURE, /* a call of a plugin that signing needs */
+	PROGRESS_DISK,        /* a small write to the data directory, with its sync */
+	PROGRESS_SIGNATURE,   /* a call of a plugin that signing needs */
+	PROGRESS_KEY_PROCESS, /* an outage of the key process */
 	PROGRESS_KINDS
 };
 

@@ -310,7 +310,7 @@ struct key {
 	const struct kind *kind;
 	EVP_PKEY *pkey;    /* the pair, or the public half */
 	EVP_PKEY_CTX *ctx; /* initialised for signing; NULL: Ed25519, which hashes by itself, or held elsewhere */
-	struct key_holder holder; /* no `sign`: the private half is here */
+	struct key_holder holder; /* empty: the private half is here */
 };
 
 static const struct kind *kind_of(EVP_PKEY *key)
@@ -393,7 +393,12 @@ void key_unref(struct key *key)
 
 bool key_waits(const struct key *key)
 {
-	return key->holder.sign != NULL;
+	return key->holder.sign != NULL || key_is_in_key_process(key);
+}
+
+bool key_is_in_key_process(const struct key *key)
+{
+	return key->holder.sign_many != NULL;
 }
 
 enum code key_check(const struct key *key, struct err *err)
@@ -455,22 +460,57 @@ static enum code ask_holder(const struct key *key, struct span hashed, uint8_t *
 	return CODE_OK;
 }
 
-enum code key_sign(const struct key *key, struct span data, uint8_t *out, size_t *out_len, struct err *err)
+enum code key_sign_digest(const struct key *key, struct span digest, uint8_t *out, size_t *out_len, struct err *err)
 {
-	OWN(EVP_PKEY_CTX) ctx = NULL;
-	uint8_t digest[EVP_MAX_MD_SIZE];
-	size_t digest_len, len = SIGNATURE_MAX;
+	OWN(EVP_PKEY_CTX) ctx = EVP_PKEY_CTX_dup(key->ctx);
+	size_t len = SIGNATURE_MAX;
 
-	if (key->kind == &edwards)
-		return sign_whole(key, data, out, out_len, err);
-	digest_len = digest_of(key->kind->digest, data.data, data.len, digest);
-	if (key_waits(key))
-		return ask_holder(key, (struct span){ digest, digest_len }, out, out_len, err);
-	ctx = EVP_PKEY_CTX_dup(key->ctx);
-	if (ctx == NULL || EVP_PKEY_sign(ctx, out, &len, digest, digest_len) <= 0)
+	if (ctx == NULL || digest.len != (size_t)EVP_MD_get_size(digest_md(key->kind->digest)) ||
+	    EVP_PKEY_sign(ctx, out, &len, digest.data, digest.len) <= 0)
 		return err_crypto(err, CODE_INTERNAL, "signing failed");
 	*out_len = len;
 	return CODE_OK;
+}
+
+bool key_signs_batches(const struct key *key)
+{
+	return key_is_in_key_process(key) &&
+	       key->kind == &kinds[0]; /* the other types are 30 times slower than P-256 */
+}
+
+enum code key_sign_many(const struct key *key, const struct span *data, size_t n, struct buf *storage, struct span *out,
+			struct err *err)
+{
+	OWN_BUF digests = { 0 };
+
+	buf_reserve(&digests, n * EVP_MAX_MD_SIZE);
+	for (size_t i = 0; i < n; i++)
+		digests.len += digest_of(key->kind->digest, data[i].data, data[i].len, digests.data + digests.len);
+	TRY(key->holder.sign_many(key->holder.ctx, buf_span(&digests), n, storage, out, err));
+	for (size_t i = 0; i < n; i++)
+		if (out[i].len == 0 || out[i].len > SIGNATURE_MAX)
+			return err_set(err, CODE_INTERNAL, "signing failed: the signature is malformed");
+	return CODE_OK;
+}
+
+enum code key_sign(const struct key *key, struct span data, uint8_t *out, size_t *out_len, struct err *err)
+{
+	uint8_t bytes[EVP_MAX_MD_SIZE];
+	struct span digest = { bytes }, signature;
+	OWN_BUF storage = { 0 };
+
+	if (key->kind == &edwards)
+		return sign_whole(key, data, out, out_len, err);
+	if (key_is_in_key_process(key)) {
+		TRY(key_sign_many(key, &data, 1, &storage, &signature, err));
+		memcpy(out, signature.data, signature.len);
+		*out_len = signature.len;
+		return CODE_OK;
+	}
+	digest.len = digest_of(key->kind->digest, data.data, data.len, bytes);
+	if (key_waits(key))
+		return ask_holder(key, digest, out, out_len, err);
+	return key_sign_digest(key, digest, out, out_len, err);
 }
 
 /* An INTEGER below 2^(8 * half), right-aligned into `out`. */

@@ -39,7 +39,8 @@ enum code key_parse_pem(struct span pem, const char *name, EVP_PKEY **out, struc
 enum code key_load_pem(const char *path, EVP_PKEY **out, struct err *err);
 
 /* RFC 5280 4.2.1.2 method 1: SHA-1 over the content of the subjectPublicKey BIT STRING. */
-enum code key_subject_key_id(EVP_PKEY *key, uint8_t out[20], struct err *err);
+enum { KEY_ID_SIZE = 20 };
+enum code key_subject_key_id(EVP_PKEY *key, uint8_t out[KEY_ID_SIZE], struct err *err);
 
 /* --- keys that sign --- */
 
@@ -48,6 +49,7 @@ enum code key_subject_key_id(EVP_PKEY *key, uint8_t out[20], struct err *err);
 struct key;
 
 enum { SIGNATURE_MAX = 1024 }; /* RSA with 8192 bits */
+enum { KEY_BATCH_MAX = 64 };
 
 /* Of a pair, which it takes a reference of. INVALID_ARGUMENT for one that is not RSA, ECDSA on a NIST curve or Ed25519. */
 enum code key_of_pair(EVP_PKEY *pair, struct key **out, struct err *err);
@@ -62,6 +64,10 @@ struct key_holder {
 	enum code (*check)(void *ctx, struct err *err);
 	void (*release)(void *ctx); /* with the last reference, on any thread */
 	void *ctx;
+	/* The key process has this instead of `sign`, and its signatures are not verified. `digests` has `n` digests. The
+	 * signatures in `out` point into `storage`, which begins empty. */
+	enum code (*sign_many)(void *ctx, struct span digests, size_t n, struct buf *storage, struct span *out,
+			       struct err *err);
 };
 /* INVALID_ARGUMENT for a key of no type above; nothing is released then. */
 enum code key_held_elsewhere(EVP_PKEY *public_key, const struct key_holder *holder, struct key **out, struct err *err);
@@ -72,6 +78,7 @@ OWNABLE_STRUCT(key, key_unref)
 
 /* Are its signatures waited for? Then only in a task, with no view open, and each may cost money. */
 bool key_waits(const struct key *key);
+bool key_is_in_key_process(const struct key *key);
 /* The holder's word, at once; a private half that is here is in reach. */
 enum code key_check(const struct key *key, struct err *err);
 EVP_PKEY *key_public(const struct key *key); /* the key's own reference; for what needs the public half */
@@ -82,6 +89,13 @@ const char *key_jws_algorithm(const struct key *key); /* "ES256", "ES384", "RS25
 
 /* As certificates want it; `out` has room for SIGNATURE_MAX. */
 enum code key_sign(const struct key *key, struct span data, uint8_t *out, size_t *out_len, struct err *err);
+/* The same for a digest. The private key must be in this process. */
+enum code key_sign_digest(const struct key *key, struct span digest, uint8_t *out, size_t *out_len, struct err *err);
+/* Whether key_sign_many is available, and takes at most a few milliseconds. */
+bool key_signs_batches(const struct key *key);
+/* Up to KEY_BATCH_MAX signatures in one request to the key process. They point into `storage`, which begins empty. */
+enum code key_sign_many(const struct key *key, const struct span *data, size_t n, struct buf *storage, struct span *out,
+			struct err *err);
 /* As JWS wants it: ECDSA as r and s of fixed width one after the other. */
 enum code key_sign_jws(const struct key *key, struct span data, uint8_t *out, size_t *out_len, struct err *err);
 

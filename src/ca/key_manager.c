@@ -1,6 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "ca/key_manager.h"
 
+#include <string.h>
+
+bool key_claim_matches(const struct key_claim *claim, EVP_PKEY *key)
+{
+	uint8_t id[KEY_ID_SIZE];
+
+	if (claim->key_id == NULL)
+		return EVP_PKEY_eq(key, claim->public_key) == 1;
+	return key_subject_key_id(key, id, NULL) == CODE_OK && memcmp(id, claim->key_id, sizeof id) == 0;
+}
+
 enum code key_manager_claim(struct key_manager *manager, const char *node, const struct key_claim *known, size_t n,
 			    struct err *err)
 {
@@ -36,6 +47,6 @@ enum code key_manager_generate(struct key_manager *manager, const char *id, enum
 
 void key_manager_close(struct key_manager *manager)
 {
-	if (manager != NULL)
+	if (manager != NULL && manager->ops->close != NULL)
 		manager->ops->close(manager);
 }

@@ -15,7 +15,12 @@
 struct key_claim {
 	const char *id;
 	EVP_PKEY *public_key;
+	const uint8_t *key_id; /* replaces `public_key` in the key process, which parses no key from the server */
 };
+bool key_claim_matches(const struct key_claim *claim, EVP_PKEY *key);
+
+#define KEY_NEXT_SUFFIX ".new"         /* of a local KeyManager's key between `prepare` and `noted` */
+#define KEY_ACME_PREFIX "bundle-acme-" /* of the keys that no journal notes */
 
 struct key_table;      /* ca/keyfile.h */
 struct key_encryption; /* ca/key_cipher.h */
@@ -46,7 +51,9 @@ struct key_manager_ops {
 	/* For a backup: copies the private keys that this process has, without waiting. Before `claim` has succeeded,
 	 * the table is empty. NULL: this manager's keys are not backed up. */
 	void (*copy_keys)(struct key_manager *manager, struct key_table *out);
-	void (*close)(struct key_manager *manager); /* when all loops have ended, and all keys are gone */
+	/* With `keeps_private`: finds or creates a key for ACME and TLS. Waits. NULL: it stores no such keys. */
+	enum code (*acme_key)(const char *id, EVP_PKEY **out, struct err *err);
+	void (*close)(struct key_manager *manager); /* when all loops have ended, and all keys are gone; may be NULL */
 	bool keeps_private; /* private keys never leave it: it is of no use for TLS, which does not wait for signatures */
 };
 
@@ -79,6 +86,7 @@ struct key_manager_plugin {
 	const char *file; /* that has the keys (ca/keyfile.h); NULL: none */
 	const struct key_encryption *encryption; /* of its key files; NULL: none */
 	bool external;
+	bool is_local; /* it has the private keys in memory, so it belongs in the key process */
 };
 
 #endif

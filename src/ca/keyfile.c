@@ -5,9 +5,11 @@
 
 #include "base/file.h"
 #include "base/file_access.h"
+#include "base/io_source.h"
 #include "base/json_file.h"
 #include "base/json_writer.h"
 #include "base/secret.h"
+#include "base/tar.h"
 #include "base/text_file.h"
 #include "ca/crypto.h"
 
@@ -113,12 +115,18 @@ enum code key_table_put_aside(struct key_table *table, const char *id, EVP_PKEY 
 	return CODE_OK;
 }
 
-struct key_entry *key_table_find_key(const struct key_table *table, const char *id, EVP_PKEY *key)
+struct key_entry *key_table_find_claim(const struct key_table *table, const struct key_claim *claim)
 {
 	for (size_t i = 0; i < table->n; i++)
-		if (strncmp(table->entries[i].id, id, strlen(id)) == 0 && EVP_PKEY_eq(table->entries[i].key, key) == 1)
+		if (strncmp(table->entries[i].id, claim->id, strlen(claim->id)) == 0 &&
+		    key_claim_matches(claim, table->entries[i].key))
 			return &table->entries[i];
 	return NULL;
+}
+
+struct key_entry *key_table_find_key(const struct key_table *table, const char *id, EVP_PKEY *key)
+{
+	return key_table_find_claim(table, &(struct key_claim){ id, key });
 }
 
 enum code key_table_merge(struct key_table *table, const struct key_table *from, struct err *err)
@@ -275,6 +283,16 @@ enum code key_table_format(const struct key_table *table, struct buf *out, struc
 	json_write(&compact, J_END_OBJECT, J_IF(table->node != NULL, J_STR("node", table->node)), J_END_OBJECT);
 	json_indent(out, buf_span(&compact), "\t");
 	return CODE_OK;
+}
+
+enum code key_table_write_tar(const struct key_table *table, int64_t time_s, struct io_writer out, struct err *err)
+{
+	OWN_SECRET text = { 0 };
+	struct span bytes;
+
+	TRY(key_table_format(table, &text, err));
+	bytes = buf_span(&text);
+	return tar_write_file(out, KEY_FILE_IN_BACKUP, time_s, bytes.len, io_from_span(&bytes), err);
 }
 
 enum code key_file_write(const char *path, const struct key_table *table, struct err *err)

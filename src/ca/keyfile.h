@@ -3,7 +3,8 @@
 #define CA_KEYFILE_H
 
 #include "base/err.h"
-#include "ca/key.h"
+#include "base/io.h"
+#include "ca/key_manager.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -41,12 +42,16 @@ struct key_table key_table_copy(const struct key_table *table);
  * suffix, and key_table_find_key finds a key with or without one. */
 enum code key_table_put_aside(struct key_table *table, const char *id, EVP_PKEY *key, struct err *err);
 struct key_entry *key_table_find_key(const struct key_table *table, const char *id, EVP_PKEY *key);
+struct key_entry *key_table_find_claim(const struct key_table *table, const struct key_claim *claim);
 /* Adds the keys of `from` that `table` lacks. An existing key keeps its ID. */
 enum code key_table_merge(struct key_table *table, const struct key_table *from, struct err *err);
 
 /* The text of a key file. key_table_parse quotes `name` in errors. The caller of key_table_format must wipe `out`. */
 enum code key_table_parse(struct span text, const char *name, struct key_table *out, struct err *err);
 enum code key_table_format(const struct key_table *table, struct buf *out, struct err *err);
+/* Writes that text as the member KEY_FILE_IN_BACKUP of a tar archive. */
+#define KEY_FILE_IN_BACKUP "keys.json"
+enum code key_table_write_tar(const struct key_table *table, int64_t time_s, struct io_writer out, struct err *err);
 
 /* Appends the bytes of a key file, which the caller must wipe, and sets table->there and table->mode. No file: OK. */
 enum code key_file_read_bytes(const char *path, struct buf *out, struct key_table *table, struct err *err);

@@ -184,31 +184,52 @@ static size_t append_signature(uint8_t *at, struct span algorithm, struct span s
 	return (size_t)(end - out.at);
 }
 
-/* SEQUENCE { what `put` writes, signatureAlgorithm, signature }: the form of certificates and of requests. */
-static enum code write_signed(const struct draft *draft, void (*put)(struct der_out *, const struct draft *),
-			      struct arena *arena, struct span *out, struct err *err)
+/* Writes the part that is signed, with room for add_signature before and after it. */
+static struct span write_unsigned(const struct draft *draft, void (*put)(struct der_out *, const struct draft *),
+				  struct arena *arena)
 {
 	size_t bound = DER_HEAD_MAX + tbs_bound(draft);
 	uint8_t *start = arena_alloc(arena, bound + SIGNATURE_MAX + 64), *end = start + bound;
-	struct der_out front = { start, end };
+	struct der_out front = { start + DER_HEAD_MAX, end };
+
+	put(&front, draft);
+	return (struct span){ front.at, (size_t)(end - front.at) };
+}
+
+/* SEQUENCE { content, signatureAlgorithm, signature }: the form of certificates and of requests. */
+static struct span add_signature(struct span content, const struct key *signer, struct span signature)
+{
+	uint8_t *start = (uint8_t *)content.data, *end = start + content.len;
+	struct der_out front = { start - DER_HEAD_MAX, start };
+
+	end += append_signature(end, key_algorithm(signer), signature);
+	der_head(&front, DER_SEQUENCE, end);
+	return (struct span){ front.at, (size_t)(end - front.at) };
+}
+
+static enum code write_signed(const struct draft *draft, void (*put)(struct der_out *, const struct draft *),
+			      struct arena *arena, struct span *out, struct err *err)
+{
+	struct span content = write_unsigned(draft, put, arena);
 	uint8_t signature[SIGNATURE_MAX];
 	size_t signature_len;
 
-	put(&front, draft);
-	TRY(key_sign(draft->signer, (struct span){ front.at, (size_t)(end - front.at) }, signature, &signature_len,
-		     err));
-	end += append_signature(end, key_algorithm(draft->signer), (struct span){ signature, signature_len });
-	der_head(&front, DER_SEQUENCE, end);
-	*out = (struct span){ front.at, (size_t)(end - front.at) };
+	TRY(key_sign(draft->signer, content, signature, &signature_len, err));
+	*out = add_signature(content, draft->signer, (struct span){ signature, signature_len });
 	return CODE_OK;
+}
+
+static void describe(const struct draft *draft, struct x509_svid *out)
+{
+	serial_text(draft->serial, out->serial);
+	out->not_before_s = draft->not_before_s;
+	out->not_after_s = draft->not_after_s;
 }
 
 static enum code finish(const struct draft *draft, struct arena *arena, struct x509_svid *out, struct err *err)
 {
 	TRY(write_signed(draft, put_tbs, arena, &out->cert, err));
-	serial_text(draft->serial, out->serial);
-	out->not_before_s = draft->not_before_s;
-	out->not_after_s = draft->not_after_s;
+	describe(draft, out);
 	return CODE_OK;
 }
 
@@ -329,8 +350,8 @@ static struct draft draft_under(const struct x509_authority *authority)
 
 static struct metric_counter signed_svids, signed_cas;
 
-enum code x509_issue(const struct x509_authority *authority, const struct x509_request *request, struct arena *arena,
-		     struct x509_svid *out, struct err *err)
+static enum code draft_svid(const struct x509_authority *authority, const struct x509_request *request,
+			    struct arena *arena, struct draft *out, struct err *err)
 {
 	struct draft draft;
 	char what[64];
@@ -355,8 +376,40 @@ enum code x509_issue(const struct x509_authority *authority, const struct x509_r
 	TRY(compose(&request->composing, request->kind == NULL ? "workload" : request->kind, &draft, arena, err));
 	TRY(check_dns_names(&draft, err));
 	serial_make(authority->id, draft.not_before_s, draft.spki, draft.serial);
+	*out = draft;
+	return CODE_OK;
+}
+
+enum code x509_issue(const struct x509_authority *authority, const struct x509_request *request, struct arena *arena,
+		     struct x509_svid *out, struct err *err)
+{
+	struct draft draft;
+
+	TRY(draft_svid(authority, request, arena, &draft, err));
 	TRY(finish(&draft, arena, out, err));
 	metric_count(&signed_svids, "server_ca_sign_x509_svid", NULL);
+	return CODE_OK;
+}
+
+enum code x509_issue_many(const struct x509_authority *authority, const struct x509_request *requests, size_t n,
+			  struct arena *arena, struct x509_svid *out, struct err *err)
+{
+	struct span contents[KEY_BATCH_MAX] = { 0 }, signatures[KEY_BATCH_MAX];
+	OWN_BUF storage = { 0 };
+
+	assert(n <= KEY_BATCH_MAX);
+	for (size_t i = 0; i < n; i++) {
+		struct draft draft;
+
+		TRY(draft_svid(authority, &requests[i], arena, &draft, err));
+		contents[i] = write_unsigned(&draft, put_tbs, arena);
+		describe(&draft, &out[i]);
+	}
+	TRY(key_sign_many(authority->key, contents, n, &storage, signatures, err));
+	for (size_t i = 0; i < n; i++) {
+		out[i].cert = add_signature(contents[i], authority->key, signatures[i]);
+		metric_count(&signed_svids, "server_ca_sign_x509_svid", NULL);
+	}
 	return CODE_OK;
 }
 

@@ -52,6 +52,10 @@ struct x509_request {
 enum code x509_issue(const struct x509_authority *authority, const struct x509_request *request, struct arena *arena,
 		     struct x509_svid *out, struct err *err);
 
+/* The same for up to KEY_BATCH_MAX requests, if key_signs_batches. It issues all or none. */
+enum code x509_issue_many(const struct x509_authority *authority, const struct x509_request *requests, size_t n,
+			  struct arena *arena, struct x509_svid *out, struct err *err);
+
 /* A downstream CA (NewDownstreamX509CA): subject of the signing authority with OU "DOWNSTREAM-<n>". `composing` may be NULL. */
 enum code x509_issue_downstream(const struct x509_authority *authority, const char *trust_domain, struct span spki,
 				int64_t ttl_s, int64_t now_s, const struct x509_composing *composing, struct arena *arena,

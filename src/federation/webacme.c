@@ -134,6 +134,8 @@ static enum code find_key(const struct webacme *w, struct key_manager *keys, con
 {
 	OWN_STRUCT(key) key = NULL;
 
+	if (keys->ops->acme_key != NULL)
+		return keys->ops->acme_key(id, out, err);
 	if (keys->ops->keeps_private)
 		return offload_call(find_own_key, &(struct own_key){ w, id, out }, err);
 	if (key_manager_get(keys, id, &key, err) != CODE_OK)

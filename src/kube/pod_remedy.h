@@ -31,6 +31,7 @@ enum pod_remedy {
 	REMEDY_DAMAGED,
 	REMEDY_DIVERGED,
 	REMEDY_UNKNOWN_KEY,
+	REMEDY_APPROVE_SETTING,
 };
 
 /* Selects the texts for pods in this process: it is such a server, or a command that reports on one. */

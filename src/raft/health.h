@@ -79,6 +79,7 @@ struct health_report {
 	int64_t handed_over_ms;                            /* since it gave up leadership for being slow */
 	int64_t agents;                                    /* its connections of agents; -1: it does not say */
 	bool recovering;                                   /* it lost log entries, and must not vote yet */
+	bool key_process_down;                             /* the cause of sign_wait_ms */
 	bool log_stalled;                                  /* the reader or the disk of its log output blocks */
 	char log_failure[HEALTH_REASON_MAX];               /* why its log output fails; empty if it works */
 	char out_of_service[HEALTH_REASON_MAX];            /* why it does not serve agents; empty if it does */

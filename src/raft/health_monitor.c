@@ -152,6 +152,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.agents = atomic_load_explicit(&monitor->agents, memory_order_relaxed),
 		.recovering = status_core(r)->recovering,
 		.departure = departure_now(r),
+		.key_process_down = progress_oldest_ms(PROGRESS_KEY_PROCESS) > 0,
 		.log_stalled = log_is_stalled(),
 	};
 	log_is_failing(out->log_failure);
@@ -185,6 +186,7 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 	out->agents = (uint32_t)report.agents;
 	out->recovering = report.recovering;
 	out->departure = report.departure;
+	out->key_process_down = report.key_process_down;
 	out->log_stalled = report.log_stalled;
 	out->log_failure = arena_strdup(arena, report.log_failure);
 	out->out_of_service = arena_strdup(arena, report.out_of_service);
@@ -240,6 +242,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 		.agents = from->agents,
 		.recovering = from->recovering,
 		.departure = departure_decode(answer),
+		.key_process_down = from->key_process_down,
 		.log_stalled = from->log_stalled,
 	};
 	copy_printable(out->out_of_service, from->out_of_service);

@@ -20,7 +20,8 @@ static const struct {
 	[HEALTH_APPLY_STALLED] = { "apply_stalled", "has not been able to write its state database for", true,
 				   "Check the volume of its data_dir. A large restore also causes this for a while." },
 	[HEALTH_SIGNING_STALLED] = { "signing_stalled", "has been waiting for a signing plugin for", true,
-				     "Check its KeyManager and CredentialComposer plugins, and their services." },
+				     "Check its log, its KeyManager and CredentialComposer plugins, and their "
+				     "services." },
 	[HEALTH_RECOVERING] = { "rolled_back", "has lost log entries, and does not vote until it has caught up", false,
 				"It catches up automatically. Do not restore a data_dir from a volume snapshot." },
 	[HEALTH_SLOW_DISK] = { "slow_disk", "has a much slower disk than the other members: a sync takes", true,
@@ -76,6 +77,8 @@ const char *health_member_text(const struct health *health, unsigned i, const ch
 	const char *reason = health->members[i].report.out_of_service;
 	const char *text = arena_printf(arena, "%s %s", name, problems[verdict->problem].text);
 
+	if (verdict->problem == HEALTH_SIGNING_STALLED && health->members[i].report.key_process_down)
+		text = arena_printf(arena, "%s has been waiting for its key process for", name);
 	if (problems[verdict->problem].has_duration)
 		text = arena_printf(arena, "%s %s", text, duration_text(verdict->measured_ms, arena));
 	if (verdict->problem == HEALTH_PACKET_LOSS)

@@ -4,6 +4,7 @@
  *   mark as refused -> everything but node/ moves -> node/ moves, with the mark -> earlier ones are deleted */
 #include "raft/offline.h"
 
+#include "config/settings.h"
 #include "raft/node.h"
 
 #include "base/clock.h"
@@ -98,7 +99,8 @@ static enum code set_aside(const char *data_dir, const char *to, struct arena *a
 	TRY(node_retire(arena_printf(arena, "%s/node", data_dir), "the directory was moved aside", err));
 	if (mkdir(to, 0700) != 0 && errno != EEXIST)
 		return err_errno(err, CODE_INTERNAL, errno, "mkdir", to);
-	return move_data(data_dir, to, NULL, arena, err);
+	/* The server itself gets here, and must not be able to reset what the operator has approved. */
+	return move_data(data_dir, to, SETTINGS_APPROVED_FILE, arena, err);
 }
 
 enum code offline_set_aside(const char *data_dir, struct arena *arena, const char **path, struct err *err)

@@ -4,7 +4,7 @@
 A test is a function with the mark @test; it gets a World: a fresh folder, free ports on 127.0.0.1, and all that it starts. When it ends, however
 it ends, what it started is ended and the folder is removed. Children die with this process even if it is killed.
 """
-import base64, collections, functools, glob, json, os, pathlib, random, re, resource, shutil, signal, socket
+import base64, collections, contextlib, functools, glob, json, os, pathlib, random, re, resource, shutil, signal, socket
 import subprocess, sys, tempfile, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -147,6 +147,16 @@ def accepts(path):
     """Whether a process listens at this UNIX socket. The file exists a moment earlier."""
     with socket.socket(socket.AF_UNIX) as s:
         return s.connect_ex(path) == 0
+
+
+def descendants(pid, name=None):
+    """The live processes below `pid`; with `name`, only those of that name."""
+    found = []
+    with contextlib.suppress(OSError):
+        for child in map(int, pathlib.Path("/proc/%d/task/%d/children" % (pid, pid)).read_text().split()):
+            comm, state = re.search(r"\((.*)\) (.)", pathlib.Path("/proc/%d/stat" % child).read_text()).groups()
+            found += [child] * (state != "Z" and name in (None, comm)) + descendants(child, name)
+    return found
 
 
 class Process:

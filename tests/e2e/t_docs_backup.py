@@ -48,7 +48,10 @@ def backup(room, page):
         "nothing was changed, because n1 cannot", "cannot write to /var/backups/trefoil")
     Page("docs/install.md").type(n1, "The install script")
     n1.type("trefoil restart")
-    page.type(n1, SCHEDULE)
+    page.type(n1, SCHEDULE, 0)
+    room.fill["RECIPIENT"] = n1.run("age-keygen -y backup.key").strip()
+    for node in nodes:
+        page.type(node, SCHEDULE, 1)
     until("the first backup", lambda: ".tar.age" in n1.run("find /var/backups/trefoil"), 60)
     same("the owner of the backups and the data", n1.run("stat -Lc %u /var/backups/trefoil/* /var/lib/trefoil"),
          n1.run("id -u trefoil") * 2)

@@ -121,7 +121,7 @@ def killed(w):
         with_key(s, key, more)
         for point in points.split():
             s.env = {"TREFOIL_FAULT": "keys.%s:1:kill" % point}
-            same("exit status", s.spawn().exit_code(), -signal.SIGKILL)
+            fails_to_start(s, "the key process has exited")
             same("the file after a kill at " + point, read(path), before)
             same("unencrypted files", unencrypted(s.data), ["keys.json.tmp"] if more else exposed)
         s.env = {}

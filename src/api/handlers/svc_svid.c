@@ -17,6 +17,7 @@
 #include "svid.pb-c.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 static const char *sha256_hex(struct call *call, ProtobufCBinaryData bytes)
 {
@@ -51,27 +52,17 @@ static enum code bare_key(struct span sent, struct arena *arena, struct span *sp
 	return CODE_OK;
 }
 
-/* The signing of one item; the texts are those of its Status. */
-static enum code sign_entry(struct call *call, struct keyring *keyring, const Pb__NewX509SVIDParams *params,
-			    key_reader *read_key, const Pb__Entry *entry, Pb__X509SVID **out, struct err *err)
-{
-	struct spiffe_id id;
-	struct x509_request request = { .now_s = call_now_s(call), .unique_id = call->server->config->unique_id };
-	struct signed_x509 svid;
-
-	TRY(read_key(pb_span(params->csr), call->arena, &request.spki, err));
-	if (id_from_parts(entry->spiffe_id->trust_domain, entry->spiffe_id->path, call->arena, &id, err) != CODE_OK)
-		return err_wrap(err, CODE_INTERNAL, "entry has malformed SPIFFE ID");
-	TRY(call_check_fail_closed(call, id.text, id.path, err));
-	request.spiffe_id = id.text;
-	request.dns_names = entry->dns_names;
-	request.n_dns_names = entry->n_dns_names;
-	request.ttl_s = entry->x509_svid_ttl > 0 ? entry->x509_svid_ttl : call->server->config->default_x509_svid_ttl_s;
-	if (sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, &svid, err) != CODE_OK)
-		return call_sign_failed(call, "failed to sign X509-SVID");
-	*out = svid_to_proto(call, &svid, id.td, id.path);
-	return CODE_OK;
-}
+/* The items of a call that have passed all checks, and wait to be signed together. */
+struct batch {
+	struct call *call;
+	const Pb__BatchNewX509SVIDRequest *in;
+	Pb__BatchNewX509SVIDResponse *out;
+	key_reader *read_key;
+	struct keyring *keyring;
+	struct x509_request *requests;
+	struct spiffe_id *ids;
+	size_t n;
+};
 
 /* An entry of the caller's. That there is none, or that it is not the caller's, is said only once the leader has
  * confirmed it: *view may be another one then. */
@@ -85,10 +76,13 @@ static enum code authorized_entry(struct call *call, struct view **view, const c
 	return rc;
 }
 
-static enum code new_x509(struct call *call, struct view **view, struct keyring *keyring,
-			  const Pb__NewX509SVIDParams *params, key_reader *read_key, Pb__X509SVID **out,
-			  struct err *err)
+/* An error has the text of the item's Status. */
+static enum code add_item(struct batch *batch, struct view **view, const Pb__NewX509SVIDParams *params)
 {
+	struct call *call = batch->call;
+	struct x509_request request = { .unique_id = call->server->config->unique_id };
+	struct spiffe_id *id = &batch->ids[batch->n];
+	struct err *err = call->err;
 	Pb__Entry *entry;
 
 	if (params->entry_id[0] == '\0')
@@ -96,9 +90,17 @@ static enum code new_x509(struct call *call, struct view **view, struct keyring 
 	if (params->csr.len == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "missing CSR");
 	TRY(authorized_entry(call, view, params->entry_id, &entry));
-	if (sign_waits(keyring, AUTHORITY_X509) || call->server->config->composers != NULL)
-		view_close(TAKE(*view));
-	return sign_entry(call, keyring, params, read_key, entry, out, err);
+	TRY(batch->read_key(pb_span(params->csr), call->arena, &request.spki, err));
+	if (id_from_parts(entry->spiffe_id->trust_domain, entry->spiffe_id->path, call->arena, id, err) != CODE_OK)
+		return err_wrap(err, CODE_INTERNAL, "entry has malformed SPIFFE ID");
+	TRY(call_check_fail_closed(call, id->text, id->path, err));
+	request.now_s = call_now_s(call);
+	request.spiffe_id = id->text;
+	request.dns_names = entry->dns_names;
+	request.n_dns_names = entry->n_dns_names;
+	request.ttl_s = entry->x509_svid_ttl > 0 ? entry->x509_svid_ttl : call->server->config->default_x509_svid_ttl_s;
+	batch->requests[batch->n++] = request;
+	return CODE_OK;
 }
 
 static void audit_new_x509(struct call *call, const Pb__NewX509SVIDParams *params, enum code rc,
@@ -120,11 +122,63 @@ static void log_refused(struct call *call, const Pb__NewX509SVIDParams *params)
 	call->fields = NULL;
 }
 
+/* Reports the next item. A failure is in call->err. */
+static void add_result(struct batch *batch, enum code rc, Pb__X509SVID *svid)
+{
+	struct call *call = batch->call;
+	const Pb__NewX509SVIDParams *params = batch->in->params[batch->out->n_results];
+	Pb__BatchNewX509SVIDResponse__Result *result =
+		pb_new(&pb__batch_new_x509_svidresponse__result__descriptor, call->arena);
+
+	if (rc == CODE_OK)
+		call->err->text[0] = '\0';
+	else
+		log_refused(call, params);
+	result->svid = svid;
+	result->status = status_new(call->arena, rc, call->err);
+	audit_new_x509(call, params, rc, svid);
+	batch->out->results[batch->out->n_results++] = result;
+}
+
+static void sign_items(struct batch *batch, struct view **view)
+{
+	struct call *call = batch->call;
+	struct signed_x509 *all = NULL, one;
+
+	if (batch->n > 0 && (sign_waits(batch->keyring, AUTHORITY_X509) || call->server->config->composers != NULL))
+		view_close(TAKE(*view));
+	if (batch->n > 1)
+		all = sign_x509_many(batch->keyring, batch->requests, batch->n, call->arena);
+	for (size_t i = 0; i < batch->n && !(all == NULL && task_cancelled()); i++) {
+		const struct spiffe_id *id = &batch->ids[i];
+
+		if (all != NULL || sign_x509(call->server, batch->keyring, &batch->requests[i],
+					     call_sign_until_ms(call), call->arena, &one, call->err) == CODE_OK)
+			add_result(batch, CODE_OK, svid_to_proto(call, all != NULL ? &all[i] : &one, id->td, id->path));
+		else
+			add_result(batch, call_sign_failed(call, "failed to sign X509-SVID"), NULL);
+	}
+	batch->n = 0;
+}
+
+/* The results keep the order of the request, so the waiting items come first. */
+static void refuse_item(struct batch *batch, struct view **view, enum code rc)
+{
+	const struct err why = *batch->call->err;
+
+	sign_items(batch, view);
+	*batch->call->err = why;
+	if (!task_cancelled())
+		add_result(batch, rc, NULL);
+}
+
 static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest *req, key_reader *read_key,
 			    Pb__BatchNewX509SVIDResponse *out)
 {
 	OWN_STRUCT(keyring) keyring = NULL;
 	OWN_STRUCT(view) view = NULL;
+	struct batch batch = { call, req, out, read_key };
+	size_t size;
 
 	if (req->n_params == 0)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "missing parameters");
@@ -132,18 +186,17 @@ static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest
 		       "rejecting request due to certificate signing rate limiting"));
 	TRY(call_keyring(call, &keyring));
 	out->results = arena_alloc(call->arena, req->n_params * sizeof *out->results);
+	size = MIN(sign_batch_size(call->server, keyring), req->n_params);
+	batch.keyring = keyring;
+	batch.requests = arena_alloc(call->arena, size * sizeof *batch.requests);
+	batch.ids = arena_alloc(call->arena, size * sizeof *batch.ids);
 	for (size_t i = 0; i < req->n_params; i++) {
-		Pb__BatchNewX509SVIDResponse__Result *result =
-			pb_new(&pb__batch_new_x509_svidresponse__result__descriptor, call->arena);
-		enum code rc = new_x509(call, &view, keyring, req->params[i], read_key, &result->svid, call->err);
+		enum code rc = add_item(&batch, &view, req->params[i]);
 
-		if (rc == CODE_OK)
-			call->err->text[0] = '\0';
-		else
-			log_refused(call, req->params[i]);
-		result->status = status_new(call->arena, rc, call->err);
-		audit_new_x509(call, req->params[i], rc, result->svid);
-		out->results[out->n_results++] = result;
+		if (rc != CODE_OK)
+			refuse_item(&batch, &view, rc);
+		else if (batch.n == size || i + 1 == req->n_params)
+			sign_items(&batch, &view);
 		if (task_slice_is_over()) {
 			view_close(TAKE(view));
 			task_yield_slice();

@@ -71,7 +71,8 @@ static enum code check_signing(struct pages *pages, struct err *err)
 			       ? CODE_OK
 			       : err_set(err, CODE_INTERNAL,
 					 "this node cannot sign yet, and no member that can sign is reachable");
-	if (keyring->x509 != NULL && key_waits(keyring->x509->key))
+	/* An expired CA fails below, before it signs. */
+	if (keyring->x509 != NULL && key_waits(keyring->x509->key) && keyring->x509->not_after_s >= request.now_s)
 		return sign_by_others(pages->server, AUTHORITY_X509) ? CODE_OK : key_check(keyring->x509->key, err);
 	TRY(key_public_der(keyring->server_key, &spki, err));
 	request.spki = (struct span){ spki.data, spki.len };

@@ -12,6 +12,7 @@
 #include "api/serve.h"
 #include "authority/answer_members.h"
 #include "authority/compose.h"
+#include "authority/keys_memory.h"
 #include "authority/rotate.h"
 #include "authority/sign.h"
 #include "authority/upstream.h"
@@ -41,6 +42,8 @@
 #include "cmd/run/settings_task.h"
 #include "federation/endpoint.h"
 #include "federation/refresh.h"
+#include "keys/client.h"
+#include "keys/service.h"
 #include "kube/kube.h"
 #include "kube_bootstrap/pod.h"
 #include "monitor/monitor.h"
@@ -251,6 +254,7 @@ static enum code check(struct run *run)
 	warn_of_datastore(&run->config);
 	log_key_exchange();
 	statsd_prepare(&run->config);
+	TRY(key_process_start(&run->config, run->arena, &run->err));
 	TRY(checks_run(&preflight, NULL, &run->err));
 	/* This may move a removed member's files aside, so it comes before the keys are read. */
 	if (run->config.cluster.kubernetes != NULL)
@@ -495,6 +499,7 @@ static void take_down(struct run *run)
 	composers_close(&run->config);
 	keyring_slot_free(server->keyring);
 	key_manager_close(run->keys); /* no key is left */
+	key_process_stop();
 	limiters_free(server->limiters);
 	istio_close(server->istio);
 	kube_close();
@@ -544,8 +549,8 @@ static void start_monitor(struct run *run)
 		.config = &run->config,
 		.flags = &run->options.config,
 		.inherited = run->handover.monitor,
-		.prepare = NULL,
-		.key_process = NULL,
+		.prepare = keys_memory_share_with_children,
+		.key_process = key_service_main,
 	};
 
 	monitor_start(&options, &run->monitor_err);

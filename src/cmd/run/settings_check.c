@@ -3,6 +3,7 @@
 #include "cmd/run/settings_check.h"
 
 #include "authority/upstream.h"
+#include "backup/take.h"
 #include "base/fault.h"
 #include "base/memory.h"
 #include "base/offload.h"
@@ -14,6 +15,7 @@
 #include "cmd/run/checks.h"
 #include "cmd/run/reload.h"
 #include "config/settings.h"
+#include "keys/approval.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -104,6 +106,21 @@ static enum code check_backups(struct comparison *c, struct err *err)
 	return CODE_OK;
 }
 
+/* The change is accepted all the same, because each node's operator can approve it afterwards. */
+static void report_unapproved(const struct config *config, int result, struct arena *arena)
+{
+	struct age_recipients recipients;
+	struct err why = { 0 };
+
+	if (key_process_has_upstream(config) && approval_check_ca_ttl(config, &why) != CODE_OK)
+		dprintf(result, "%s\n", why.text);
+	for (size_t i = 0; key_process_backs_up(config) && i < config->n_backups; i++)
+		if (config->backups[i].include_keys &&
+		    backup_recipients(&config->backups[i], arena, &recipients, &why) == CODE_OK &&
+		    approval_check_recipients(config, recipients, &why) != CODE_OK)
+			dprintf(result, "%s\n", why.text);
+}
+
 static enum code check(struct comparison *c, const struct handover *handover, const struct config_flags *flags,
 		       struct err *err)
 {
@@ -157,6 +174,8 @@ int settings_check_main(const struct handover *handover, const struct config_fla
 			dprintf(result, "%s\n", c->notes.items[i].msg);
 	for (const struct preflight_warning *warning = c->preflight.warnings; warning != NULL; warning = warning->next)
 		dprintf(result, "%s\n", warning->text);
+	if (c->is_proposal)
+		report_unapproved(&c->new, result, arena);
 	return 0;
 }
 

@@ -1,0 +1,9 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AUTHORITY_KEYS_MEMORY_H
+#define AUTHORITY_KEYS_MEMORY_H
+
+/* For the parent of the key process. Maps memory in which KeyManager "memory" of each child leaves its keys for the
+ * next one, so that a restart of the key process loses no key. */
+void keys_memory_share_with_children(void);
+
+#endif

@@ -1,0 +1,278 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The key process: the server's memory has no CA key, and the node survives the process's death or hang."""
+import base64
+import json
+import os
+import pathlib
+import random
+import re
+import signal
+import threading
+
+from cluster import Cluster
+from crowd import NO_LIMITS
+from lib import SERVER, TD, Skip, check, create_entry, descendants, free_port, has, run, same, test, tool, until
+from t_hung_plugins import HEALTH, METRICS, MINT_JWT, edit_config, page
+from t_keys_encrypted import authorities, keygen, read, with_key
+from t_settings import make_pki
+
+RESTARTED = "Key process restarted"
+NEVER_RESTART = {"TREFOIL_SET": "keys.missed_pings=100000"}
+
+
+def key_process(server):
+    return until("the key process runs", lambda: descendants(server.pid, "trefoil-keys"), 10)[0]
+
+
+def replace_key_process(server, how=signal.SIGKILL):
+    since = server.mark()
+    os.kill(key_process(server), how)
+    server.wait_log(RESTARTED, 20, since)
+
+
+def upstream(pki):
+    return ('UpstreamAuthority "disk" { plugin_data { cert_file_path = "%s/ca.crt" key_file_path = "%s/ca.key" '
+            'bundle_file_path = "%s/root.crt" } }' % (pki, pki, pki))
+
+
+def rotate(server):
+    for kind in "x509", "jwt":
+        prepared = json.loads(server.cli("localauthority", kind, "prepare", "-output", "json"))["prepared_authority"]
+        server.cli("localauthority", kind, "activate", "-authorityID", prepared["authority_id"])
+
+
+def jwt_signer(server):
+    header = server.call("SVID.MintJWTSVID", MINT_JWT)["svid"]["token"].split(".")[0]
+    return json.loads(base64.urlsafe_b64decode(header + "=="))["kid"]
+
+
+def verify(w, server, chain):
+    tool("openssl", "verify", "-CAfile", w.write("bundle.pem", server.cli("bundle", "show")), "-untrusted", chain, chain)
+
+
+def signs(w, server):
+    verify(w, server, w.mint(server, "web", "spiffe://%s/web" % TD)[0])
+    same("the JWT key", jwt_signer(server), authorities(server)[1])
+
+
+def back_up(server, directory, identity):
+    """-> what `snapshot inspect` says about a new backup"""
+    server.cli("snapshot", "backup")
+    newest = max(pathlib.Path(directory).rglob("*.tar.age"))
+    return tool(SERVER, "snapshot", "inspect", str(newest), "-identity", identity)
+
+
+# --- memory ---
+
+def memory_of(pid):
+    """All writable memory, without the huge shadow regions of a sanitizer."""
+    with open("/proc/%d/mem" % pid, "rb", 0) as memory:
+        for line in read("/proc/%d/maps" % pid).decode().splitlines():
+            start, end = (int(address, 16) for address in line.split()[0].split("-"))
+            if line.split()[1].startswith("rw") and end - start <= 256 << 20:
+                try:
+                    yield os.pread(memory.fileno(), end - start, start)
+                except OSError:  # unmapped meanwhile
+                    continue
+
+
+def forms_of(text):
+    """The private number of a base64 PKCS #8 EC key: as in the file, as DER, and as OpenSSL computes with it."""
+    der = base64.b64decode(text)
+    at = der.index(b"\x02\x01\x01\x04") + 5
+    number = der[at:at + der[at - 1]]
+    return [text[68:88].encode(), number[16:], number[:16][::-1]]  # free() overwrites the first 16 bytes
+
+
+def secrets_of(server, pki, identity):
+    stored = json.loads(tool("age", "-d", "-i", identity, server.data + "/keys.json"))["keys"]
+    stored["upstream"] = "".join(read(pki + "/ca.key").decode().split("-----")[2].split())
+    text = read(identity).split()[-1]
+    bits = "".join("{:05b}".format(b"QPZRY9X8GF2TVDW0S3JN54KHCE6MUA7L".index(c)) for c in text[16:-6])
+    raw = int(bits[:256], 2).to_bytes(32, "big")
+    return {"encryption": [text[16:], raw[16:31]], **{name: forms_of(key) for name, key in stored.items()}}
+
+
+def found_in(pid, secrets):
+    return {name for region in memory_of(pid) for name, forms in secrets.items() if any(f in region for f in forms)}
+
+
+@test("key-process-memory", needs="age")
+def memory(w):
+    """Only the key process has the keys. Without that process, the same search finds them in the server."""
+    if os.geteuid() != 0:
+        raise Skip("reading the memory of the processes needs root")
+    pki, (identity, _), (backup_key, recipient) = make_pki(w), keygen(w, "keys.key"), keygen(w, "backup.key")
+    backups = 'backup "local" { directory = "%s/backups" recipients = ["%s"] }' % (w.dir, recipient)
+    s = with_key(w.server(plugins=upstream(pki), top=backups), identity).start()
+    for interrupt in lambda: None, lambda: replace_key_process(s), lambda: (s.kill(), s.start()):
+        interrupt()
+        signs(w, s)
+        rotate(s)
+        signs(w, s)
+        check(re.search("Keys *: match", back_up(s, w.dir + "/backups", backup_key)), "the backup lacks the keys")
+        secrets, holder = secrets_of(s, pki, identity), key_process(s)
+        same("the number of secrets", len(secrets), 6)
+        for pid in [s.pid] + descendants(s.pid):
+            same("secrets in %s" % read("/proc/%d/comm" % pid), found_in(pid, secrets),
+                 set(secrets) if pid == holder else set())
+    locked = re.search(r"\[heap\].*?VmFlags:([^\n]*)", read("/proc/%d/smaps" % holder).decode(), re.S)[1]
+    check("lo" in locked.split(), "the heap of the key process is not locked")
+    check(re.search(rb"core file size +0 +0", read("/proc/%d/limits" % holder)), "the key process can dump core")
+    s.stop()
+    edit_config(s, "server {", "server { key_process = false ")
+    signs(w, s.start())
+    same("secrets in a server without a key process", found_in(s.pid, secrets), set(secrets))
+
+
+# --- failures ---
+
+def survives_kills(w, s):
+    """Kills the key process at random moments while the server rotates and signs."""
+    done, pauses = threading.Event(), random.Random(1)
+
+    def keep_killing():
+        while not done.wait(pauses.uniform(0, 0.03)):
+            replace_key_process(s)
+            progress.wait()
+            progress.clear()
+
+    progress, killer = threading.Event(), threading.Thread(target=keep_killing)
+    killer.start()
+    try:
+        for _ in range(8):
+            rotate(s)
+            signs(w, s)
+            progress.set()
+    finally:
+        done.set()
+        progress.set()
+        killer.join()
+    before = authorities(s)
+    replace_key_process(s)
+    signs(w, s)
+    same("the authorities", authorities(s), before)
+    return before
+
+
+@test("key-process-killed")
+def killed(w):
+    port = free_port()
+    s = w.server(plugins=upstream(make_pki(w)), top=METRICS % port).start()
+    before = survives_kills(w, s)
+    restarts = re.search(r"^trefoil_key_process_restarts_total\S* (\d+)", page(port, "/metrics")[1], re.M)[1]
+    same("the metric", int(restarts), s.log().count(RESTARTED))
+    same("the stored keys", sorted(json.loads(read(s.data + "/keys.json"))["keys"]),
+         ["JWT-Signer-A", "JWT-Signer-B", "x509-CA-A", "x509-CA-B"])
+    s.kill()
+    same("the authorities after a kill of the server", authorities(s.start()), before)
+
+
+@test("key-process-killed-memory")
+def killed_memory(w):
+    s = w.server()
+    edit_config(s, 'KeyManager "disk".*', 'KeyManager "memory" { plugin_data {} }')
+    survives_kills(w, s.start())
+
+
+@test("key-process-hung")
+def hung(w):
+    """A single server restarts the process, and the waiting call succeeds. A hung process does not delay a stop."""
+    s = w.server(env={"TREFOIL_SET": "keys.missed_pings=3"}).start()
+    os.kill(key_process(s), signal.SIGSTOP)
+    signs(w, s)
+    has("the log", s.log(), "the key process does not respond")
+    os.kill(key_process(s), signal.SIGSTOP)
+    has("a call without a signature", s.cli("entry", "count"), "0")
+    same("exit status", s.stop(), 0)
+
+
+@test("key-process-lost-file")
+def lost_file(w):
+    """A replacement cannot load the keys. The server says so, creates no new CA, and recovers with the file."""
+    port = free_port()
+    s = w.server(top=HEALTH % port).start()
+    before = authorities(s)
+    os.rename(s.data + "/keys.json", w.dir + "/moved")
+    os.kill(key_process(s), signal.SIGKILL)
+    until("/ready names the cause", lambda: "put the file back" in page(port, "/ready")[1], 20)
+    until("status names the cause", lambda: "key process cannot restart" in s.cli("status", code=None)[1], 20)
+    os.rename(w.dir + "/moved", s.data + "/keys.json")
+    until("the server is ready", lambda: page(port, "/ready")[0] == 200, 20)
+    signs(w, s)
+    same("the authorities", authorities(s), before)
+
+
+def batch_signer(w, server):
+    """-> a function that checks a batch which exceeds one request to the key process, and has refused items"""
+    agent, agent_id = w.attest(server, "agent")
+    ids = [create_entry(server, "%d" % n, agent_id, "unix:uid:1") for n in range(3)]
+    csr, refused = w.csr("workload")[0], (0, 2, 70, 74)
+    params = [{"entry_id": ids[i % 3], "csr": "AAAA" if i in refused else csr} for i in range(75)]
+
+    def sign():
+        results = server.call("SVID.BatchNewX509SVID", {"params": params}, agent)["results"]
+        same("the results", [r["svid"]["id"]["path"] if "svid" in r else r["status"]["message"][:13] for r in results],
+             ["malformed CSR" if i in refused else "/%d" % (i % 3) for i in range(75)])
+        for i in 1, 3, 66, 67, 73:
+            chain = w.save_chain("item", results[i]["svid"]["cert_chain"])
+            verify(w, server, chain)
+            has("the certificate", tool("openssl", "x509", "-text", "-in", chain), "spiffe://%s/%d" % (TD, i % 3))
+    return sign
+
+
+@test("key-process-cluster")
+def cluster(w):
+    """Other members sign for a node whose key process hangs, and `status` names the process."""
+    c = Cluster(w, env=NEVER_RESTART, steady=True)
+    sick, other = c.nodes[:2]
+    until("another member signs", lambda: other.cli("localauthority", "jwt", "show", code=None)[0] == 0 and
+          jwt_signer(other) != jwt_signer(sick), 30)
+    sign_batch, own = batch_signer(w, sick), jwt_signer(sick)
+    sign_batch()
+    os.kill(key_process(sick), signal.SIGSTOP)
+    until("status names the process",
+          lambda: "n1 has been waiting for its key process" in other.cli("status", code=None)[1], 20)
+    sign_batch()
+    check(jwt_signer(sick) != own, "the sick node has signed")
+    replace_key_process(sick)
+    until("the node signs again", lambda: jwt_signer(sick) == own, 20)
+
+
+# --- shared settings ---
+
+def follow_advice(text):
+    status, _, err = run(["sh", "-c", re.search(r"echo \S+ \| sudo tee -a \S+", text)[0].replace("sudo ", "")])
+    same("the advice: " + err, status, 0)
+
+
+@test("key-process-recipient")
+def recipient(w):
+    """A recipient from the shared settings, which a compromised server can write, gets keys only after approval."""
+    s, identity, directory = w.server(server=NO_LIMITS).start(), w.dir + "/backup.key", w.dir + "/backups"
+    os.mkdir(directory)
+    _, out, err = s.cli("snapshot", "schedule", directory, "-identity", identity, code=None)
+    for _ in range(2):
+        check(not re.search("Keys *: match", back_up(s, directory, identity)), "the backup has the keys")
+        has("status", s.cli("status", code=None)[1], "until the new recipient is approved")
+        s.kill()
+        s.start()
+    follow_advice(out + err)
+    until("a backup with keys follows", lambda: "keys=included" in s.log(), 20)
+    check(re.search("Keys *: match", back_up(s, directory, identity)), "the backup lacks the keys")
+    check("approved" not in s.cli("status"), "status still asks for an approval")
+
+
+@test("key-process-ca-ttl")
+def ca_ttl(w):
+    """The shared settings alone cannot make the upstream CA sign for longer than a week."""
+    def days_of_new_ca():
+        rotate(s)
+        return round((int(s.active_authority()["expires_at"]) - first_end) / 86400) + 1
+
+    s = w.server(plugins=upstream(make_pki(w))).start()
+    first_end = int(s.active_authority()["expires_at"])
+    _, out, err = s.cli("settings", "set", "server.ca_ttl=2400h", code=None)
+    same("days", days_of_new_ca(), 7)
+    follow_advice(out + err)
+    same("days after the approval", days_of_new_ca(), 100)
