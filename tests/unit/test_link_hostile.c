@@ -2,8 +2,11 @@
 #include "base/list.h"
 #include "base/rand.h"
 #include "lib/link_nodes.h"
+#include "link.pb-c.h"
 #include "net/peer_conn.h"
+#include "proto/pb.h"
 #include "raft/consensus/codec.h"
+#include "raft/link/link_inside.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -134,6 +137,39 @@ TEST(garbage_ends_the_connection_and_nothing_else)
 	CHECK(is_up(a, b) && is_up(b, a));
 	CHECK_NUM(a->downs + b->downs, 0);
 	CHECK_NUM(a->messages + a->requests, 0);
+	stop_all();
+}
+
+/* A node stops for good when its links report one of these refusals. */
+TEST(only_a_member_can_refuse_this_node)
+{
+	static const enum link_refusal reasons[] = { LINK_REFUSED_REMOVED, LINK_REFUSED_ROLLED_BACK,
+						     LINK_REFUSED_DUPLICATE };
+	struct node *a = node(1), *client = node(2);
+	const struct tls_options tls = {
+		.client = true, .protocol = "cluster-peer/1", .identity = raw_identity, .ctx = client->key
+	};
+	Pb__NodeHello hello = PB__NODE_HELLO__INIT;
+
+	hello.version_min = hello.version_max = LINK_VERSION;
+	hello.trust_domain = client->trust_domain;
+	hello.cluster_id = client->cluster_id;
+	hello.epoch = client->epoch;
+	hello.node_id = client->id;
+	hello.name = client->name;
+	hello.boot = (ProtobufCBinaryData){ LINK_BOOT_LEN, client->boot };
+	for (hello.kind = LINK_KIND_MEMBER; hello.kind <= LINK_KIND_COPY; hello.kind++)
+		for (size_t i = 0; i < sizeof reasons / sizeof reasons[0]; i++) {
+			OWN_BUF body = { 0 }, frames = { 0 };
+			struct raw raw;
+
+			pb_encode(&hello, &body);
+			link_frame_put(&frames, LINK_FRAME_HELLO, body.data, body.len);
+			shake_put_refusal(&frames, reasons[i], link_refusal_name(reasons[i]));
+			say_raw(a, client, &tls, frames.data, frames.len, &raw);
+			CHECK(a->by_us && !a->links->is_duplicate);
+			CHECK_NUM(a->reason, LINK_REFUSED_UNKNOWN_KEY);
+		}
 	stop_all();
 }
 

@@ -366,8 +366,8 @@ static void take_refusal(struct wire *wire, const struct link_frame *frame, stru
 	if (wire->peer != NULL && wire->peer->signer &&
 	    (reason == LINK_REFUSED_REMOVED || reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE))
 		reason = LINK_REFUSED_OTHER;
-	/* A held process is not known to be the member, so it cannot make this node stop. */
-	if (wire->joining == NULL && wire->kind != LINK_KIND_ASK && wire->state != WIRE_HELD)
+	/* Only a member can make this node stop. Anyone can ask to join, and a held process may be a clone. */
+	if (wire->peer != NULL && wire->kind != LINK_KIND_ASK && wire->state != WIRE_HELD)
 		links_refused(wire->links, wire->peer, false, reason, text);
 	wire_end(wire, LINK_DOWN_CLOSED, false, text);
 }
