@@ -268,7 +268,7 @@ static const char *span_text(int64_t ms, char out[48])
 
 enum code clocks_check_joiner(struct replica *r, const char *name, int64_t clock_ms, struct err *err)
 {
-	int64_t ahead_ms = clock_ms - median_now_ms(r);
+	int64_t ahead_ms = (clock_ms > 0 ? clock_ms : 0) - median_now_ms(r); /* a negative time could overflow */
 	char text[48];
 
 	if (clock_ms == 0 || llabs(ahead_ms) <= CLOCK_APART_MS)
