@@ -49,8 +49,11 @@ def agent_unit(w):
         m.run("sed -i '1a log_level = \"DEBUG\"' /etc/trefoil/agent.conf; systemctl reload trefoil-agent")
         until("the new log level", lambda: "new_log_level=debug" in m.run("journalctl -u trefoil-agent"), 20)
         inside = "nsenter -m -t $(systemctl show -P MainPID trefoil-agent) "
-        for path in "/usr/bin", "/proc/sys/kernel/hostname", "/sys/fs/cgroup":
+        for path in "/usr/bin", "/usr/local/bin", "/etc/systemd/system", "/proc/sys/kernel/hostname", "/sys/fs/cgroup":
             same(path, m.run(inside + "findmnt -no VFS-OPTIONS -T " + path).splitlines()[-1][:3], "ro,")
+        m.run(inside + "mkdir /etc/spire /etc/trefoil/data")  # configurations of releases may keep data there
+        calls = m.run("systemctl show -P SystemCallFilter trefoil-agent").split()
+        check("read" in calls and not {"ptrace", "process_vm_writev"} & set(calls), "the filter allows %s" % calls)
         for setting in "ProtectKernelLogs", "ProtectKernelModules", "RestrictSUIDSGID":
             same(setting, m.run("systemctl show -P %s trefoil-agent" % setting), "yes\n")
 
