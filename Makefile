@@ -87,7 +87,9 @@ else ifeq ($(MODE),libfuzzer)
 # clang reports NULL + 0 as a pointer overflow, and empty spans compute it. The other modes check for warnings.
 CFLAGS  += -O1 -gline-tables-only -w -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize=pointer-overflow
 CFLAGS  += -fno-sanitize-recover=undefined -fno-omit-frame-pointer
-LDFLAGS += -fsanitize=fuzzer,address,undefined $(FAST_LD)
+# tests/fuzz/campaign reports the lines that a corpus runs.
+CFLAGS  += -fprofile-instr-generate -fcoverage-mapping
+LDFLAGS += -fsanitize=fuzzer,address,undefined -fprofile-instr-generate $(FAST_LD)
 else ifeq ($(MODE),coverage)
 # With %c, the counters are a mapped file, which all processes of one program share. See tests/coverage.
 PROFILE := -fprofile-instr-generate=$(CURDIR)/$(B)/profiles/other/%c%m.profraw
@@ -264,9 +266,8 @@ fuzz:
 .PHONY: fuzz
 
 # A fuzz target takes what it needs from the archives. In the modes without libFuzzer, replay.c supplies main.
-# Targets named agent_* link the agent.
+# Targets named agent_* link the agent. A target that defines __wrap_NAME replaces the function NAME.
 FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,$(B)/fuzz/%,$(wildcard tests/fuzz/fuzz_*.c))
-FUZZLIBS_handlers := $(WRAP) -lcmocka
 $(B)/fuzz/%.o: tests/fuzz/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -iquote tests -c -o $@ $<
@@ -275,7 +276,8 @@ $(filter $(B)/fuzz/agent_%,$(FUZZERS)): $(WITH_AGENT)
 $(FUZZERS): $(B)/libtested.a $(if $(filter libfuzzer,$(MODE)),,$(B)/fuzz/replay.o)
 $(FUZZERS): $(B)/fuzz/%: $(B)/fuzz/fuzz_%.o
 	@echo "  LD $@"
-	$(Q)$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LDLIBS) $(FUZZLIBS_$*)
+	$(Q)$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LDLIBS) -lcmocka \
+		$$(nm $< | sed -n 's/.* T __wrap_/-Wl,--wrap=/p')
 
 .PHONY: gen
 gen: $(GENC) $(GENC:.c=.h) $(GEN)/report.css.h

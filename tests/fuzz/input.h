@@ -68,15 +68,21 @@ static inline void input_expand(const uint8_t *data, size_t size, size_t max, st
 	buf_text(out);
 }
 
-/* Removes the next part from *rest. A line of four dashes separates the parts. */
-static inline struct span input_part(struct span *rest)
+/* Removes the bytes up to the next separator from *rest, and returns them without the separator. */
+static inline struct span input_until(struct span *rest, const char *separator)
 {
-	const uint8_t *end = rest->len == 0 ? NULL : memmem(rest->data, rest->len, "\n----\n", 6);
+	const uint8_t *end = rest->len == 0 ? NULL : memmem(rest->data, rest->len, separator, strlen(separator));
 	struct span part = { rest->data, end == NULL ? rest->len : (size_t)(end - rest->data) };
-	size_t used = end == NULL ? part.len : part.len + 6;
+	size_t used = end == NULL ? part.len : part.len + strlen(separator);
 
 	*rest = (struct span){ rest->data + used, rest->len - used };
 	return part;
+}
+
+/* Removes the next part from *rest. A line of four dashes separates the parts. */
+static inline struct span input_part(struct span *rest)
+{
+	return input_until(rest, "\n----\n");
 }
 
 static inline struct span input_text(const char *text)
