@@ -24,8 +24,8 @@ ifneq ($(filter libfuzzer coverage,$(MODE)),)
 override CC := $(CLANG)
 endif
 
-PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c libcurl yaml-0.1 zlib
-AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c zlib
+PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c libcurl yaml-0.1 libseccomp zlib
+AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c libseccomp zlib
 # pkg-config prints nothing if one package is missing, and `make agent` must work without the server's libraries.
 override PKGS := $(shell pkg-config --exists $(PKGS) && echo $(PKGS) || echo $(AGENT_PKGS))
 LANGUAGE_FLAGS := -std=gnu11 -iquote src -iquote $(GEN)
@@ -130,7 +130,7 @@ $(GEN)/libraft-checked-%: src/raft/check-libraft src/raft/consensus/libraft_priv
 	$(Q)CC='$(CC)' $<
 	@mkdir -p $(@D) && touch $@
 
-$(B)/$(NAME): $(B)/main.o $(OBJ)
+$(B)/$(NAME): $(B)/main.o $(B)/redirect.o $(OBJ)
 	@echo "  LD $@"
 	$(Q)$(CC) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 
@@ -387,5 +387,5 @@ format:
 clean:
 	rm -rf build/release build/asan build/tsan build/libfuzzer build/coverage build/gen build/portable build/site
 
--include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)
+-include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(B)/redirect.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)
 -include $(wildcard $(GEN)/*.proto.d)

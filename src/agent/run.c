@@ -5,6 +5,7 @@
 #include "agent/attest/node.h"
 #include "agent/attest/probes.h"
 #include "agent/checks.h"
+#include "agent/confinement.h"
 #include "agent/reload.h"
 #include "agent/restart_delay.h"
 #include "agent/serve/handover.h"
@@ -293,6 +294,7 @@ int cmd_agent_run(int argc, char **argv)
 	    load_plugins(&run->config, arena, &run->err) == CODE_OK) {
 		if (!flags.allow_dump)
 			memory_protect_secrets(is_workload(&run->config));
+		agent_confine(&run->config);
 		return run_configured(run);
 	}
 	systemd_say("", run->err.text);

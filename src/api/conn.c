@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/rand.h"
+#include "monitor/monitor.h"
 #include "server/admin_ids.h"
 #include "store/read_cache.h"
 
@@ -80,20 +81,14 @@ static pid_t identify_local(struct caller *caller, int fd, bool needs_program)
 {
 	struct ucred who = { 0 };
 	socklen_t len = sizeof who;
-	char link[64], path[1024];
-	ssize_t n;
 
 	caller->local = true;
 	if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len) != 0)
 		return 0;
 	caller->uid = who.uid;
 	caller->gid = who.gid;
-	snprintf(link, sizeof link, "/proc/%d/exe", (int)who.pid);
-	n = needs_program ? readlink(link, path, sizeof path - 1) : 0;
-	if (n > 0) {
-		path[n] = '\0';
-		caller->program = xstrdup(path);
-	}
+	if (needs_program)
+		caller->program = monitor_program_of(who.pid);
 	return who.pid;
 }
 

@@ -33,11 +33,12 @@ static struct {
 	char texts[2][64 << 10];
 } *shared;
 
-void keys_memory_share_with_children(void)
+struct span keys_memory_share_with_children(void)
 {
 	void *pages = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 
 	shared = pages == MAP_FAILED ? NULL : pages;
+	return (struct span){ (const uint8_t *)shared, shared != NULL ? sizeof *shared : 0 };
 }
 
 static enum code save_shared(const struct key_table *table, struct err *err)

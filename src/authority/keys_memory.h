@@ -2,8 +2,10 @@
 #ifndef AUTHORITY_KEYS_MEMORY_H
 #define AUTHORITY_KEYS_MEMORY_H
 
+#include "base/buf.h"
+
 /* For the parent of the key process. Maps memory in which KeyManager "memory" of each child leaves its keys for the
- * next one, so that a restart of the key process loses no key. */
-void keys_memory_share_with_children(void);
+ * next one, so that a restart of the key process loses no key. Returns that memory. */
+struct span keys_memory_share_with_children(void);
 
 #endif

@@ -84,11 +84,16 @@ bool resolve_at_once(const char *host, const char *port, struct addresses **out,
 	return *status != EAI_NONAME;
 }
 
+bool (*resolve_delegate)(const char *host, const char *port, struct addresses **out, int *status);
+
 int resolve(const char *host, const char *port, struct addresses **out)
 {
 	int status;
 
-	return resolve_at_once(host, port, out, &status) ? status : ask(host, port, 0, out);
+	if (resolve_at_once(host, port, out, &status) ||
+	    (resolve_delegate != NULL && resolve_delegate(host, port, out, &status)))
+		return status;
+	return ask(host, port, 0, out);
 }
 
 const char *resolve_error(int status)

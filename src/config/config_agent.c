@@ -40,7 +40,7 @@ struct raw_agent {
 	const char *log_file, *log_format, *log_level, *key_type, *availability_target;
 	int64_t server_port, x509_max, jwt_max;
 	int default_port; /* from an enrollment token */
-	enum tri insecure, retry, unauthenticated, no_workload_api, no_sds, follow_members;
+	enum tri insecure, retry, unauthenticated, no_workload_api, no_sds, follow_members, confinement;
 	struct strings foreign_claims, delegates, log_selectors;
 	const char *bundle_workload_api;
 	struct raw_tls tls;
@@ -177,6 +177,8 @@ static const struct option agent_options[] = {
 	    "Do not serve the Workload API. With `disable_sds_api` as well, the agent does not create `socket_path` "
 	    "(SPIRE 1.15)"),
 	OPT(BOOL, raw_agent, no_sds, "disable_sds_api", "false", "Do not serve Envoy's SDS (SPIRE 1.15)"),
+	OPT(BOOL, raw_agent, confinement, "confinement", "true",
+	    "Restrict the agent with Landlock and seccomp. See docs/reference/confinement.md"),
 	BLOCK(BLOCK, raw_agent, tls, "tls_config", &section_tls,
 	      "Restrict TLS on the metrics endpoint. It does not apply to connections to the servers (SPIRE 1.16)"),
 	BLOCK(BLOCK, raw_agent, sds, "sds", &section_sds,
@@ -462,6 +464,7 @@ static enum code check_sockets(struct check *c, const struct raw_agent *raw, str
 	TRY(absolute_path(c->arena, raw->socket_path, &c->out->socket_path, err));
 	public = c->out->socket_path;
 	out->serves_workload_api = raw->no_workload_api != TRI_TRUE;
+	c->out->confinement = raw->confinement == TRI_TRUE;
 	out->serves_sds = raw->no_sds != TRI_TRUE;
 	if (raw->admin_socket_path != NULL) {
 		size_t folder_len = (size_t)(strrchr(public, '/') - public); /* 0: the root, which nobody mounts for a workload */

@@ -222,7 +222,7 @@ static const struct option server_options[] = {
 	    "Link the audit records in a hash chain, so that `" NAME " logger verify` detects changed and deleted "
 	    "records. Needs `audit_log_enabled`"),
 	OPT(BOOL, raw_server, confinement, "confinement", "true",
-	    "Restrict the server's files, programs and system calls with Landlock and seccomp"),
+	    "Restrict the server with Landlock and seccomp. See docs/reference/confinement.md"),
 	OPT(BOOL, raw_server, key_process, "key_process", "true",
 	    "Keep the keys of KeyManagers `disk` and `memory` and of UpstreamAuthority `disk` in a separate process"),
 	OPT(STRING, raw_server, log_level, "log_level", "INFO",

@@ -7,11 +7,19 @@
 /* Requests of the server to the monitor and to the file process, and their replies. Each of the two processes has a
  * control socket, on which it receives only channels. A channel is a stream socket that carries one call at a time. */
 
-enum { MESSAGE_FDS = 6 };
+enum { MESSAGE_FDS = 8 };
 
 enum monitor_request {
-	MONITOR_CONFIGURE,   /* texts: the shared settings */
-	MONITOR_KEY_PROCESS, /* the reply has the socket */
+	MONITOR_CONFIGURE,      /* the shared settings -> the gap, the file process, and any new ruleset */
+	MONITOR_KEY_PROCESS,    /* -> its socket */
+	MONITOR_RELOAD,         /* the shared settings, and the file if root has passed it */
+	MONITOR_RUN_PROGRAM,    /* its description and its pipes -> a process ID, as for the next two */
+	MONITOR_CHECK_SETTINGS, /* see cmd/run/handover.c */
+	MONITOR_RESOLVE,        /* a host, a port, and a pipe for the addresses */
+	FILES_OPEN,             /* this and the next two: struct file_call */
+	FILES_REMOVE,
+	FILES_RENAME,
+	FILES_PROGRAM,
 };
 
 struct monitor_message {

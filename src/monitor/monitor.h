@@ -2,7 +2,8 @@
 #ifndef MONITOR_MONITOR_H
 #define MONITOR_MONITOR_H
 
-#include "config/config.h"
+#include "base/buf.h"
+#include "monitor/message.h"
 
 #include <sys/types.h>
 
@@ -13,23 +14,43 @@
 struct monitor_options {
 	const struct config *config; /* before config_plugins */
 	const struct config_flags *flags;
-	int inherited; /* monitor_descriptor() before a restart; 0: none */
 
-	void (*prepare)(void); /* runs once in the monitor; may be NULL */
-	/* Runs in the key process, and never returns. The log goes to standard error. The
-	 * signals that the server handles are blocked. */
+	struct span (*prepare)(void); /* runs once in the monitor, and maps memory that only key processes inherit */
+	/* These two run in a new process, in which the signals that the server handles are blocked. */
 	void (*key_process)(struct config *config, int fd);
+	void (*check_settings)(const char *file, const struct monitor_message *request);
 };
 
-/* Call it before the first thread starts. There is no monitor if the configuration needs none. */
+/* Starts the monitor and confines the server, as far as the configuration asks. Call it before the first thread starts.
+ * After a restart, call monitor_resume instead, before anything opens a file. */
 enum code monitor_start(const struct monitor_options *options, struct err *err);
+enum code monitor_resume(int descriptor, const char *settings, struct err *err);
 void monitor_stop(void);
-int monitor_descriptor(void); /* must stay open across a restart; 0: there is no monitor */
+int monitor_descriptor(void);              /* must stay open across a restart; 0: there is no monitor */
+const char *monitor_confinement_gap(void); /* why the server is not fully confined; "": it is */
 
-/* Replaces the key process, and returns a SOCK_SEQPACKET connection to it. On any thread; blocks for a bounded time. */
+/* The other functions block for a bounded time, and any thread may call them. */
+
+/* Replaces the key process, and returns a SOCK_SEQPACKET connection to it. */
 enum code monitor_start_key_process(int *fd, struct err *err);
 
-/* The main function of the monitor process. */
-_Noreturn void monitor_serve(const struct monitor_options *options, pid_t server, int control);
+/* Has the monitor start a process, which becomes a child of the server. Returns -1 and errno after a failure. */
+bool monitor_starts_programs(void);
+pid_t monitor_spawn(const struct monitor_message *request);
+
+/* Has the monitor read the configuration file again, or `fd` if root has passed the file. */
+void monitor_reload(const char *settings, int fd);
+
+/* For redirect.c. Returns `result`, unless Landlock may have denied the call. Then the file process repeats the call,
+ * which blocks for as long as the original would. */
+struct file_call {
+	enum monitor_request type;
+	int directory;
+	const char *path, *to;
+	int flags, mode;
+};
+int monitor_retry(int result, const struct file_call *call);
+
+char *monitor_program_of(pid_t pid); /* the target of /proc/PID/exe, to be freed; NULL: unknown */
 
 #endif

@@ -53,7 +53,7 @@ static void heard_end(void *ctx)
 	life_wake(plugin);
 }
 
-static char *const *make_environment(const struct external *plugin, struct arena *arena)
+static char *const *make_environment(const struct config_plugin *plugin, const char *socket_dir, struct arena *arena)
 {
 	const char *const own[] = {
 		arena_printf(arena, "%s=%s", plugin->type,
@@ -61,7 +61,7 @@ static char *const *make_environment(const struct external *plugin, struct arena
 		"PLUGIN_PROTOCOL_VERSIONS=1",
 		"PLUGIN_MIN_PORT=10000",
 		"PLUGIN_MAX_PORT=25000",
-		arena_printf(arena, "PLUGIN_UNIX_SOCKET_DIR=%s", plugin->host->folder),
+		arena_printf(arena, "PLUGIN_UNIX_SOCKET_DIR=%s", socket_dir),
 		"PLUGIN_CLIENT_CERT", /* these two would make the plugin use TLS or another protocol */
 		"PLUGIN_MULTIPLEX_GRPC",
 	};
@@ -69,23 +69,31 @@ static char *const *make_environment(const struct external *plugin, struct arena
 	return process_environment(own, sizeof own / sizeof own[0], arena);
 }
 
+struct process_options external_command(const struct config_plugin *declared, const char *socket_dir,
+					struct arena *arena)
+{
+	const char **argv = arena_zalloc(arena, (declared->args.n + 2) * sizeof *argv);
+
+	argv[0] = declared->cmd;
+	for (size_t i = 0; i < declared->args.n; i++)
+		argv[i + 1] = declared->args.items[i];
+	return (struct process_options){ .path = declared->cmd,
+					 .argv = (char *const *)argv,
+					 .env = make_environment(declared, socket_dir, arena) };
+}
+
 static enum code start_process(struct external *plugin, struct err *err)
 {
 	const struct config_plugin *declared = plugin->declared;
 	OWN_STRUCT(arena) arena = arena_new();
-	const char **argv = arena_alloc(arena, (declared->args.n + 2) * sizeof *argv);
-	struct process_options options = {
-		.loop = plugin->host->loop, .path = declared->cmd, .line = heard_line, .ended = heard_end, .ctx = plugin
-	};
+	struct process_options options = external_command(declared, plugin->host->folder, arena);
 
 	if (declared->checksum != NULL)
 		TRY(process_check_sum(plugin->declared->cmd, declared->checksum, err));
-	argv[0] = declared->cmd;
-	for (size_t i = 0; i < declared->args.n; i++)
-		argv[i + 1] = declared->args.items[i];
-	argv[declared->args.n + 1] = NULL;
-	options.argv = (char *const *)argv;
-	options.env = make_environment(plugin, arena);
+	options.loop = plugin->host->loop;
+	options.line = heard_line;
+	options.ended = heard_end;
+	options.ctx = plugin;
 	plugin->has_line = plugin->output_ended = plugin->panics = false;
 	plugin->first_line.len = 0;
 	return process_start(&options, &plugin->process, err);

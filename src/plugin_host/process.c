@@ -186,7 +186,9 @@ static bool redirect(const struct process_options *options, int pipes[PIPES][2])
 	return open("/dev/null", O_RDONLY) == STDIN_FILENO;
 }
 
-static void child(const struct process_options *options, pid_t parent, int pipes[PIPES][2])
+pid_t (*process_launcher)(const struct process_options *options, int pipes[PIPES][2]);
+
+void process_exec(const struct process_options *options, pid_t parent, int pipes[PIPES][2])
 {
 	sigset_t none;
 	int number;
@@ -275,11 +277,11 @@ enum code process_start(const struct process_options *options, struct process **
 	pid_t parent = getpid(), pid = -1;
 
 	if (number == 0) {
-		pid = fork();
+		pid = process_launcher != NULL ? process_launcher(options, pipes) : fork();
 		number = pid < 0 ? errno : 0;
 	}
 	if (pid == 0)
-		child(options, parent, pipes);
+		process_exec(options, parent, pipes);
 	if (pid > 0) {
 		close(pipes[PIPE_FAILURE][1]);
 		pipes[PIPE_FAILURE][1] = -1;

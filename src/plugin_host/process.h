@@ -33,6 +33,16 @@ enum { PROCESS_LINE = 64 << 10 };
  * removes it. The last setting of a name applies. The strings are not copied. */
 char *const *process_environment(const char *const *settings, size_t n, struct arena *arena);
 
+/* The path, arguments and environment of an external plugin (life.c). */
+struct config_plugin;
+struct process_options external_command(const struct config_plugin *declared, const char *socket_dir,
+					struct arena *arena);
+
+/* In a confined server, the launcher replaces fork. It returns a new child that has called process_exec. */
+enum { PROCESS_PIPES = 4 };
+extern pid_t (*process_launcher)(const struct process_options *options, int pipes[PROCESS_PIPES][2]);
+_Noreturn void process_exec(const struct process_options *options, pid_t parent, int pipes[PROCESS_PIPES][2]);
+
 /* The text is Go's: "fork/exec /x: no such file or directory". */
 enum code process_start(const struct process_options *options, struct process **out, struct err *err);
 pid_t process_id(const struct process *process);

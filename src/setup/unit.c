@@ -77,7 +77,7 @@ enum code unit_run_child(const struct child *child, struct arena *arena, const c
 
 	if (pipe2(ends, O_CLOEXEC) != 0)
 		return err_errno(err, CODE_INTERNAL, errno, "run", argv[0]);
-	why = spawn(child, ends[1], &pid);
+	why = (child->spawn ?: spawn)(child, ends[1], &pid);
 	close(ends[1]);
 	finished = why == 0 && read_output(ends[0], &output);
 	close(ends[0]);

@@ -37,6 +37,9 @@ struct child {
 	const char *program;            /* NULL: argv[0] */
 	const char *const *environment; /* NULL: that of this process */
 	int input;                      /* a descriptor; 0: no input */
+	/* If it is set, it starts the child instead, in a new process group. Returns 0 or an errno. */
+	int (*spawn)(const struct child *child, int output, pid_t *pid);
+	const void *ctx;
 };
 enum code unit_run_child(const struct child *child, struct arena *arena, const char **out, int *status,
 			 struct err *err);

@@ -10,15 +10,22 @@
 #include <string.h>
 #include <unistd.h>
 
+static int hung;
+
+/* A confined program cannot open the file later. */
+__attribute__((constructor)) static void open_hung(void)
+{
+	int dir = open(getenv("RESOLVER_DIR"), O_RDONLY | O_CLOEXEC);
+
+	hung = openat(dir, "hung", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+	close(dir);
+}
+
 static void hang(int dir, const char *host)
 {
-	int hung;
-
 	if (faccessat(dir, "hang", F_OK, 0) != 0)
 		return;
-	hung = openat(dir, "hung", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
 	dprintf(hung, "%d %s\n", getpid(), host);
-	close(hung);
 	while (faccessat(dir, "hang", F_OK, 0) == 0)
 		usleep(50 * 1000);
 }

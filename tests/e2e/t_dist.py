@@ -18,7 +18,7 @@ PROGRAMS = "trefoil", "trefoil-agent"
 SYMBOLS = {"openssl": "SSL_new", "nghttp2": "nghttp2_session_del", "protobuf-c": "protobuf_c_message_pack",
            "libunistring": "uc_is_general_category_withtable", "libuv1": "uv_run", "libzstd": "ZSTD_compress",
            "zlib": "inflate", "raft": "raft_step", "sqlite3": "sqlite3_step", "libyaml": "yaml_parser_parse",
-           "curl": "curl_easy_init"}
+           "curl": "curl_easy_init", "libseccomp": "seccomp_load"}
 
 
 def sha256(path):

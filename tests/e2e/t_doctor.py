@@ -43,12 +43,13 @@ def checklist(world):
               item["page"] + " does not exist")
 
     found = {c["name"]: c["result"] for c in report["checks"] if c["result"] != "ok" and c["name"] != "debug-flags"}
+    found.pop("confinement", None)  # depends on the kernel
     warnings = "voters", "upstream-ca", "key-encryption", "audit-log", "backups", "metrics"
     same("findings", found, dict(dict.fromkeys(warnings, "warning"), supervisor="unknown"))
     text = server.cli("doctor", "-check", "-all", code=3)
     check(text.startswith("Verdict      : needs attention"), text)
     same("wide lines", [line for line in text.splitlines() if len(line) > 80], [])
-    server.cli("doctor", "-check", "-skip", ",".join(found), "-skip", "debug-flags")
+    server.cli("doctor", "-check", "-skip", ",".join(found), "-skip", "debug-flags,confinement")
     has("a typo", server.cli("doctor", "-skip", "backup", code=None)[2], 'did you mean "backups"?')
     os.chmod(world.dir, 0o755)
     os.chmod(server.sock, 0o777)

@@ -157,7 +157,7 @@ def resolver(w):
     w.write("resolver/hang", "")
     good.datagrams.clear()
     s.start()
-    until("the lookup hangs", lambda: os.path.exists(folder + "/hung"), 20)
+    until("the lookup hangs", lambda: os.path.getsize(folder + "/hung") > 0, 20)
     s.call("Entry.CountEntries")
     good.wait("spire_server.rpc.entry.v1.entry.count_entries.OK.%s|c" % HOST)
     same("exit status", s.stop(), 0)

@@ -43,6 +43,7 @@ struct workload_attestor {
 		struct conn_pool *pool;
 		struct err result;
 	} probing;
+	bool reads_programs; /* through /proc/PID/exe */
 	void *self; /* what `open` or the check has made */
 	struct workload_attestor *next;
 };

@@ -235,7 +235,12 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 
 static enum code check(struct check *c, void *data, struct err *err __attribute__((unused)))
 {
-	workload_attestor_add(c, &(struct workload_attestor){ .name = "unix", .keys = data, .attest = attest });
+	const struct unix_keys *keys = data;
+
+	workload_attestor_add(c, &(struct workload_attestor){ .name = "unix",
+							      .keys = data,
+							      .attest = attest,
+							      .reads_programs = keys->discover_path == TRI_TRUE });
 	return CODE_OK;
 }
 

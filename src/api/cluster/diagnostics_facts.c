@@ -10,6 +10,7 @@
 #include "ca/key_cipher.h"
 #include "ca/key_manager.h"
 #include "config/backup.h"
+#include "monitor/monitor.h"
 #include "server/compared_settings.h"
 
 #include <openssl/crypto.h>
@@ -72,6 +73,8 @@ static void add_process(const struct server *server, struct arena *arena, Pb__No
 	out->supervisor = supervisor(server->config);
 	out->allows_core_dumps = allows_core_dumps(server->config);
 	out->allows_fault_injection = fault_is_allowed();
+	out->confinement_gap = monitor_confinement_gap();
+	out->confined = out->confinement_gap[0] == '\0';
 	out->log_level = log_level_name(log_get_level());
 	out->scrape_age_s = last_scrape_ms == 0 ? -1 : (clock_mono_ms() - last_scrape_ms) / 1000;
 }

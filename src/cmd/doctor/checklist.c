@@ -305,6 +305,24 @@ static void check_debug_flags(struct assessment *a, const Pb__NodeFacts *facts)
 		WARN(a, "Start the server without -allowFaultInjection.", "fault injection is allowed");
 }
 
+/* With an HSM, the gap has no remedy, and exposes a key only if an upstream key is on the disk. */
+static void check_confinement(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	const char *gap = facts->confinement_gap;
+
+	if (strcmp(gap, "disabled") == 0)
+		WARN(a, "Remove `confinement = false` from the server block.", "the confinement is turned off");
+	else if (strcmp(gap, "no_landlock") == 0 || strcmp(gap, "no_seccomp") == 0)
+		WARN(a, "Use Linux 5.13 or later with Landlock and seccomp, and allow their system calls.",
+		     "%s is not available, so the server is not fully confined",
+		     strcmp(gap, "no_seccomp") == 0 ? "seccomp" : "Landlock");
+	else if (strcmp(gap, "hsm") == 0 && strcmp(facts->upstream_authority, "disk") == 0)
+		WARN(a, "Keep the upstream key off this node, or skip this check.",
+		     "the HSM's module needs access to all files, so the server process can read the upstream key");
+	else if (gap[0] == '\0' && !facts->confined)
+		WARN(a, "Upgrade the node.", "this version does not confine itself");
+}
+
 static void check_plugin_checksums(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (facts->n_plugins_without_checksum > 0)
@@ -391,6 +409,7 @@ const struct checklist_item checklist[] = {
 	  .check_member = check_audit_log },
 	{ "debug-flags", "Core dumps and fault injection are off", "operate/service.md",
 	  .check_member = check_debug_flags },
+	{ "confinement", "The server confines itself", "reference/confinement.md", .check_member = check_confinement },
 	{ "plugin-checksums", "Each external plugin has a checksum", "use/plugins.md",
 	  .check_member = check_plugin_checksums },
 	{ "firewall", "A firewall restricts the ports", "deploy/cluster.md#1-open-the-ports" },

@@ -141,12 +141,36 @@ static const char **environment_with(int fd, struct arena *arena)
 	return all;
 }
 
+static int spawn_by_monitor(const struct child *child, int output, pid_t *pid)
+{
+	const struct handover *handover = child->ctx;
+	const struct strings texts = MESSAGE_TEXTS(handover->settings, handover->old_settings);
+
+	*pid = monitor_spawn(
+		&(struct monitor_message){ MONITOR_CHECK_SETTINGS, { handover->purpose }, texts, { output }, 1 });
+	return *pid < 0 ? errno : 0;
+}
+
+void handover_exec_check(const char *file, const struct monitor_message *request)
+{
+	const struct handover handover = { request->numbers[0] == HANDOVER_PROPOSAL ? HANDOVER_PROPOSAL
+										    : HANDOVER_CHECK,
+					   file, request->texts.items[0], request->texts.items[1] };
+	int fd;
+
+	if (write_handover(&handover, &fd, NULL) == CODE_OK && setpgid(0, 0) == 0 && dup2(fd, STDIN_FILENO) >= 0 &&
+	    dup2(request->fds[0], STDOUT_FILENO) >= 0 && dup2(request->fds[0], STDERR_FILENO) >= 0)
+		execve(SELF, (char *const *)start.argv, (char *const *)environment_with(STDIN_FILENO, arena_new()));
+}
+
 enum code handover_to_child(const struct handover *handover, struct arena *arena, const char **out, struct err *err)
 {
 	struct child child = { start.argv, SELF, environment_with(STDIN_FILENO, arena) };
 	int status = 0;
 	enum code rc;
 
+	child.spawn = monitor_starts_programs() ? spawn_by_monitor : NULL;
+	child.ctx = handover;
 	TRY(write_handover(handover, &child.input, err));
 	rc = unit_run_child(&child, arena, out, &status, err);
 	close(child.input);

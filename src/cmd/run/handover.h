@@ -2,7 +2,7 @@
 #ifndef CMD_RUN_HANDOVER_H
 #define CMD_RUN_HANDOVER_H
 
-#include "config/config.h"
+#include "monitor/message.h"
 
 /* Runs the server's own program again, with the same arguments and environment: as a child that checks new shared
  * settings, or in place of this process, to apply them. That needs no supervisor.
@@ -34,6 +34,9 @@ enum code handover_load(const struct handover *handover, const char *settings, c
 
 /* Runs the child, and returns its output. Blocks. INVALID_ARGUMENT: the child has failed with that error. */
 enum code handover_to_child(const struct handover *handover, struct arena *arena, const char **out, struct err *err);
+
+/* Becomes that child, in a process that the monitor has started for a confined server. */
+void handover_exec_check(const char *file, const struct monitor_message *request);
 
 /* Replaces this process, and returns only after an error. */
 enum code handover_restart(const struct handover *handover, struct err *err);

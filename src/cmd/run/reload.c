@@ -19,6 +19,7 @@
 #include "base/string_list.h"
 #include "base/task.h"
 #include "config/reload.h"
+#include "monitor/monitor.h"
 #include "server/admin_ids.h"
 #include "server/history_settings.h"
 
@@ -81,6 +82,8 @@ static enum code parse(struct reload *reload, const char *path, struct io_reader
 			       "trust_domain is '%s' in %s, but this server's trust domain is '%s' and cannot change",
 			       reload->config.trust_domain, path, running->trust_domain);
 	reload->pending = config_changed_keys(running->tree, reload->config.tree, reloadable, reload->arena);
+	if (reload->settings == NULL)
+		monitor_reload(flags.settings, reload->request != NULL ? reload->request->fd : -1);
 	return CODE_OK;
 }
 

@@ -256,9 +256,6 @@ static enum code check(struct run *run)
 	statsd_prepare(&run->config);
 	TRY(key_process_start(&run->config, run->arena, &run->err));
 	TRY(checks_run(&preflight, NULL, &run->err));
-	/* This may move a removed member's files aside, so it comes before the keys are read. */
-	if (run->config.cluster.kubernetes != NULL)
-		TRY(pod_settle(run->config.data_dir, &run->err));
 	TRY(initial_entries_read(&run->config, may_create_state(run), run->arena, &run->initial_entries, &run->err));
 	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
 	if (run->config.bundle_endpoint.enabled)
@@ -548,12 +545,16 @@ static void start_monitor(struct run *run)
 	const struct monitor_options options = {
 		.config = &run->config,
 		.flags = &run->options.config,
-		.inherited = run->handover.monitor,
 		.prepare = keys_memory_share_with_children,
 		.key_process = key_service_main,
+		.check_settings = handover_exec_check,
 	};
 
-	monitor_start(&options, &run->monitor_err);
+	/* This may move a removed member's keys aside, which a confined server cannot do. */
+	if (run->config.cluster.kubernetes != NULL && pod_settle(run->config.data_dir, &run->err) != CODE_OK)
+		run->monitor_err = run->err;
+	else if (run->handover.monitor == 0)
+		monitor_start(&options, &run->monitor_err);
 }
 
 static int run_configured(struct run *run)
@@ -631,6 +632,8 @@ int cmd_run(int argc, char **argv)
 		return settings_check_main(&run->handover, &run->options.config, arena);
 	hangup_catch();
 	systemd_open();
+	if (run->handover.monitor > 0)
+		monitor_resume(run->handover.monitor, run->handover.settings, &run->monitor_err);
 	if (load(run) != CODE_OK) {
 		systemd_say("", run->err.text);
 		fprintf(stderr, "%s\n", run->err.text);
