@@ -64,8 +64,8 @@ struct key_holder {
 	enum code (*check)(void *ctx, struct err *err);
 	void (*release)(void *ctx); /* with the last reference, on any thread */
 	void *ctx;
-	/* The key process has this instead of `sign`, and its signatures are not verified. `digests` has `n` digests. The
-	 * signatures in `out` point into `storage`, which begins empty. */
+	/* The key process has this instead of `sign`, and its signatures are not verified. `digests` has `n` digests.
+	 * The signatures in `out` point into `storage`, which begins empty. */
 	enum code (*sign_many)(void *ctx, struct span digests, size_t n, struct buf *storage, struct span *out,
 			       struct err *err);
 };

@@ -18,8 +18,8 @@ enum key_op {
 	KEY_OP_PING,
 	/* Reads the KeyManager's files, and writes nothing. */
 	KEY_OP_OPEN,
-	/* Request: a node ID of KEY_NODE_SIZE bytes, then `count` times struct key_slot_claim. Reply: two fields for each
-	 * key, its name and its public key. */
+	/* Request: a node ID of KEY_NODE_SIZE bytes, then `count` times struct key_slot_claim. Reply: two fields for
+	 * each key, its name and its public key. */
 	KEY_OP_CLAIM,
 	/* Generates and stores the next key of `slot`, with the enum key_type in `count`. Reply: the public key. */
 	KEY_OP_PREPARE,
@@ -34,8 +34,8 @@ enum key_op {
 	KEY_OP_CERTIFY,
 	/* Copies the keys, and begins an encrypted stream. Request: `count` recipients. Reply: as for KEY_OP_CLAIM. */
 	KEY_OP_BACKUP_BEGIN,
-	/* These add the request's data to the stream, add the keys as a tar member, and end the stream. Each reply has the
-	 * next bytes of the encrypted stream. */
+	/* These add the request's data to the stream, add the keys as a tar member, and end the stream. Each reply has
+	 * the next bytes of the encrypted stream. */
 	KEY_OP_BACKUP_DATA,
 	KEY_OP_BACKUP_KEYS,
 	KEY_OP_BACKUP_END,

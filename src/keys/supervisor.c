@@ -64,6 +64,7 @@ static void watch(struct err *why)
 	long limit = fault_number("keys.missed_pings", MISSED_UNTIL_RESTART), missed = 0;
 	int fd = -1;
 
+	key_connect(self.control, &fd, why); /* before other connections can fill the socket of a hung process */
 	while (missed < limit && !is_closed_within(missed == 0 ? PING_MS : KEY_BLOCK_MS)) {
 		OWN_KEY_CALL ping = { { KEY_OP_PING }, .deadline_ms = clock_mono_ms() + PING_MS };
 
