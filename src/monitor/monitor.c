@@ -205,9 +205,10 @@ static enum code configure(const char *settings, struct monitor_message *reply, 
 	OWN_STRUCT(arena) arena = arena_new();
 	struct config *config = arena_memdup(arena, monitor.options.config, sizeof *config);
 
-	if (monitor.config != NULL)
+	if (monitor.config != NULL) { /* a first start reads each file once, because it may be a pipe */
 		TRY(load_config(io_from_span(&text), true, settings, arena, config, err));
-	TRY(config_plugins(config, arena, &(struct config_notes){ 0 }, err));
+		TRY(config_plugins(config, arena, &(struct config_notes){ 0 }, err));
+	}
 	arena_free(monitor.arena);
 	monitor.arena = TAKE(arena);
 	monitor.config = config;

@@ -12,7 +12,7 @@
  * It outlives a restart for new settings. If either process exits, so does the other. */
 
 struct monitor_options {
-	const struct config *config; /* before config_plugins */
+	const struct config *config; /* after config_plugins */
 	const struct config_flags *flags;
 
 	struct span (*prepare)(void); /* runs once in the monitor, and maps memory that only key processes inherit */

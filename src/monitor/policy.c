@@ -144,9 +144,10 @@ static void read_values(const struct config *config, struct arena *arena)
 	buf_append(&all, leaves.items, leaves.n * sizeof *leaves.items);
 	for (const struct config_plugin *at = config->plugins; at < config->plugins + config->n_plugins; at++) {
 		struct hcl_value *root;
+		struct stat st;
 		const char *text;
 
-		if (at->cmd != NULL || at->data_file == NULL ||
+		if (at->cmd != NULL || at->data_file == NULL || stat(at->data_file, &st) != 0 || !S_ISREG(st.st_mode) ||
 		    config_read_data(at, arena, &text, &ignored) != CODE_OK ||
 		    hcl_parse(text, strlen(text), arena, &root, &ignored) != CODE_OK)
 			continue;

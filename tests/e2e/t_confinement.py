@@ -171,6 +171,16 @@ def reloaded_file(w):
     check(not has_exited(plugin.pid), "the plugin does not run")
 
 
+@test("confinement-piped-plugin-data")
+def piped_data(w):
+    """Only one of the processes can read a pipe."""
+    s = w.server()
+    conf, data = pathlib.Path(s.conf), 'keys_path = "%s/keys.json"' % s.data
+    conf.write_text(conf.read_text().replace("plugin_data { %s }" % data, 'plugin_data_file = "/dev/stdin"'))
+    s.argv[:0] = ["bash", "-c", 'exec "$@" < <(echo "$0")', data]
+    s.start().active_authority()
+
+
 @test("confinement-helpers-exit")
 def helpers_exit(w):
     s = w.server()

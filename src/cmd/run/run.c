@@ -138,7 +138,7 @@ struct run {
 	struct task *starting; /* ended by them too, as long as it waits for others */
 	enum code code;        /* how it went */
 	struct err err;
-	struct err monitor_err; /* reported after the errors of the configuration, which can be its cause */
+	struct config_notes plugin_notes;
 };
 
 /* --- before the loop --- */
@@ -242,13 +242,9 @@ static void log_key_exchange(void)
 static enum code check(struct run *run)
 {
 	struct preflight preflight = { PREFLIGHT_RUN, &run->config, run->arena };
-	struct config_notes notes;
-	enum code rc = config_plugins(&run->config, run->arena, &notes, &run->err);
 
-	config_notes_log(&notes);
-	TRY(rc);
-	if (run->monitor_err.code != CODE_OK)
-		return err_set(&run->err, run->monitor_err.code, "%s", run->monitor_err.text);
+	config_notes_log(&run->plugin_notes);
+	TRY(run->code); /* of the steps before the first thread */
 	if (!run->options.allow_dump)
 		memory_protect_secrets(run->config.upstream != NULL && run->config.upstream->is_server);
 	warn_of_datastore(&run->config);
@@ -540,7 +536,7 @@ static void end_by_signals(void)
 	signal(SIGINT, quit);
 }
 
-static void start_monitor(struct run *run)
+static enum code start_monitor(struct run *run)
 {
 	const struct monitor_options options = {
 		.config = &run->config,
@@ -550,11 +546,11 @@ static void start_monitor(struct run *run)
 		.check_settings = handover_exec_check,
 	};
 
+	TRY(config_plugins(&run->config, run->arena, &run->plugin_notes, &run->err));
 	/* This may move a removed member's keys aside, which a confined server cannot do. */
-	if (run->config.cluster.kubernetes != NULL && pod_settle(run->config.data_dir, &run->err) != CODE_OK)
-		run->monitor_err = run->err;
-	else if (run->handover.monitor == 0)
-		monitor_start(&options, &run->monitor_err);
+	if (run->config.cluster.kubernetes != NULL)
+		TRY(pod_settle(run->config.data_dir, &run->err));
+	return run->handover.monitor == 0 ? monitor_start(&options, &run->err) : CODE_OK;
 }
 
 static int run_configured(struct run *run)
@@ -566,7 +562,8 @@ static int run_configured(struct run *run)
 	end_by_signals();
 	log_recent_start();
 	tighten_umask();
-	start_monitor(run);
+	if (run->code == CODE_OK)
+		run->code = start_monitor(run);
 	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
 	log_configured(&run->config, run->arena);
 	signal(SIGPIPE, SIG_IGN);
@@ -633,7 +630,7 @@ int cmd_run(int argc, char **argv)
 	hangup_catch();
 	systemd_open();
 	if (run->handover.monitor > 0)
-		monitor_resume(run->handover.monitor, run->handover.settings, &run->monitor_err);
+		run->code = monitor_resume(run->handover.monitor, run->handover.settings, &run->err);
 	if (load(run) != CODE_OK) {
 		systemd_say("", run->err.text);
 		fprintf(stderr, "%s\n", run->err.text);
