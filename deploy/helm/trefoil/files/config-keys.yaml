@@ -4,11 +4,11 @@ server:
   "": [server, plugins, telemetry, health_checks, cluster, naming, history, registrar, istio, pod_certificates, backup]
   "server": [trust_domain, data_dir, initial_entries, bind_address, bind_port, socket_path, plugin_dir, admin_ids,
     agent_ttl, default_x509_svid_ttl, default_jwt_svid_ttl, ca_ttl, ca_key_type, jwt_key_type, ca_subject, jwt_issuer,
-    disable_jwt_svids, audit_log_enabled, audit_log_exclude_agent_sync, audit_log_chain, log_level, log_format,
-    log_file, log_file_rotation, ratelimit, proxy_protocol_trusted_cidrs, prune_attested_nodes_expired_for,
-    prune_attested_nodes_batch_size, prune_tofu_nodes, max_attested_node_info_staleness, tls_config, federation,
-    experimental, log_source_location, profiling_enabled, profiling_port, profiling_freq, profiling_names, wit_key_type,
-    wit_issuer, default_wit_svid_ttl]
+    disable_jwt_svids, audit_log_enabled, audit_log_exclude_agent_sync, audit_log_chain, confinement, key_process,
+    log_level, log_format, log_file, log_file_rotation, ratelimit, proxy_protocol_trusted_cidrs,
+    prune_attested_nodes_expired_for, prune_attested_nodes_batch_size, prune_tofu_nodes,
+    max_attested_node_info_staleness, tls_config, federation, experimental, log_source_location, profiling_enabled,
+    profiling_port, profiling_freq, profiling_names, wit_key_type, wit_issuer, default_wit_svid_ttl]
   "server.ca_subject": [country, organization, common_name]
   "server.log_file_rotation": [max_size_mb, max_files, max_age_days]
   "server.ratelimit": [attestation, signing]
@@ -61,9 +61,9 @@ agent:
     trust_bundle_spiffe_workload_api, trust_bundle_format, insecure_bootstrap, retry_bootstrap, rebootstrap_mode,
     rebootstrap_delay, log_file, log_file_rotation, log_format, log_level, workload_x509_svid_key_type,
     availability_target, x509_svid_cache_max_size, jwt_svid_cache_max_size, allow_unauthenticated_verifiers,
-    allowed_foreign_jwt_claims, authorized_delegates, log_selectors, disable_workload_api, disable_sds_api, tls_config,
-    sds, experimental, attest_timeout, keepalive_time, keepalive_timeout, log_source_location, profiling_enabled,
-    profiling_port, profiling_freq, profiling_names, wit_svid_cache_max_size, trust_bundle_configmap]
+    allowed_foreign_jwt_claims, authorized_delegates, log_selectors, disable_workload_api, disable_sds_api, confinement,
+    tls_config, sds, experimental, attest_timeout, keepalive_time, keepalive_timeout, log_source_location,
+    profiling_enabled, profiling_port, profiling_freq, profiling_names, wit_svid_cache_max_size, trust_bundle_configmap]
   "agent.log_file_rotation": [max_size_mb, max_files, max_age_days]
   "agent.tls_config": [min_tls_version, cipher_suites, curve_preferences]
   "agent.sds": [default_svid_name, default_bundle_name, default_all_bundles_name, disable_spiffe_cert_validation]
