@@ -35,7 +35,7 @@ static inline void call_put_string(struct buf *out, struct span text)
 	buf_append(out, text.data, text.len);
 }
 
-/* The timeout ends calls that would wait, such as those for a future revision. */
+/* The timeout cancels calls that would wait, such as those for a future revision. */
 static inline void call_put_headers(struct buf *out, const char *service, const char *method, struct span metadata)
 {
 	OWN_BUF lines = { 0 }, block = { 0 };
