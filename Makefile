@@ -57,8 +57,9 @@ LDLIBS  += $(LIBRAFT)
 
 # What not every compiler, machine and C library has: $(1), if a file compiles with it.
 takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /dev/null 2> /dev/null && echo '$(1)')
-# Branches alone: base/stack.c switches stacks and knows nothing of shadow ones, which `full`, the default of some, would promise.
-HARDEN  := $(call takes,-fcf-protection=branch) $(or $(call takes,-D_FORTIFY_SOURCE=3),-D_FORTIFY_SOURCE=2)
+# Some compilers turn on -fcf-protection by default. It promises shadow stacks, which base/stack.c does not switch, and
+# marks branch targets, which Linux does not check in programs. The test files-binary checks the effect of these flags.
+HARDEN  := $(call takes,-fcf-protection=none) $(or $(call takes,-D_FORTIFY_SOURCE=3),-D_FORTIFY_SOURCE=2)
 # The default linker would need two minutes of CPU for the test programs.
 FAST_LD := $(firstword $(foreach ld,mold gold,$(if $(shell command -v ld.$(ld)),$(call takes,-fuse-ld=$(ld) -w))))
 # Make already runs a linker on each core.

@@ -196,27 +196,34 @@ def join_token(w):
     check(token not in shown, "the token is shown")
 
 
+def check_hardening(program):
+    elf = tool("readelf", "-hldnW", "--dyn-syms", program)
+    has(program, elf, "GNU_RELRO", "__stack_chk_fail", "__memcpy_chk", "__snprintf_chk")
+    check(re.search(r"FLAGS_1.*NOW.*PIE", elf) and "TEXTREL" not in elf, program + " lacks BIND_NOW or PIE")
+    check(re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf, program + " has writable code")
+    check("SHSTK" not in elf, program + " promises shadow stacks, which base/stack.c does not switch")
+    if "X86-64" not in elf:
+        return
+    with open(program, "rb") as f:
+        probe = re.search(rb"\x48\x81\xec\x00\x10\x00\x00\x48(\x83\x0c|\xc7\x04)\x24", f.read())
+    check(probe, program + " does not touch each page of a large stack frame")  # sub $4096,%rsp; write to (%rsp)
+    code = tool("objdump", "-d", "--no-show-raw-insn", "--disassemble=main", program)
+    check("<main>:" in code and "endbr64" not in code, program + " marks branch targets, which Linux does not check")
+
+
 @test("files-binary")
 def binary(w):
     """What the compiler and the linker were asked for is in the binary; what it is linked with is listed."""
     if SANITIZED:
         raise Skip("the sanitizers have flags of their own")
-    head, parts, links = tool("readelf", "-hW", SERVER), tool("readelf", "-lW", SERVER), tool("readelf", "-dW", SERVER)
+    links = tool("readelf", "-dW", SERVER)
     listed = open(ROOT + "/THIRD-PARTY.md").read()
     for name in re.findall(r"NEEDED.*\[(lib[a-z]+)", links):
         has("THIRD-PARTY.md", listed, name)
     if "LLVM_PROFILE_FILE" in os.environ:  # the build for coverage is not hardened
         return
-    has("PIE", head, "DYN")
-    has("RELRO", parts, "GNU_RELRO")
-    check(not re.search(r"GNU_STACK.*E ", parts) and "GNU_STACK" in parts, "the stack is executable")
-    check(re.search(r"FLAGS_1.*NOW.*PIE", links), "BIND_NOW and PIE")
-    symbols = tool("readelf", "--dyn-syms", "-W", SERVER)
-    has("the stack protector", symbols, "__stack_chk_fail")
-    has("fortified functions", symbols, "__memcpy_chk", "__snprintf_chk")
-    if "X86-64" in head:
-        has("branches have marks", tool("objdump", "-d", "--no-show-raw-insn", "--disassemble=cmd_run", SERVER), "endbr64")
-        check("SHSTK" not in tool("readelf", "-nW", SERVER), "shadow stacks, which base/stack.c does not switch")
+    check_hardening(SERVER)
+    check_hardening(OUR_AGENT)
     with open(SERVER, "rb") as f:
         # Only at the start of a string: with a clone in /trefoil, "/run/trefoil" must not match.
         folder = rb"\0%s(\0|/src/|/build/)" % re.escape(ROOT.encode())
