@@ -29,7 +29,7 @@ static const char table[] =
 	       "SVIDs that this node failed to sign or renew, not counting invalid or canceled requests. The kinds "
 	       "agent and server are the SVIDs of agents and of this node.")
 	METRIC(NAME "_registrar_pods", gauge, "cluster state=registered,refused,waiting",
-	       "Number of pods that request a SPIFFE ID by annotation. A waiting pod has no Kubernetes node yet or "
+	       "Number of pods that need a SPIFFE ID from the registrar. A waiting pod has no Kubernetes node yet or "
 	       "is queued. Only the leader reports this metric.")
 	METRIC(NAME "_registrar_seen_timestamp_seconds", gauge, "cluster kind=pods,nodes",
 	       "Unix time of the last response that the registrar received from the Kubernetes API server.")
