@@ -3,7 +3,7 @@
 import json
 import os
 
-from lib import ROOT, TD, Process, check, has, peer_tool, run, tool
+from lib import ROOT, TD, check, has, peer_tool, run, tool
 
 CHART = ROOT + "/deploy/helm/trefoil"
 VERSIONS = "helm", "helm3"
@@ -14,6 +14,13 @@ def objects(text):
     """Returns the objects of a manifest by kind and name."""
     import yaml  # only the interop tier installs it, but every tier imports this file
     return {(o["kind"], o["metadata"]["name"]): o for o in yaml.load_all(text, yaml.CSafeLoader) if o}
+
+
+def old_deploy(w, commit):
+    """Returns a copy of the directory `deploy` of an earlier commit."""
+    tool("git", "-C", ROOT, "archive", "--prefix=%s/" % commit, "-o", w.dir + "/old.tar", commit, "deploy")
+    tool("tar", "-xf", w.dir + "/old.tar", "-C", w.dir)
+    return "%s/%s/deploy" % (w.dir, commit)
 
 
 class Helm:
@@ -35,9 +42,6 @@ class Helm:
         status, out, err = self.attempt(*words)
         check(status == 0, lambda: "helm %s: %s%s" % (" ".join(words), out, err))
         return out
-
-    def spawn(self, *words):
-        return Process(self.world, "helm", self.argv + list(words), self.env).spawn()
 
     def arguments(self, settings, values=None):
         """settings: NAME=VALUE for --set, or flags."""

@@ -5,7 +5,7 @@ A pod has a network of its own with a new address each time, a root file system 
 modes, its user and no capabilities; its probes are asked as they say, and it is started again when it ends. All of it is in a network that the
 test makes and that goes with it (needs root).
 """
-import base64, contextlib, copy, ctypes, json, os, shutil, threading, time, urllib.request
+import base64, copy, ctypes, json, os, shutil, threading, time, urllib.request
 
 import lib
 from fleet import Balancer
@@ -37,7 +37,6 @@ class Pod(Server):
         self.name, self.address = self.meta["name"], HERE
         self.where = CORE + "namespaces/%s/pods/%s" % (self.meta["namespace"], self.name)
         self.ready = self.ends = False
-        self.failed_probe = None  # the latest one
         self.starts, self.problems, self.lock = 0, [], threading.Lock()
         if beside:
             self.pause, self.address = beside.pause, beside.address
@@ -190,18 +189,13 @@ class Pod(Server):
     def probe(self, kind):
         about = self.container[kind]
         if "exec" in about:
-            status, _, error = lib.run(["nsenter", "-t", str(self.pid), "-m", "-r", "--", *about["exec"]["command"]])
-            self.failed_probe = "%s: %s" % (kind, error) if status else self.failed_probe
-            return status == 0
+            return lib.run(["nsenter", "-t", str(self.pid), "-m", "-r", "--", *about["exec"]["command"]])[0] == 0
         port = next(p["containerPort"] for p in self.container["ports"] if p["name"] == about["httpGet"]["port"])
         try:
             url = "http://%s:%d%s" % (self.address, port, about["httpGet"]["path"])
             with urllib.request.urlopen(url, timeout=about["timeoutSeconds"] * lib.PATIENCE) as answer:
                 return answer.status < 400
-        except OSError as error:
-            self.failed_probe = "%s: %s" % (kind, error)
-            with contextlib.suppress(AttributeError, OSError):  # only an HTTP error has a body
-                self.failed_probe += " " + error.read().decode()
+        except OSError:
             return False
 
     def is_ready(self, yes):
@@ -392,11 +386,3 @@ class StatefulSet:
     def wait_ready(self, seconds=120):
         until("all pods are ready", lambda: all(p.ready for p in self.pods.values()), seconds,
               (lambda: any(p.problems for p in self.pods.values()), lambda: "; ".join(t for p in self.pods.values() for t in p.problems)))
-
-    def roll_out(self, program=None):
-        """As the controller does: from the last one down, each when the one before is ready."""
-        self.program = program or self.program
-        for ordinal in sorted(self.pods, reverse=True):
-            self.pods[ordinal].remove()
-            self.add(ordinal)
-            self.wait_ready()

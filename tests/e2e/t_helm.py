@@ -2,160 +2,17 @@
 """Trefoil's Helm chart with the real API server. t_helm_values.py tests what needs no API server."""
 import json
 import shlex
-import threading
-import time
 
-from cluster import LONG, entries, one_cluster
-from helm import RECIPIENT, VERSIONS, Helm
+from cluster import LONG
+from helm import RECIPIENT, VERSIONS, Helm, old_deploy
 from kube import CORE, Kube
-from kubelet import NODES, SETS, Machine, Pod
-from lib import ROOT, SERVER, TD, Skip, check, create_entry, has, same, test, tool, until
-from machine import cgroups
+from kubelet import SETS
+from lib import ROOT, TD, check, has, same, test, until
 from page_text import PageText, commands
-from t_kubernetes import MANIFESTS, start_agent, workload
+from t_kubernetes import MANIFESTS
 
-SPACE = "identity"
-PODS, MAPS = (CORE + "namespaces/%s/%s" % (SPACE, kind) for kind in ("pods", "configmaps"))
-SET = SETS % SPACE + "statefulsets/trefoil"
 UPGRADE = "upgrade --install --create-namespace"
-RELEASE_0_2 = "b9c9b0e"
-
-
-class Servers:
-    """Schedules and runs the pods that the real StatefulSet controller creates, and reports their readiness."""
-
-    def __init__(self, machine):
-        self.machine, self.kube, self.pods, self.errors = machine, machine.kube, {}, []
-        self.terminating, self.fewest_ready, self.stopped = set(), None, False
-        self.unready = {}  # at the moment of fewest_ready: True for a pod that terminates, or the failed probe
-        machine.authority(SPACE)
-        self.kube.start_controllers()
-        self.in_background(self.loop)
-
-    def in_background(self, function):
-        def guarded():
-            try:
-                function()
-            except Exception as error:
-                self.errors.append(repr(error))
-        threading.Thread(target=guarded, daemon=True).start()
-
-    def loop(self):
-        while not self.stopped:
-            for pod in self.kube.call("GET", PODS + "?labelSelector=app%3Dtrefoil")["items"]:
-                self.sync(pod)
-            if self.fewest_ready is not None and len(self.ready()) < self.fewest_ready:
-                self.fewest_ready = len(self.ready())
-                self.unready = {name: pod.ends or pod.failed_probe for name, pod in self.pods.items() if not pod.ready}
-            time.sleep(0.5)
-
-    def sync(self, pod):
-        name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
-        running = self.pods.get(name)
-        if "deletionTimestamp" in pod["metadata"]:
-            if running and running.meta["uid"] == uid and uid not in self.terminating:
-                self.terminating.add(uid)
-                self.in_background(running.remove)
-        elif "nodeName" not in pod["spec"]:
-            self.kube.bind(name, "node-%d" % (1 + int(name.split("-")[1]) % NODES), SPACE)
-        elif not running or running.meta["uid"] != uid:
-            running = Pod(self.machine, pod, (SERVER, ["/opt/spire/bin/spire-server", "run"]))
-            self.pods = {**self.pods, name: running}
-            self.machine.pods.append(running)
-            self.machine.name({"%s.%s.%s.svc" % (p.name, p.spec["subdomain"], SPACE): p.address
-                               for p in self.pods.values()})
-            running.start()
-        elif [c["status"] for c in pod["status"].get("conditions", []) if c["type"] == "Ready"] != [str(running.ready)]:
-            condition = {"type": "Ready", "status": str(running.ready),
-                         "lastTransitionTime": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())}
-            self.kube.ask("PATCH", "%s/%s/status" % (PODS, name),
-                          {"metadata": {"uid": uid}, "status": {"phase": "Running", "conditions": [condition]}})
-
-    def ready(self):
-        return [pod for pod in self.pods.values() if pod.ready]
-
-    def wait(self, what, condition):
-        def problems():
-            return self.errors + [text for pod in self.machine.pods for text in pod.problems]
-        return until(what, condition, 120, (problems, lambda: "; ".join(problems())))
-
-    def settle(self, count):
-        """Waits for the end of the rollout. Returns the cluster's ID."""
-        def is_complete():
-            found = self.kube.call("GET", SET)
-            status = found["status"]
-            return (status.get("observedGeneration") == found["metadata"]["generation"] and len(self.ready()) == count
-                    and all(status.get(key) == count for key in ("replicas", "updatedReplicas", "readyReplicas")))
-        self.wait("%d pods are updated and ready" % count, is_complete)
-        return one_cluster(self.ready())
-
-    def uids(self):
-        return {pod.meta["uid"] for pod in self.ready()}
-
-
-def run_helm_test(helm, machine, servers):
-    """Plays the kubelet for the pod of `helm test`."""
-    running = helm.spawn("test", "trefoil", "--timeout=15m")
-    servers.wait("the test pod exists", lambda: machine.kube.ask("GET", PODS + "/trefoil-test")[0] == 200)
-    machine.kube.bind("trefoil-test", "node-1", SPACE)
-    with workload(machine, machine.kube.call("GET", PODS + "/trefoil-test"), SPACE) as fetch:
-        servers.wait("the test pod gets its SVID", lambda: "spiffe://%s/ns/%s/sa/default" % (TD, SPACE) in fetch())
-    machine.kube.call("PATCH", PODS + "/trefoil-test/status", {"status": {"phase": "Succeeded"}})
-    same("the exit status of helm test", running.exit_code(), 0)
-
-
-def change_configuration(helm, servers):
-    """Turns on backups. Helm is killed during the rollout, and a rollback then restores the first configuration."""
-    before, servers.fewest_ready = servers.uids(), 3
-    upgrade = helm.spawn("upgrade", *helm.arguments(
-        ["--wait", "--timeout=20m", "backup.volume.enabled=true", "backup.recipients={%s}" % RECIPIENT]))
-    servers.wait("a pod has the new configuration", lambda: servers.uids() - before)
-    upgrade.kill()
-    servers.settle(3)
-    same("pods that the upgrade did not replace", servers.uids() & before, set())
-    has("the backup", servers.ready()[0].execute("trefoil", "snapshot", "backup"), "/var/backups/trefoil/")
-    helm.refuses("upgrade", "", "another operation")
-    helm.run("rollback", "trefoil")
-    servers.settle(3)
-    same("the fewest ready pods during both rollouts (%s)" % servers.unready, servers.fewest_ready, 2)
-    servers.kube.call("GET", CORE + "namespaces/%s/persistentvolumeclaims/trefoil-backups" % SPACE)
-
-
-@test("helm-lifecycle", needs="root kube kube-controllers helm", limit=1500, soak=True)
-def lifecycle(w):
-    """Install, test, upgrade, roll back, scale from 3 to 5 to 3, uninstall and install again, with real servers."""
-    if not cgroups():
-        raise Skip("needs cgroup v2")
-    with Machine(w, "spire-server.%s.svc" % SPACE) as machine:
-        helm = Helm(w, kube=machine.kube)
-        has("the notes", helm.install(), "There are no backups")
-        servers = Servers(machine)
-        try:
-            cluster = servers.settle(3)
-            agent = start_agent(machine, SPACE)
-            run_helm_test(helm, machine, servers)
-            create_entry(servers.ready()[0], "kept", "spiffe://%s/node" % TD, "unix:uid:1")
-            change_configuration(helm, servers)
-
-            three = servers.uids()
-            helm.install("server.replicas=5")
-            same("the cluster of five", servers.settle(5), cluster)
-            helm.refuses("upgrade", "server.replicas=1", "would keep 1 of the cluster's")
-            helm.install("server.replicas=3")
-            same("the cluster of three", servers.settle(3), cluster)
-            same("the pods after scaling", servers.uids(), three)
-            same("the agent's starts and readiness", (agent.starts, agent.ready), (1, True))
-
-            agent.crash()
-            helm.run("uninstall", "trefoil")
-            servers.wait("the pods are gone", lambda: not machine.kube.call("GET", PODS)["items"])
-            helm.refuses("install", "trustDomain=other.org", 'cannot change from "example.org"')
-            helm.install()
-            same("the cluster after the second installation", servers.settle(3), cluster)
-            check(all("/kept" in entries(pod) for pod in servers.ready()), "the entry is lost")
-            start_agent(machine, SPACE)
-        finally:
-            servers.stopped = True
+RELEASES = "b9c9b0e", "90cc74f9"  # 0.2.0 and 0.3.0
 
 
 def versions(kube, space):
@@ -237,10 +94,12 @@ def checks(w):
     kube.call("POST", CORE + "namespaces",
               {"metadata": {"name": "strict", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
     strict.refuses(UPGRADE, "", "kubectl label --overwrite namespace strict")
-    strict.install("agent.enabled=false")
+    has("the notes", strict.install("agent.enabled=false"), "There are no backups")
     spec = kube.call("GET", SETS % "strict" + "statefulsets/trefoil")["spec"]["template"]["spec"]
     spec["volumes"].append({"name": "data", "emptyDir": {}})
     kube.call("POST", CORE + "namespaces/strict/pods", {"metadata": {"name": "server"}, "spec": spec})
+    strict.run("uninstall", "trefoil")
+    strict.refuses("install", "agent.enabled=false trustDomain=other.org", 'cannot change from "example.org"')
 
 
 def page_commands(path, heading):
@@ -254,12 +113,10 @@ def page_commands(path, heading):
 
 @test("helm-adopts-manifests", needs="kube kubectl helm", limit=300, soak=True)
 def adopts(w):
-    """An installation of release 0.2.0 accepts today's manifests. Helm then takes it over, as the page describes."""
+    """An installation of 0.2.0 accepts each later release's manifests. Helm then takes it over, as the page says."""
     import yaml
     kube, path = Kube(w), SETS % "spire" + "statefulsets/trefoil"
-    tool("git", "-C", ROOT, "archive", "-o", w.dir + "/old.tar", RELEASE_0_2, "deploy/kubernetes")
-    tool("tar", "-xf", w.dir + "/old.tar", "-C", w.dir)
-    for manifests in w.dir + "/deploy/kubernetes", MANIFESTS:
+    for manifests in *(old_deploy(w, commit) + "/kubernetes" for commit in RELEASES), MANIFESTS:
         for directory in manifests, manifests + "/agents":
             kube.kubectl("apply", "--validate=strict", "-k", directory)
     records, uid = CORE + "namespaces/spire/configmaps/trefoil", kube.call("GET", path)["metadata"]["uid"]

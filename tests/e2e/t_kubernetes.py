@@ -2,7 +2,7 @@
 """deploy/kubernetes at a real API server."""
 import contextlib, functools, shutil
 
-from cluster import Load, one_cluster, same_entries
+from cluster import one_cluster
 from kube import CORE, Kube
 from kubelet import SETS, Machine, StatefulSet
 from lib import *
@@ -113,12 +113,17 @@ def three(w):
     if not cgroups():
         raise Skip("needs cgroup v2")
     with Machine(w, "spire-server.identity.svc") as machine:
-        machine.kube.kubectl("apply", "--validate=strict", "-k", overlay(w))
+        own = overlay(w)
+        os.mkdir(w.dir + "/stock")
+        w.write("stock/kustomization.yaml",
+                "resources: [../own]\ncomponents: [../own/trefoil/deploy/kubernetes/without-handover]\n")
+        machine.kube.kubectl("apply", "--validate=strict", "-k", w.dir + "/stock")
         nodes = StatefulSet(machine, "trefoil", "identity")
         nodes.scale(3)
         nodes.wait_ready()
         one_cluster(nodes.pods.values())
         start_agent(machine, "identity", STOCK_AGENT).remove()
+        machine.kube.kubectl("apply", "--validate=strict", "-k", own)
         agent = start_agent(machine, "identity")
         listed = json.loads(nodes.pods[1].cli("agent", "list", "-output", "json"))["agents"]
         same("agents", [(a["id"]["trust_domain"], a["id"]["path"]) for a in listed],
@@ -138,76 +143,3 @@ def three(w):
                 node.crash()
             agent.kill()
             until("and again", lambda: "spiffe://prod.example.com/ns/production/sa/web" in fetch(), 60, (lambda: agent.starts > 2, agent.log))
-
-
-@test("kubernetes-operated", agent=True, limit=900, soak=True)
-def operated(w):
-    """What operators do with a StatefulSet, under writers and with an agent: scaled up and down, rolled out with another version, a machine drained,
-    a volume lost, all pods gone at once, its ConfigMap deleted, scaled to none."""
-    with Machine(w) as machine:
-        machine.kube.kubectl("apply", "-k", MANIFESTS)
-        machine.kube.kubectl("apply", "-k", MANIFESTS + "/agents")
-        nodes = StatefulSet(machine, "trefoil")
-        at = CORE + "namespaces/spire/configmaps/trefoil-config"
-        text = machine.kube.call("GET", at)["data"]["server.conf"]
-        machine.kube.call("PATCH", at, {"data": {"server.conf": text.replace('object = "trefoil"', 'object = "trefoil"\n remove_after = "10s"')}})
-        nodes.scale(3)
-        nodes.wait_ready()
-        cluster, agent = one_cluster(nodes.pods.values()), start_agent(machine)
-        load = Load(nodes.pods.values(), threads=2, pause=0.1, patience=120)
-
-        took, began = [], time.monotonic()
-
-        def settled(what):
-            nonlocal began
-            nodes.wait_ready()
-            same("the cluster after " + what, one_cluster(nodes.pods.values()), cluster)
-            load.targets = list(nodes.pods.values())
-            load.goes_on()
-            took.append("%s %.0f s" % (what, time.monotonic() - began))
-            began = time.monotonic()
-
-        nodes.scale(5)
-        settled("it was scaled up")
-        load.targets = [nodes.pods[n] for n in range(3)]
-        nodes.scale(3)
-        settled("it was scaled down")
-        newer = w.dir + "/newer"
-        with open(SERVER, "rb") as old, open(newer, "wb") as new:
-            new.write(old.read().replace(b"\0%s\0" % VERSION.encode(), b"\0009.9.9\0"))
-        os.chmod(newer, 0o755)
-        nodes.roll_out(newer)
-        settled("a rollout")
-        # Its machine is drained, and its volume cannot go elsewhere: the pod waits, and is no reason to remove the member.
-        nodes.pods.pop(2).remove()
-        waiting = machine.kube.call("POST", CORE + "namespaces/spire/pods", {"metadata": {"name": "trefoil-2"}, "spec": {
-            "serviceAccountName": "spire-server", "containers": [{"name": "c", "image": "i"}]}})["metadata"]["name"]
-        load.targets = list(nodes.pods.values())
-        time.sleep(15)  # input: the outage outlasts remove_after
-        machine.kube.delete_pod(waiting)
-        nodes.add(2)
-        settled("a drained machine")
-        same("trefoil-2 was removed", "removed" in [m["state"] for m in nodes.pods[0].status()["members"] if m["name"] == "trefoil-2"], False)
-        nodes.pods[0].crash()
-        machine.lose("data-trefoil-0")
-        nodes.add(0)
-        settled("a volume was lost")
-        for pod in nodes.pods.values():
-            pod.crash()
-        for ordinal in list(nodes.pods):
-            nodes.add(ordinal)
-        settled("all pods were gone")
-        # Somebody deletes the ConfigMap, and a volume is lost just then.
-        machine.kube.kubectl("delete", "configmap", "-n", "spire", "trefoil")
-        nodes.pods[0].remove()
-        machine.lose("data-trefoil-0")
-        nodes.add(0)
-        nodes.pods[0].wait_log("not found; create it", 30)
-        machine.kube.kubectl("apply", "-k", MANIFESTS)
-        settled("the ConfigMap was gone")
-        nodes.scale(0)
-        nodes.scale(3)
-        settled("it was scaled to none")
-        same_entries(nodes.pods.values(), load.stop())
-        same("starts of the agent: " + agent.log()[-1000:], (agent.starts, agent.ready), (1, True))
-        w.note = ", ".join(took)

@@ -8,6 +8,7 @@ import threading
 import time
 
 from cluster import Node, entries, one_cluster
+from helm import Helm
 from kube import CORE, Kube
 from lib import ROOT, TD, check, create_entry, free_port, has, peer_tool, same, test, tool, until
 from t_kubernetes import MANIFESTS, SET
@@ -216,7 +217,7 @@ def rules(objects, account):
             for resource in rule.get("resources") or rule["nonResourceURLs"] for name in rule.get("resourceNames", "*")}
 
 
-@test("kubernetes-least-privilege", needs="kubectl")
+@test("kubernetes-least-privilege", needs="kubectl helm")
 def least_privilege(w):
     """The manifests grant exactly the requests that the programs send, also with the overlays for old versions."""
     import yaml  # only the interop tier installs it, but every tier imports this file
@@ -251,3 +252,9 @@ def least_privilege(w):
     same("the agent's permissions before 1.33", rules(old, "spire-agent"),
          {("get", "nodes/pods", "*"), ("get", "nodes/proxy", "*")})
     same("policies on 1.29", [o["kind"] for o in old if "Admission" in o["kind"]], [])
+
+    chart = Helm(w).template("--api-versions=trefoil/plain-manifests", "agent.handover=false")
+    patched, expected = ([o["spec"] for o in found if o and o["kind"] == "DaemonSet"
+                          and o["metadata"]["name"] == "spire-agent"]
+                         for found in (render([], ["k/without-handover"]), yaml.safe_load_all(chart)))
+    same("the agents without the handover", patched, expected)

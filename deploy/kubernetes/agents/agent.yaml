@@ -75,9 +75,11 @@ metadata:
   namespace: spire
   labels:
     app: spire-agent
+  annotations:
+    trefoil/host-ports: '[9982]'
 spec:
   selector: { matchLabels: { app: spire-agent } }
-  minReadySeconds: 10
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
   template:
     metadata:
       labels:
@@ -95,16 +97,26 @@ spec:
         - name: spire-agent
           image: trefoil:0.4.0
           command: [/opt/spire/bin/spire-agent, run]
-          args: [-expandEnv, -config, /run/spire/config/agent.conf]
+          args: [-expandEnv, -config, /run/spire/config/agent.conf, -handover]
           env:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: RUNTIME_DIRECTORY, value: /var/lib/spire }
           envFrom:
             - { configMapRef: { name: trefoil-settings } }
-          ports:
-            - { name: healthz, containerPort: 9982 }
-          livenessProbe: { httpGet: { path: /live, port: healthz }, initialDelaySeconds: 15, periodSeconds: 30 }
-          readinessProbe: { httpGet: { path: /ready, port: healthz }, periodSeconds: 10 }
+          # Two agents share the node's network during an upgrade. A declared port would keep the new pod from being
+          # scheduled, and an HTTP probe would reach the old pod.
+          livenessProbe:
+            exec: { command: [/opt/spire/bin/spire-agent, healthcheck, -verbose, -socketPath, /var/lib/spire/status.sock, -live] }
+            initialDelaySeconds: 15
+            periodSeconds: 30
+            timeoutSeconds: 10
+          readinessProbe:
+            exec: { command: [/opt/spire/bin/spire-agent, healthcheck, -verbose, -socketPath, /var/lib/spire/status.sock] }
+            # Keeps the old agent until the new one has run for a while. With minReadySeconds instead, a surge rollout
+            # can stall although the new pod is ready (observed with Kubernetes 1.34).
+            initialDelaySeconds: 10
+            periodSeconds: 10
+            timeoutSeconds: 10
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
