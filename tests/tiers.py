@@ -32,7 +32,8 @@ def build(mode, targets="all"):
 RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan")
 RELEASE_TESTS = build("release", "test-programs")._replace(name="build-tests", after=(RELEASE.name,))
 PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
-KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-scheduler kubectl kubelet trust"
+KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-scheduler kubectl kubelet trust " \
+                "spire 0.3.0 0.3.0-agent"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 glibc-2.34-amd64 " \
         "containerd coredns csi kube-scheduler kubelet podcert"
@@ -56,8 +57,8 @@ MORE_WITH_STOCK = "recover-quorum-lost restore-new-cluster"
 # End-to-end tests that run a second time on a build with a sanitizer: hostile input, and threads that hand work over.
 UNDER_ASAN = "abuse config-hostile config-broken-state kill9-writers agent-join-token agent-x509pop agent-as-stock " \
              "agent-told agent-caller-dies federation-hostile federation-endpoint-abuse trust-go-spiffe-reads " \
-             "samedomain-broken-into"
-UNDER_TSAN = "days-kills plugin-killed"
+             "samedomain-broken-into pod-certificates-versions pod-certificates-config pod-identities"
+UNDER_TSAN = "days-kills plugin-killed pod-certificates-versions pod-identities"
 # The soak tier adds these.
 MORE_UNDER_ASAN = "config kill-and-go-on"
 MORE_UNDER_TSAN = "cluster-leader-killed cluster-members states-alone"

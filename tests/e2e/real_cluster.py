@@ -11,12 +11,14 @@ import contextlib
 import functools
 import glob
 import hashlib
+import itertools
 import json
 import os
 import pathlib
 import re
 import subprocess
 import tempfile
+import threading
 
 import dist
 from helm import CHART
@@ -131,7 +133,8 @@ class RealCluster:
 
     def await_voters(self, count=3):
         """Waits until the cluster has this many voters, and all are up. Returns the status."""
-        line = "Voters : %d (survives %d)" % (count, (count - 1) // 2)
+        line = "Voters : %d (survives %d" % (count, (count - 1) // 2)
+        line += ")" if count <= len(NODES) else " pod failures"
         return until(line, lambda: line in (status := self.status()) and status, 60)
 
     def uids(self, selector):
@@ -249,3 +252,30 @@ class Probers:
     def check(self, during, nodes=NODES):
         failed = self.failures(nodes)
         check(not failed, "%d calls failed during %s\n%s" % (len(failed), during, "\n".join(failed[:20])))
+
+
+class Writer:
+    """Creates entries through the first three servers in turn. A write may fail, but an acknowledged one must last."""
+
+    def __init__(self, cluster, trust_domain=TD):
+        self.cluster, self.acknowledged, self.stopped = cluster, [], threading.Event()
+        self.thread = threading.Thread(target=self.write, args=(trust_domain,), daemon=True)
+        self.thread.start()
+
+    def write(self, trust_domain):
+        for n in itertools.takewhile(lambda _: not self.stopped.wait(2), itertools.count()):
+            spiffe_id = "spiffe://%s/written/%d" % (trust_domain, n)
+            if self.cluster.attempt("timeout", "30", "kubectl", "exec", "-n", "spire", "trefoil-%d" % (n % 3), "--",
+                                    "trefoil", "entry", "create", "-node", "-spiffeID", spiffe_id,
+                                    "-selector", "a:b")[0] == 0:
+                self.acknowledged.append(spiffe_id)
+
+    def finish(self):
+        before = len(self.acknowledged)
+        until("another write succeeds", lambda: len(self.acknowledged) > before, 30)
+        self.stopped.set()
+        self.thread.join()
+        for pod in "trefoil-0", "trefoil-1", "trefoil-2":
+            lost = set(self.acknowledged) - set(self.cluster.trefoil("entry", "show", pod=pod).split())
+            check(not lost, "%s has lost %s" % (pod, sorted(lost)))
+        self.cluster.world.note = "%d writes" % len(self.acknowledged)

@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The agents on real kubelets: upgrades, bad values, kubelet outages and postStart hooks."""
-from lib import TD, check, has, same, until
+import os
+
+from helm import old_deploy
+from lib import TD, has, peer_tool, same, until
 from real_cluster import NODES, SOCKET, Probers, scenario, workload
 
 NODE2_PODS = "/api/v1/nodes/node2/proxy/pods"
@@ -15,6 +18,12 @@ def agents(cluster):
 def settled_agents(cluster):
     cluster.await_rollout()
     return until("the old agents are gone", lambda: len(pods := agents(cluster)) == len(NODES) and pods, 30)
+
+
+def replaced_agents(cluster, before):
+    after = settled_agents(cluster)
+    same("old agents that are left", after.keys() & before.keys(), set())
+    return after
 
 
 def stalled_agent(cluster, before, cause):
@@ -39,7 +48,7 @@ def upgrade(cluster):
 
     busy = Probers(cluster, name="busy", every="20ms")
     cluster.install(metrics, "agent.config.agent.jwt_svid_cache_max_size=500")
-    check(not settled_agents(cluster).keys() & before.keys(), "an old agent is left")
+    replaced_agents(cluster, before)
     busy.check("the upgrade")
     probers.check("the bad values and the upgrade")
     cluster.world.note = "%d rounds, the slowest in %d ms" % (
@@ -47,6 +56,44 @@ def upgrade(cluster):
     cluster.kubectl("delete", "-n", "probe", "daemonset/busy")
     for port, path in (9982, "ready"), (9989, "metrics"):
         cluster.script("on", 1, "curl", "-fsS", "--retry", 30, "--retry-connrefused", f"127.0.0.1:{port}/{path}")
+
+
+@scenario("kubelets-agent-without-quorum")
+def without_quorum(cluster):
+    """A rollout waits at the first node until the quorum returns. `rollout undo` then hands the sockets over again."""
+    cluster.install("server.config.cluster.authority_spread=15s")
+    before, probers = settled_agents(cluster), Probers(cluster)
+    until("all servers sign", lambda: "does not sign yet" not in cluster.await_voters(), 60)
+    cluster.kubectl("cordon", "-l", "kubernetes.io/hostname")  # keeps the servers' new pods pending
+    cluster.kubectl("delete", "pod", "--force", "trefoil-1", "trefoil-2")
+    until("the quorum is lost", lambda: "Quorum : no" in cluster.status(), 60)
+    cluster.kubectl("rollout", "restart", "daemonset/spire-agent")
+    stalled_agent(cluster, before, "Readiness probe failed")
+    probers.check("the rollout without a quorum")
+    cluster.kubectl("uncordon", "-l", "kubernetes.io/hostname")
+    before = replaced_agents(cluster, before)
+    probers.check("the return of the quorum")
+    cluster.kubectl("rollout", "undo", "daemonset/spire-agent")
+    replaced_agents(cluster, before)
+    probers.check("the undo")
+
+
+@scenario("kubelets-agent-versions")
+def versions(cluster):
+    """From the chart and the programs of 0.3.0 to this release, then to SPIRE's agent, and back."""
+    tag, stock = cluster.tag, "localhost/spire-agent:1"
+    cluster.load_programs(peer_tool("0.3.0"), peer_tool("0.3.0-agent"))
+    cluster.make_image(stock, [os.path.dirname(peer_tool("spire")) + "/spire-agent"], "/opt/spire/bin")
+    cluster.install(chart=old_deploy(cluster.world, "90cc74f9") + "/helm/trefoil")
+    before, probers, failed = settled_agents(cluster), Probers(cluster), []
+    cluster.tag = tag
+    for settings in [], ["agent.image=" + stock, "agent.resources.limits.memory=1Gi"], []:
+        cluster.install(*settings)
+        before = replaced_agents(cluster, before)
+        cluster.await_voters()
+        failed.append(len(probers.failures()))
+        probers.reset()
+    cluster.world.note = "failed calls in each step: %s" % failed
 
 
 @scenario("kubelets-agent-outage")

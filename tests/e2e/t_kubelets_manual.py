@@ -7,10 +7,10 @@ import time
 
 import dist
 from helm import CHART
-from lib import ROOT, TD, VERSION, Fail, check, has, peer_tool, same, until
+from lib import ROOT, VERSION, Fail, check, peer_tool, same, until
 from pages import READS, TYPED, Page
 from page_text import compare
-from real_cluster import NODES, SOCKET, Probers, scenario
+from real_cluster import NODES, SOCKET, Probers, Writer, scenario
 
 INSTALL, OPERATIONS, MANIFESTS = ("docs/kubernetes/%s.md" % name for name in ("install", "operations", "manifests"))
 TYPED.add(INSTALL)
@@ -84,6 +84,7 @@ def operations(c):
     guide_page, page = Page(INSTALL), Page(OPERATIONS, partly=True)
     terminal = install(c, guide_page)
     cluster, probers, old = cluster_id(c), Probers(c), c.uids(SERVERS)
+    writer = Writer(c, "prod.example.com")
     values = guide_page.samples["Install with Helm"][0] + "server: { config: { server: { ca_ttl: 72h } }, %s }\n"
     upgrade = "helm upgrade trefoil CHART -n spire -f values.yaml --set "
 
@@ -108,6 +109,7 @@ def operations(c):
     page.type(terminal, "Change the storage")
     same("the cluster and its pods with the new StatefulSet", (cluster_id(c), c.uids(SERVERS)), (cluster, old))
     probers.check("these operations")
+    writer.finish()
 
 
 @scenario("kubelets-manifests")
@@ -130,8 +132,7 @@ def recovery(c):
     """The cluster keeps its state through a long drain, a deleted ConfigMap, a power failure, and a scale to zero."""
     setting = "server.config.cluster.kubernetes.remove_after=10s"
     c.install(setting)
-    cluster, probers = cluster_id(c), Probers(c)
-    c.trefoil("entry", "create", "-node", "-spiffeID", "spiffe://%s/kept" % TD, "-selector", "a:b")
+    cluster, probers, writer = cluster_id(c), Probers(c), Writer(c)
 
     node = "node%d" % c.node_of("trefoil-2")
     c.kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data")
@@ -158,4 +159,4 @@ def recovery(c):
     c.install(setting)
     same("the cluster after the scale to zero", cluster_id(c), cluster)
     probers.reset()
-    has("the entries", c.trefoil("entry", "show"), "/kept")
+    writer.finish()

@@ -73,10 +73,11 @@ def addresses(cluster):
 
 @scenario("kubelets-servers-uninstall")
 def uninstall(cluster):
-    """The page finds the pods with a CSI volume. After a second installation, no agent waits for the bundle."""
+    """The page finds the pods with a CSI volume. A second installation has the entries and the bundle at once."""
     find, remove = OPERATIONS["Uninstall"][:2]
     cluster.install()
     Probers(cluster)
+    cluster.trefoil("entry", "create", "-node", "-spiffeID", "spiffe://%s/kept" % TD, "-selector", "a:b")
     same("the namespaces", [line.split()[0] for line in type_block(cluster, find).splitlines()], ["probe"] * 3)
     cluster.kubectl("delete", "namespace", "probe")
     type_block(cluster, remove)
@@ -86,6 +87,7 @@ def uninstall(cluster):
     cluster.install()
     Probers(cluster)
     check("non-existent config key" not in cluster.kubectl("get", "events"), "an agent has waited for the bundle")
+    has("the entries", cluster.trefoil("entry", "show"), "/kept")
 
 
 @scenario("kubelets-servers-restore", limit=400)
