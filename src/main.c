@@ -696,6 +696,7 @@ static const struct term environment[] = {
 	{ "KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT",
 	  "Address of the Kubernetes API server, set in every pod. In a pod, the server does not warn if other "
 	  "users can write to its directories or read its secrets." },
+	{ "LD_LIBRARY_PATH", "Further directories from which the confined server may load libraries." },
 	{ "PATH", "Directories in which the `exec` command of a kubeconfig is looked up." },
 	{ "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN",
 	  "Static credentials for the built-in AWS plugins." },
