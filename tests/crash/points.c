@@ -20,6 +20,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
@@ -40,7 +41,8 @@ enum how { GO_ON, FAIL, FULL, KILL, HALF };
 
 static char folder[4096], point_call[32], point_name[NAME_MAX_];
 static enum how point_how;
-static _Atomic int passes_left;
+static _Atomic int *passes_left; /* shared with the key process and its successors */
+static pid_t program;
 static int trace = -1, fired = -1;
 static struct {
 	_Atomic bool set;
@@ -49,12 +51,12 @@ static struct {
 } unsynced; /* its sync has failed */
 static _Atomic bool begun;
 
+/* Without O_CLOEXEC, so that the server's helper processes keep the file open. */
 static int open_log(const char *variable)
 {
 	const char *path = getenv(variable);
 
-	return path == NULL ? -1
-			    : (int)syscall(SYS_openat, AT_FDCWD, path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+	return path == NULL ? -1 : (int)syscall(SYS_openat, AT_FDCWD, path, O_WRONLY | O_APPEND | O_CREAT, 0600);
 }
 
 __attribute__((constructor)) static void begin(void)
@@ -77,7 +79,9 @@ __attribute__((constructor)) static void begin(void)
 		fprintf(stderr, "CRASH_POINT=%s: not CALL NAME NUMBER HOW\n", point);
 		_exit(2);
 	}
-	atomic_store(&passes_left, number);
+	program = getpid();
+	passes_left = mmap(NULL, sizeof *passes_left, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	atomic_store(passes_left, number);
 	atomic_store(&begun, true);
 }
 
@@ -95,9 +99,9 @@ static enum how at(const char *call, const char *name)
 {
 	tell(trace, call, name);
 	if (point_how == GO_ON || strcmp(call, point_call) != 0 || strcmp(name, point_name) != 0 ||
-	    atomic_fetch_sub(&passes_left, 1) != 1)
+	    atomic_fetch_sub(passes_left, 1) != 1)
 		return GO_ON;
-	tell(fired, "fired", call);
+	tell(fired, "fired", getpid() == program ? call : "in-helper");
 	if (point_how == KILL)
 		syscall(SYS_kill, getpid(), SIGKILL);
 	return point_how;
@@ -423,7 +427,7 @@ static bool is_refused(const void *caller)
 	Dl_info info;
 
 	if (!atomic_load(&begun) || inside || (trace < 0 && strcmp(point_call, "memory") != 0) ||
-	    atomic_load(&others[place]) == caller)
+	    atomic_load(&others[place]) == caller || getpid() != program)
 		return false;
 	inside = true;
 	if (dladdr(caller, &info) == 0)
@@ -431,7 +435,8 @@ static bool is_refused(const void *caller)
 	file = strrchr(info.dli_fname, '/');
 	snprintf(name, sizeof name, "%s+%zx", file != NULL ? file + 1 : info.dli_fname,
 		 (size_t)((const char *)caller - (const char *)info.dli_fbase));
-	refused = fails(at("memory", name));
+	/* libseccomp, which runs only at the start, can abort after a failed allocation. */
+	refused = strstr(name, "libseccomp") == NULL && fails(at("memory", name));
 	if (trace < 0 && strcmp(name, point_name) != 0)
 		atomic_store(&others[place], caller);
 	inside = false;

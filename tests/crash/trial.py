@@ -149,13 +149,18 @@ class Trial(lib.World):
             lines = lines[lines.index("fired anew"):]
         return [line for line in lines if not line.startswith("fired ")] if lines else None
 
+    def fired_in_helper(self):
+        """The server outlives its key process."""
+        with open(self.fired) as f:
+            return "fired in-helper" in f.read()
+
     def judge_end(self, status, out, err):
         """It ended well, or as the fault says, or by an error that it has told."""
         text = out + err
         report = re.search(r"ERROR: \w+Sanitizer|runtime error:", text)
         check(not report, lambda: "a sanitizer's report\n" + text[report.start():][:4000])
         how = self.point.split()[3] if self.point and self.has_fired() is not None else ""
-        if how in ("kill", "half"):
+        if how in ("kill", "half") and not self.fired_in_helper():
             return same("exit status after the kill", status, -signal.SIGKILL)
         went_on = self.has_fired()
         check(status != 0 or not went_on, lambda: "a file whose sync had failed was used on: %s\n%s" % (went_on, text[-1500:]))
