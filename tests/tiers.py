@@ -55,10 +55,12 @@ SUITES = "nice -n -10 tests/peer/suites -j %d" % (2 * CORES)
 # Tests of the default tier that also use stock SPIRE when it is there.
 MORE_WITH_STOCK = "recover-quorum-lost restore-new-cluster"
 # End-to-end tests that run a second time on a build with a sanitizer: hostile input, and threads that hand work over.
-UNDER_ASAN = "abuse config-hostile config-broken-state kill9-writers agent-join-token agent-x509pop agent-as-stock " \
+UNDER_ASAN = "key-process-killed key-process-recipient " \
+             "abuse config-hostile config-broken-state kill9-writers agent-join-token agent-x509pop agent-as-stock " \
              "agent-told agent-caller-dies federation-hostile federation-endpoint-abuse trust-go-spiffe-reads " \
              "samedomain-broken-into pod-certificates-versions pod-certificates-config pod-identities"
-UNDER_TSAN = "days-kills plugin-killed pod-certificates-versions pod-identities"
+UNDER_TSAN = "key-process-killed " \
+             "days-kills plugin-killed pod-certificates-versions pod-identities"
 # The soak tier adds these.
 MORE_UNDER_ASAN = "config kill-and-go-on"
 MORE_UNDER_TSAN = "cluster-leader-killed cluster-members states-alone"

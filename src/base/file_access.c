@@ -38,11 +38,11 @@ static void put_shell_word(struct buf *out, const char *word)
 /* --- what others can access --- */
 
 /* Some files are read again for each request. */
-static bool is_first_warning(const char *path, mode_t mode)
+bool file_access_is_first_warning(const char *path, mode_t mode)
 {
 	static _Atomic uint32_t warned[WARNED_MAX];
 	static atomic_uint n_warned;
-	uint32_t id = crc32c(mode, path, strlen(path)) | 1;
+	uint32_t id = crc32c(mode & 07777, path, strlen(path)) | 1;
 
 	for (size_t i = 0; i < WARNED_MAX; i++)
 		if (warned[i] == id)
@@ -73,7 +73,7 @@ static void warn_if_exposed(const char *path, const struct stat *st, enum file_r
 	OWN_BUF remedy = { 0 };
 	char mode[8];
 
-	if (message == NULL || !is_first_warning(path, st->st_mode))
+	if (message == NULL || !file_access_is_first_warning(path, st->st_mode))
 		return;
 	snprintf(mode, sizeof mode, "%04o", (unsigned)st->st_mode & 07777);
 	buf_puts(&remedy, role == FILE_SECRET ? "chmod o-rw " : "chmod o-w ");

@@ -42,4 +42,7 @@ void file_access_explain(struct buf *out, const char *path, uid_t owner, const c
 void file_access_inherit(int fd, const char *path);
 void file_access_copy(int fd, const struct stat *from); /* the same for a file that has been moved away */
 
+/* Notes a warning about that path and mode. Returns false if this process has already logged one. */
+bool file_access_is_first_warning(const char *path, mode_t mode);
+
 #endif

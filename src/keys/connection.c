@@ -2,12 +2,14 @@
 #include "keys/connection.h"
 
 #include "base/clock.h"
+#include "base/file_access.h"
 #include "base/log.h"
 #include "base/task.h"
 #include "monitor/message.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/socket.h>
@@ -72,6 +74,10 @@ static void write_log(const char *line, const char *end)
 		pairs[n] = (struct log_pair)KV(at, strchr(at, '\0') + 1);
 		at = strchr(pairs[n].text, '\0') + 1;
 	}
+	/* Both processes read the upstream CA's certificates, and would warn of the same mode. */
+	if (pairs[1].key != NULL && strcmp(pairs[1].key, "mode") == 0 &&
+	    !file_access_is_first_warning(pairs[0].text, (mode_t)strtoul(pairs[1].text, NULL, 8)))
+		return;
 	log_write((enum log_level)line[0], line + 1, pairs);
 }
 
