@@ -460,9 +460,9 @@ static enum code ask_holder(const struct key *key, struct span hashed, uint8_t *
 	return CODE_OK;
 }
 
-enum code key_sign_digest(const struct key *key, struct span digest, uint8_t *out, size_t *out_len, struct err *err)
+static enum code sign_with(EVP_PKEY_CTX *ctx, const struct key *key, struct span digest, uint8_t *out, size_t *out_len,
+			   struct err *err)
 {
-	OWN(EVP_PKEY_CTX) ctx = EVP_PKEY_CTX_dup(key->ctx);
 	size_t len = SIGNATURE_MAX;
 
 	if (ctx == NULL || digest.len != (size_t)EVP_MD_get_size(digest_md(key->kind->digest)) ||
@@ -470,6 +470,11 @@ enum code key_sign_digest(const struct key *key, struct span digest, uint8_t *ou
 		return err_crypto(err, CODE_INTERNAL, "signing failed");
 	*out_len = len;
 	return CODE_OK;
+}
+
+enum code key_sign_digest(const struct key *key, struct span digest, uint8_t *out, size_t *out_len, struct err *err)
+{
+	return sign_with(key->ctx, key, digest, out, out_len, err);
 }
 
 bool key_signs_batches(const struct key *key)
@@ -497,6 +502,7 @@ enum code key_sign(const struct key *key, struct span data, uint8_t *out, size_t
 {
 	uint8_t bytes[EVP_MAX_MD_SIZE];
 	struct span digest = { bytes }, signature;
+	OWN(EVP_PKEY_CTX) ctx = NULL;
 	OWN_BUF storage = { 0 };
 
 	if (key->kind == &edwards)
@@ -510,7 +516,8 @@ enum code key_sign(const struct key *key, struct span data, uint8_t *out, size_t
 	digest.len = digest_of(key->kind->digest, data.data, data.len, bytes);
 	if (key_waits(key))
 		return ask_holder(key, digest, out, out_len, err);
-	return key_sign_digest(key, digest, out, out_len, err);
+	ctx = EVP_PKEY_CTX_dup(key->ctx);
+	return sign_with(ctx, key, digest, out, out_len, err);
 }
 
 /* An INTEGER below 2^(8 * half), right-aligned into `out`. */

@@ -89,7 +89,7 @@ const char *key_jws_algorithm(const struct key *key); /* "ES256", "ES384", "RS25
 
 /* As certificates want it; `out` has room for SIGNATURE_MAX. */
 enum code key_sign(const struct key *key, struct span data, uint8_t *out, size_t *out_len, struct err *err);
-/* The same for a digest. The private key must be in this process. */
+/* The same for a digest. The private key must be in this process, and only one thread may use `key`. */
 enum code key_sign_digest(const struct key *key, struct span digest, uint8_t *out, size_t *out_len, struct err *err);
 /* Whether key_sign_many is available, and takes at most a few milliseconds. */
 bool key_signs_batches(const struct key *key);

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/metric.h"
 #include "ca/csr.h"
+#include "keys/signer.h"
 #include "keys/supervisor.h"
 #include "proto/pb.h"
 
@@ -16,7 +17,7 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { SIGN_MS = 20 * 1000, RELOAD_MS = 20 * 1000 };
+enum { RELOAD_MS = 20 * 1000 };
 
 static struct {
 	pthread_mutex_t lock;
@@ -62,54 +63,17 @@ static void put_public_keys(struct key_table *table, struct span reply)
 	}
 }
 
-/* --- signing --- */
-
-static enum code sign(void *request, struct span digests, size_t n, struct buf *storage, struct span *out,
-		      struct err *err)
-{
-	static _Thread_local int fd = -1;
-	static _Thread_local bool is_busy;
-	OWN_KEY_CALL call = { *(struct key_request *)request, digests, clock_mono_ms() + SIGN_MS };
-	struct span rest;
-	enum code rc;
-
-	call.request.count = (uint32_t)n;
-	for (unsigned round = 0; is_busy; round++)
-		TRY(key_call_pause(&call, round, err));
-	is_busy = true;
-	rc = key_supervisor_call(&fd, &call, err);
-	is_busy = false;
-	TRY(rc);
-	buf_append(storage, call.reply.data, call.reply.len);
-	rest = buf_span(storage);
-	for (size_t i = 0; i < n; i++)
-		out[i] = key_next_field(&rest);
-	return CODE_OK;
-}
-
-static enum code check(void *request __attribute__((unused)), struct err *err)
-{
-	return key_supervisor_check(err);
-}
+/* --- the KeyManager --- */
 
 /* Call it under the lock. */
 static enum code signer_of(const struct key_table *table, const char *name, struct key **out, struct err *err)
 {
 	const struct key_entry *entry = key_table_find(table, name);
-	struct key_request request = { KEY_OP_SIGN, slot_of(name) };
-	struct key_holder holder = { .check = check, .release = free, .sign_many = sign };
 
 	if (entry == NULL)
 		return err_set(err, CODE_NOT_FOUND, "no such key \"%s\"", name);
-	TRY(key_subject_key_id(entry->key, request.key_id, err));
-	holder.ctx = xmemdup(&request, sizeof request);
-	if (key_held_elsewhere(entry->key, &holder, out, err) == CODE_OK)
-		return CODE_OK;
-	free(holder.ctx);
-	return CODE_INVALID_ARGUMENT;
+	return key_signer_new(slot_of(name), entry->key, out, err);
 }
-
-/* --- the KeyManager --- */
 
 /* Call it under the lock. When a slot has too many claims, the new one replaces the oldest. */
 static void add_claim(const char *name, EVP_PKEY *key)

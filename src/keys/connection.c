@@ -84,14 +84,14 @@ static void write_log(const char *line, const char *end)
 /* Appends the next packet's content to the reply. */
 static enum code receive_packet(int fd, struct key_call *call, uint8_t *kind, struct err *err)
 {
-	buf_reserve(&call->reply, KEY_DATA_MAX + 1);
+	uint8_t packet[1 + KEY_PACKET_MAX];
+
 	for (unsigned round = 0;; round++) {
-		struct iovec parts[] = { { kind, 1 }, { call->reply.data + call->reply.len, KEY_DATA_MAX } };
-		ssize_t len = recvmsg(fd, &(struct msghdr){ .msg_iov = parts, .msg_iovlen = 2 },
-				      round > 0 ? MSG_DONTWAIT : 0);
+		ssize_t len = recv(fd, packet, sizeof packet, round > 0 ? MSG_DONTWAIT : 0);
 
 		if (len > 0) {
-			call->reply.len += (size_t)len - 1;
+			*kind = packet[0];
+			buf_append(&call->reply, packet + 1, (size_t)len - 1);
 			return CODE_OK;
 		}
 		if (len == 0 || (errno != EAGAIN && errno != EINTR))

@@ -59,7 +59,8 @@ enum key_packet {
 	KEY_PACKET_ERROR, /* an enum code in one byte, then the text */
 };
 
-enum { KEY_DATA_MAX = 32 << 10, KEY_NODE_SIZE = 37, KEY_CLAIMS_MAX = 1024, KEY_X509_SLOTS = 2, KEY_SLOTS = 4 };
+enum { KEY_DATA_MAX = 32 << 10 /* of a request */, KEY_PACKET_MAX = 6 << 10 /* of a reply */ };
+enum { KEY_NODE_SIZE = 37, KEY_CLAIMS_MAX = 1024, KEY_X509_SLOTS = 2, KEY_SLOTS = 4 };
 
 static inline const char *key_slot_name(unsigned slot)
 {

@@ -113,8 +113,8 @@ static void answer(struct key_session *session, const struct key_request *reques
 		reply.len = 0;
 		buf_printf(&reply, "%c%s", rc, err.text);
 	}
-	for (; reply.len - sent > KEY_DATA_MAX; sent += KEY_DATA_MAX)
-		send_packet(KEY_PACKET_PART, reply.data + sent, KEY_DATA_MAX);
+	for (; reply.len - sent > KEY_PACKET_MAX; sent += KEY_PACKET_MAX)
+		send_packet(KEY_PACKET_PART, reply.data + sent, KEY_PACKET_MAX);
 	send_packet(rc == CODE_OK ? KEY_PACKET_LAST : KEY_PACKET_ERROR, buf_text(&reply) + sent, reply.len - sent);
 }
 
