@@ -21,7 +21,6 @@
 #include <sys/auxv.h>
 #include <unistd.h>
 
-#define PROTECTED_FILE "protected-files" /* in data_dir: the upstream keys that shared settings have named */
 #define UPSTREAM_KEY "plugins.UpstreamAuthority.disk.plugin_data.key_file_path"
 #define AND_COPIES "?([-._~]*([!/]))"
 #define ROTATED_LOG "/*([!/])-+([-0-9])T+([-0-9]).[0-9][0-9][0-9]*([!/])"
@@ -180,7 +179,7 @@ static void protect_shared_upstream_key(struct arena *arena)
 	OWN_BUF lines = { 0 };
 
 	add_rule(&policy.secrets, SETTINGS_UPSTREAM_DIR "/ca.key", "");
-	file_read(in_data_dir(PROTECTED_FILE), arena, &text, &why);
+	file_read(in_data_dir(SETTINGS_PROTECTED_FILE), arena, &text, &why);
 	for (char *rest = arena_strdup(arena, (const char *)text.data); rest != NULL;)
 		add_rule(&policy.secrets, strsep(&rest, "\n"), "");
 	before = policy.secrets;
@@ -189,8 +188,9 @@ static void protect_shared_upstream_key(struct arena *arena)
 		return;
 	buf_printf(&lines, "%s\n%s", policy.secrets->path, (const char *)text.data);
 	if (lines.len > FILE_READ_MAX ||
-	    file_replace(in_data_dir(PROTECTED_FILE), buf_span(&lines), NULL, &why) != CODE_OK)
-		log_warn("Failed to record the path of the upstream key", KV("path", in_data_dir(PROTECTED_FILE)));
+	    file_replace(in_data_dir(SETTINGS_PROTECTED_FILE), buf_span(&lines), NULL, &why) != CODE_OK)
+		log_warn("Failed to record the path of the upstream key",
+			 KV("path", in_data_dir(SETTINGS_PROTECTED_FILE)));
 }
 
 static void add_key_rules(const struct config *config, struct arena *arena)

@@ -44,7 +44,8 @@ static enum code move(const char *from, const char *to, struct err *err)
 	return CODE_OK;
 }
 
-static enum code move_all(const char *data_dir, const char *to, const char *keep, struct arena *arena, struct err *err)
+static enum code move_all(const char *data_dir, const char *to, struct strings keep, struct arena *arena,
+			  struct err *err)
 {
 	DIR *list = opendir(data_dir);
 	enum code rc = CODE_OK;
@@ -52,7 +53,7 @@ static enum code move_all(const char *data_dir, const char *to, const char *keep
 	if (list == NULL)
 		return err_errno(err, CODE_INTERNAL, errno, "open", data_dir);
 	for (struct dirent *file; rc == CODE_OK && (file = readdir(list)) != NULL;)
-		if (!stays(file->d_name) && (keep == NULL || strcmp(file->d_name, keep) != 0))
+		if (!stays(file->d_name) && !strings_have(&keep, file->d_name))
 			rc = move(arena_printf(arena, "%s/%s", data_dir, file->d_name),
 				  arena_printf(arena, "%s/%s", to, file->d_name), err);
 	closedir(list);
@@ -82,7 +83,8 @@ static void delete_earlier(const char *data_dir, const char *kept, struct arena 
 }
 
 /* node/ has the lock, so it moves last. */
-static enum code move_data(const char *data_dir, const char *to, const char *keep, struct arena *arena, struct err *err)
+static enum code move_data(const char *data_dir, const char *to, struct strings keep, struct arena *arena,
+			   struct err *err)
 {
 	const char *node = arena_printf(arena, "%s/node", data_dir);
 
@@ -96,11 +98,13 @@ static enum code move_data(const char *data_dir, const char *to, const char *kee
 
 static enum code set_aside(const char *data_dir, const char *to, struct arena *arena, struct err *err)
 {
+	/* A compromised server can cause this, and must not thereby lift its limits. */
+	const char *kept[] = { SETTINGS_APPROVED_FILE, SETTINGS_PROTECTED_FILE };
+
 	TRY(node_retire(arena_printf(arena, "%s/node", data_dir), "the directory was moved aside", err));
 	if (mkdir(to, 0700) != 0 && errno != EEXIST)
 		return err_errno(err, CODE_INTERNAL, errno, "mkdir", to);
-	/* The server itself gets here, and must not be able to reset what the operator has approved. */
-	return move_data(data_dir, to, SETTINGS_APPROVED_FILE, arena, err);
+	return move_data(data_dir, to, (struct strings){ kept, 2 }, arena, err);
 }
 
 enum code offline_set_aside(const char *data_dir, struct arena *arena, const char **path, struct err *err)
@@ -146,7 +150,8 @@ enum code offline_reset_begin(struct offline_reset *reset, struct arena *arena, 
 	if (rc == CODE_OK)
 		rc = make_private_directory(reset->path, err);
 	if (rc == CODE_OK)
-		rc = move_data(reset->data_dir, reset->path, reset->keep, arena, err);
+		rc = move_data(reset->data_dir, reset->path,
+			       (struct strings){ (const char *[]){ reset->keep }, reset->keep != NULL }, arena, err);
 	if (lock >= 0)
 		close(lock);
 	return rc;

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The key process: the server's memory has no CA key, and the node survives the process's death or hang."""
 import base64
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -47,7 +48,8 @@ def jwt_signer(server):
 
 
 def verify(w, server, chain):
-    tool("openssl", "verify", "-CAfile", w.write("bundle.pem", server.cli("bundle", "show")), "-untrusted", chain, chain)
+    bundle = w.write("bundle.pem", server.cli("bundle", "show"))
+    tool("openssl", "verify", "-CAfile", bundle, "-untrusted", chain, chain)
 
 
 def signs(w, server):
@@ -237,6 +239,20 @@ def cluster(w):
     check(jwt_signer(sick) != own, "the sick node has signed")
     replace_key_process(sick)
     until("the node signs again", lambda: jwt_signer(sick) == own, 20)
+
+
+@test("key-process-concurrent")
+def concurrent_calls(w):
+    """Calls that share a request to the key process each get their own signature."""
+    s = w.server(env=NEVER_RESTART).start()
+    requests = [{"csr": w.csr("w%d" % n, "spiffe://%s/%d" % (TD, n))[0]} for n in range(12)]
+    os.kill(key_process(s), signal.SIGSTOP)
+    with concurrent.futures.ThreadPoolExecutor(len(requests)) as pool:
+        answers = pool.map(lambda request: s.call("SVID.MintX509SVID", request), requests)
+        until("signing has stalled", lambda: "is not responding" in s.log(), 10)
+        os.kill(key_process(s), signal.SIGCONT)
+        for answer in answers:
+            verify(w, s, w.save_chain("minted", answer["svid"]["cert_chain"]))
 
 
 # --- shared settings ---

@@ -7,7 +7,6 @@ import os
 import pathlib
 import re
 import shutil
-import signal
 
 from lib import SERVER, STOCK_SERVER, check, has, peer_tool, run, same, test, tool, tree
 from spire import MEMORY, Host, Served
