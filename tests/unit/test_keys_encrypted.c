@@ -325,7 +325,7 @@ KEYS_TEST(a_copy_during_the_claim_has_only_this_nodes_keys)
 	copy_keys(manager, &copy);
 	CHECK_STR(copy.node, NODE);
 	assert_non_null(key_table_find(&copy, CA));
-	assert_non_null(key_table_find(&copy, "x509-CA-B" NEW));
+	assert_non_null(key_table_find(&copy, "x509-CA-B" KEY_NEXT_SUFFIX));
 }
 
 /* --- restore --- */
