@@ -10,8 +10,11 @@
 #include "config/hcl_flatten.h"
 #include "config/settings.h"
 #include "kube/pod_remedy.h"
+#include "setup/setup.h"
 
 #include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
@@ -95,8 +98,9 @@ static struct strings read_approved(const struct config *config, struct arena *a
 static enum code refuse(const struct config *config, const char *consequence, const char *line, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *command =
-		arena_printf(arena, "run on the node: echo %s | sudo tee -a %s", line, path_of(config, arena));
+	const char *path = path_of(config, arena);
+	const char *word = setup_shell_word(arena, realpath(path, arena_alloc(arena, PATH_MAX)) ?: path);
+	const char *command = arena_printf(arena, "run on the node as root: echo %s >> %s", line, word);
 
 	return err_set(err, CODE_PERMISSION_DENIED, "%s; if you made this change, %s", consequence,
 		       pod_remedy(REMEDY_APPROVE_SETTING, command));

@@ -15,7 +15,7 @@ void approval_create(const struct config *config);
 /* PERMISSION_DENIED, with the remedy. */
 enum code approval_check_recipients(const struct config *config, struct age_recipients recipients, struct err *err);
 enum code approval_check_ca_ttl(const struct config *config, struct err *err);
-/* The lifetime of a CA below the upstream CA. Logs a warning if it is shorter than ca_ttl. */
+/* The lifetime that the upstream CA grants. Logs a warning if it is shorter than ca_ttl. */
 int64_t approval_ca_ttl_s(const struct config *config);
 
 #endif

@@ -206,9 +206,10 @@ def sick_members(w):
         at = next(n for n in c.nodes if n not in sick)
         for node in sick:
             fault(node)
+        code = "disk_stalled" if fault is hang_disk else "unreachable"  # at first, a member may only lag
         until("status names the sick members", lambda: (status := at.status())["quorum"] and
               {n.name for n in sick} <= {p["members"][0] for p in status["problems"]
-                                         if p["degrades"] and len(p["members"]) == 1}, 60)
+                                         if p["degrades"] and p["code"] == code}, 60)
         check_blame(at.cli("ca", "rotate", "-dry-run", code=None)[2], at, sick)
         if runs:
             rotation = Rotation(w, at, "-emergency", "-yes").says("has not applied revision")

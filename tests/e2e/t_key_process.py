@@ -258,7 +258,7 @@ def concurrent_calls(w):
 # --- shared settings ---
 
 def follow_advice(text):
-    status, _, err = run(["sh", "-c", re.search(r"echo \S+ \| sudo tee -a \S+", text)[0].replace("sudo ", "")])
+    status, _, err = run(["sh", "-c", re.search(r"echo \S+ >> \S+", text)[0]])
     same("the advice: " + err, status, 0)
 
 
