@@ -6,8 +6,16 @@
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+
+static void *find_original(void *_Atomic *cache, const char *name)
+{
+	if (atomic_load(cache) == NULL)
+		*cache = dlsym(RTLD_NEXT, name);
+	return *cache;
+}
 
 /* The C names differ from the symbols, because the headers define some of the functions inline. */
 #define REPLACE(type, name, parameters, ...)                                                                           \
@@ -15,7 +23,7 @@
 	type redirect_##name parameters                                                                                \
 	{                                                                                                              \
 		static void *_Atomic symbol;                                                                           \
-		__typeof__(&redirect_##name) original = symbol ? symbol : (symbol = dlsym(RTLD_NEXT, #name));          \
+		__typeof__(&redirect_##name) original = find_original(&symbol, #name);                                 \
 		__VA_ARGS__;                                                                                           \
 	}
 

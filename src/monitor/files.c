@@ -100,7 +100,7 @@ static int perform(const struct monitor_message *request, struct arena *arena, s
 	int base = request->n_fds > 0 ? request->fds[0] : AT_FDCWD, flags = request->numbers[0], why;
 	bool follow = request->type == FILES_OPEN && (flags & (O_NOFOLLOW | O_EXCL)) == 0;
 	const char *const *paths = request->texts.items;
-	OWN_TARGET from = { -1 }, to = { -1 };
+	OWN_TARGET from = { -1, "", "" }, to = { -1, "", "" };
 
 	if (request->type == FILES_PROGRAM) {
 		const char *path = files_program_of(request->numbers[0], arena);

@@ -206,7 +206,7 @@ def sick_members(w):
         at = next(n for n in c.nodes if n not in sick)
         for node in sick:
             fault(node)
-        code = "disk_stalled" if fault is hang_disk else "unreachable"  # at first, a member may only lag
+        code = "apply_stalled" if fault is hang_disk else "unreachable"  # at first, a member may only lag
         until("status names the sick members", lambda: (status := at.status())["quorum"] and
               {n.name for n in sick} <= {p["members"][0] for p in status["problems"]
                                          if p["degrades"] and p["code"] == code}, 60)
