@@ -265,9 +265,10 @@ class Writer:
     def write(self, trust_domain):
         for n in itertools.takewhile(lambda _: not self.stopped.wait(2), itertools.count()):
             spiffe_id = "spiffe://%s/written/%d" % (trust_domain, n)
-            if self.cluster.attempt("timeout", "30", "kubectl", "exec", "-n", "spire", "trefoil-%d" % (n % 3), "--",
-                                    "trefoil", "entry", "create", "-node", "-spiffeID", spiffe_id,
-                                    "-selector", "a:b")[0] == 0:
+            result = self.cluster.attempt("timeout", "30", "kubectl", "exec", "-n", "spire", "trefoil-%d" % (n % 3),
+                                          "--", "trefoil", "entry", "create", "-node", "-spiffeID", spiffe_id,
+                                          "-selector", "a:b")
+            if result[0] == 0 and "Entry ID" in result[1]:  # kubectl also exits with 0 if the node loses power
                 self.acknowledged.append(spiffe_id)
 
     def finish(self):
