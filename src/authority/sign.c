@@ -337,6 +337,11 @@ static enum code sign(struct server *server, const struct work *work, struct key
 	*answer = NULL;
 	if (has_no_cluster(server->availability))
 		return sign_here(work, keyring, arena, err);
+	/* The key process almost always answers, and finding a substitute costs as much as the signature. */
+	if (uses_key_process(keyring, work->kind) && server->config->composers == NULL && !sign_is_stalled(work->kind))
+		rc = try_here(work, keyring, arena, err);
+	if (rc != CODE_UNAVAILABLE)
+		return rc;
 	if (keyring != NULL && !(sign_needs_plugin(server, keyring, work->kind) && sign_by_others(server, work->kind)))
 		return sign_here(work, keyring, arena, err);
 	if (keyring != NULL && clock_mono_ms() < atomic_load(&patient_until_ms) &&
