@@ -33,10 +33,7 @@ enum {
 	GENERATE_RSA_MS = 5 * 60 * 1000, /* a small HSM needs minutes for an RSA key of 4096 bits */
 	GRACE_S = 30 * 24 * 3600,        /* beyond ca_ttl, for the keys of another data directory */
 	SPARES = 2,                      /* the extra keys of a slot that survive a failed rotation */
-	N_SLOTS = 4,
 };
-
-static const char *const slot_ids[N_SLOTS] = { X509_KEY "-A", X509_KEY "-B", JWT_KEY "-A", JWT_KEY "-B" };
 
 struct slot_key {
 	struct key *key;         /* NULL: none */
@@ -55,7 +52,7 @@ struct hsm {
 	const struct pkcs11_config *own;
 	struct pkcs11_workers *workers;
 	pthread_mutex_t lock; /* for the `current` keys */
-	struct key_slot slots[N_SLOTS];
+	struct key_slot slots[KEY_SLOTS];
 	struct pkcs11_key_id last_id; /* of the last key that this data directory began to generate */
 	struct buf imported_path;     /* the keys from an import or a restore; empty if there are none */
 };
@@ -67,8 +64,8 @@ static struct hsm *hsm_of(struct key_manager *manager)
 
 static struct key_slot *find_slot(struct hsm *hsm, const char *id)
 {
-	for (size_t i = 0; i < N_SLOTS; i++)
-		if (strcmp(slot_ids[i], id) == 0)
+	for (size_t i = 0; i < KEY_SLOTS; i++)
+		if (strcmp(key_slot_name(i), id) == 0)
 			return &hsm->slots[i];
 	return NULL;
 }
@@ -246,15 +243,16 @@ static enum code claim(struct key_manager *manager, const char *node, const stru
 	struct hsm *hsm = hsm_of(manager);
 
 	TRY(read_key_files(hsm, node, &files, err));
-	for (size_t i = 0; i < N_SLOTS; i++) {
+	for (size_t i = 0; i < KEY_SLOTS; i++) {
 		struct key_slot *slot = &hsm->slots[i];
 		struct slot_key found = slot->current;
 		OWN_LIST list = { 0 };
 
-		snprintf(slot->label, sizeof slot->label, "%s:%s:%s", hsm->own->key_label_prefix, node, slot_ids[i]);
+		snprintf(slot->label, sizeof slot->label, "%s:%s:%s", hsm->own->key_label_prefix, node,
+			 key_slot_name(i));
 		TRY(list_slot(hsm, slot, &list, err));
 		for (size_t k = 0; k < n && found.key == NULL; k++)
-			if (strcmp(known[k].id, slot_ids[i]) == 0)
+			if (strcmp(known[k].id, key_slot_name(i)) == 0)
 				TRY(find_key(hsm, slot, known[k].public_key, &list, &files, &found, err));
 		pthread_mutex_lock(&hsm->lock);
 		slot->current = found;
@@ -282,7 +280,7 @@ static enum code allow_missing(struct key_manager *manager, const char *const *a
 		       "\"%.*s\"); check token_label and key_label_prefix; if this node used KeyManager \"disk\" "
 		       "before, set previous_keys_path to its keys_path; if the keys are lost, set abandon_authorities "
 		       "= [%s] to replace them, which can lock out agents (docs/deploy/hsm.md)",
-		       (int)(strlen(label) - strlen(slot_ids[0])), label, buf_text(&ids));
+		       (int)(strlen(label) - strlen(key_slot_name(0))), label, buf_text(&ids));
 }
 
 static enum code get(struct key_manager *manager, const char *id, struct key **out, struct err *err)
@@ -308,11 +306,11 @@ static void copy_keys(struct key_manager *manager, struct key_table *out)
 
 	*out = (struct key_table){ 0 };
 	pthread_mutex_lock(&hsm->lock);
-	for (size_t i = 0; i < N_SLOTS; i++) {
+	for (size_t i = 0; i < KEY_SLOTS; i++) {
 		const struct key *key = hsm->slots[i].current.key;
 
 		if (key != NULL && key_pair(key) != NULL)
-			key_table_put(out, slot_ids[i], key_pair(key), true);
+			key_table_put(out, key_slot_name(i), key_pair(key), true);
 	}
 	pthread_mutex_unlock(&hsm->lock);
 }
@@ -381,7 +379,7 @@ static enum code sweep(struct hsm *hsm, const struct key_slot *slot, size_t spar
 
 static void remove_imported_keys(struct hsm *hsm)
 {
-	for (size_t i = 0; i < N_SLOTS; i++)
+	for (size_t i = 0; i < KEY_SLOTS; i++)
 		if (hsm->slots[i].current.key != NULL && !key_waits(hsm->slots[i].current.key))
 			return;
 	if (hsm->imported_path.len > 0)
@@ -395,7 +393,7 @@ static void remove_imported_keys(struct hsm *hsm)
  * then has keys of that origin that are newer than `last_id`. */
 static enum code find_newer_keys(struct hsm *hsm, bool *found, struct err *err)
 {
-	for (size_t i = 0; i < N_SLOTS; i++) {
+	for (size_t i = 0; i < KEY_SLOTS; i++) {
 		OWN_LIST list = { 0 };
 
 		TRY(list_slot(hsm, &hsm->slots[i], &list, err));
@@ -462,7 +460,7 @@ static enum code destroy_replaced(struct hsm *hsm, const struct key_slot *slot, 
 		return err_set(err, CODE_INTERNAL, "fault pkcs11.noted");
 	if (former->key != NULL && key_waits(former->key))
 		destroy(hsm, slot, &former->id);
-	for (size_t i = 0; i < N_SLOTS; i++)
+	for (size_t i = 0; i < KEY_SLOTS; i++)
 		TRY(sweep(hsm, &hsm->slots[i], 0, err));
 	return CODE_OK;
 }
@@ -493,7 +491,7 @@ static void close_hsm(struct key_manager *manager)
 {
 	struct hsm *hsm = hsm_of(manager);
 
-	for (size_t i = 0; i < N_SLOTS; i++) {
+	for (size_t i = 0; i < KEY_SLOTS; i++) {
 		key_unref(hsm->slots[i].current.key);
 		key_unref(hsm->slots[i].prepared.key);
 	}

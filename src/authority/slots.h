@@ -19,6 +19,15 @@
 #define X509_KEY "x509-CA" /* ids of keys, before "-A" and "-B" */
 #define JWT_KEY "JWT-Signer"
 
+enum { KEY_X509_SLOTS = 2, KEY_SLOTS = 4 };
+
+static inline const char *key_slot_name(size_t slot)
+{
+	static const char *const names[KEY_SLOTS] = { X509_KEY "-A", X509_KEY "-B", JWT_KEY "-A", JWT_KEY "-B" };
+
+	return names[slot];
+}
+
 enum slot_status { SLOT_UNKNOWN = 0, SLOT_PREPARED = 2, SLOT_ACTIVE = 3, SLOT_OLD = 4 }; /* the journal's numbers */
 
 struct slot {

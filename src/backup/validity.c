@@ -259,14 +259,13 @@ enum code validity_verify_chain(const struct snapshot_authorities *authorities, 
 
 struct key_table validity_public_keys(struct key_manager *manager)
 {
-	static const char *const ids[] = { X509_KEY "-A", X509_KEY "-B", JWT_KEY "-A", JWT_KEY "-B" };
 	struct key_table table = { 0 };
 
-	for (size_t i = 0; i < sizeof ids / sizeof ids[0]; i++) {
+	for (size_t i = 0; i < KEY_SLOTS; i++) {
 		OWN_STRUCT(key) key = NULL;
 
-		if (key_manager_get(manager, ids[i], &key, NULL) == CODE_OK)
-			key_table_put(&table, ids[i], key_public(key), true);
+		if (key_manager_get(manager, key_slot_name(i), &key, NULL) == CODE_OK)
+			key_table_put(&table, key_slot_name(i), key_public(key), true);
 	}
 	return table;
 }

@@ -60,13 +60,6 @@ enum key_packet {
 };
 
 enum { KEY_DATA_MAX = 32 << 10 /* of a request */, KEY_PACKET_MAX = 6 << 10 /* of a reply */ };
-enum { KEY_NODE_SIZE = 37, KEY_CLAIMS_MAX = 1024, KEY_X509_SLOTS = 2, KEY_SLOTS = 4 };
-
-static inline const char *key_slot_name(unsigned slot)
-{
-	static const char *const names[KEY_SLOTS] = { X509_KEY "-A", X509_KEY "-B", JWT_KEY "-A", JWT_KEY "-B" };
-
-	return names[slot];
-}
+enum { KEY_NODE_SIZE = 37, KEY_CLAIMS_MAX = 1024 };
 
 #endif

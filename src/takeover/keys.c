@@ -48,17 +48,16 @@ enum code keys_with_manager(const struct config *config, keys_use_fn *use, void 
 
 static enum code ask_manager(void *ctx, struct key_manager *manager, struct err *err __attribute__((unused)))
 {
-	static const char *const ids[] = { X509_KEY "-A", X509_KEY "-B", JWT_KEY "-A", JWT_KEY "-B" };
 	struct keys *keys = ctx;
 
-	for (size_t i = 0; i < sizeof ids / sizeof ids[0]; i++) {
+	for (size_t i = 0; i < KEY_SLOTS; i++) {
 		OWN_STRUCT(key) spires = NULL;
 		OWN_STRUCT(key) ours = NULL;
 
-		if (manager->ops->get_spires(manager, ids[i], &spires, NULL) == CODE_OK)
-			key_table_put(&keys->spires, ids[i], key_public(spires), true);
-		if (key_manager_get(manager, ids[i], &ours, NULL) == CODE_OK)
-			key_table_put(&keys->ours, ids[i], key_public(ours), true);
+		if (manager->ops->get_spires(manager, key_slot_name(i), &spires, NULL) == CODE_OK)
+			key_table_put(&keys->spires, key_slot_name(i), key_public(spires), true);
+		if (key_manager_get(manager, key_slot_name(i), &ours, NULL) == CODE_OK)
+			key_table_put(&keys->ours, key_slot_name(i), key_public(ours), true);
 	}
 	return CODE_OK;
 }
