@@ -104,7 +104,9 @@ static void log_change(enum authority_kind kind, bool stalled)
 	if (stalled)
 		log_warn("KeyManager or CredentialComposer is not responding; other members sign instead if they can",
 			 KV("subsystem_name", "ca_manager"), KV("kind", name),
-			 KV("remedy", "check the plugin's log output and the services that the plugin calls"));
+			 KV("remedy",
+			    "`" NAME " status` names the plugin or the key process; check its log output, its "
+			    "disk and the services that it calls"));
 	else
 		log_info("Signing plugins are responding again", KV("subsystem_name", "ca_manager"), KV("kind", name));
 }
