@@ -55,6 +55,7 @@ size_t settings_unset(struct settings *settings, const char *key);
 enum code settings_remove(struct settings *settings, const char *key, struct err *err);
 void settings_unset_block(struct settings *settings, const char *key); /* the whole plugin or backup block of `key` */
 bool settings_have(const struct settings *settings, const char *key);  /* `key`, or a key below it */
+bool setting_key_is_within(const char *key, const char *block);        /* equal to `block`, or below it */
 
 /* Replaces the UpstreamAuthority with the files that `upstreamauthority init` writes for a node. `directory` is
  * absolute. */

@@ -21,7 +21,6 @@ struct setting_key {
 
 /* settings_keys.c */
 enum code setting_key_resolve(const char *key, struct arena *arena, struct setting_key *out, struct err *err);
-bool setting_key_is_within(const char *key, const char *block); /* equal to `block`, or below it */
 
 /* settings.c */
 enum code setting_parse_value(const char *text, struct arena *arena, struct hcl_value **out, struct err *err);

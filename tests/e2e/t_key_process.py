@@ -8,14 +8,16 @@ import pathlib
 import random
 import re
 import signal
+import socket
 import threading
 
 from cluster import Cluster
 from crowd import NO_LIMITS
 from lib import SERVER, TD, Skip, check, create_entry, descendants, free_port, has, run, same, test, tool, until
+from s3_mock import QUIET
 from t_hung_plugins import HEALTH, METRICS, MINT_JWT, edit_config, page
 from t_keys_encrypted import authorities, keygen, read, with_key
-from t_settings import make_pki
+from t_settings import make_pki, refused
 
 RESTARTED = "Key process restarted"
 NEVER_RESTART = {"TREFOIL_SET": "keys.missed_pings=100000"}
@@ -292,3 +294,47 @@ def ca_ttl(w):
     same("days", days_of_new_ca(), 7)
     follow_advice(out + err)
     same("days after the approval", days_of_new_ca(), 100)
+
+
+@test("key-process-check-has-no-network")
+def check_has_no_network(w):
+    """The process that checks new settings reads the keys. So the server itself connects to a proposed S3 endpoint."""
+    s = w.server(env=dict(QUIET, AWS_ACCESS_KEY_ID="a", AWS_SECRET_ACCESS_KEY="b")).start()
+    helpers = descendants(s.pid)
+    with socket.create_server(("127.0.0.1", 0)) as endpoint, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        endpoint.settimeout(60)
+        done = pool.submit(refused, s, "snapshot", "schedule", "s3://backups", "-region", "r", "-identity",
+                           w.dir + "/key", "-endpoint", "http://127.0.0.1:%d" % endpoint.getsockname()[1])
+        with endpoint.accept()[0]:
+            same("the server's processes", descendants(s.pid), helpers)
+        has("the error", done.result(), "nothing was changed")
+
+
+ENDPOINT = "server.federation.bundle_endpoint.profile.https_web.serving_cert_file."
+FEDERATED = "server.federation.federates_with.other.test."
+UPSTREAM = "plugins.UpstreamAuthority.disk.plugin_data."
+X509POP = "plugins.NodeAttestor.x509pop.plugin_data."
+
+
+@test("key-process-check-quotes-no-key", slow=True)
+def check_quotes_no_key(w):
+    """A compromised server can name a key file in each setting that takes a path, and reads the check's errors."""
+    pki, (identity, _) = make_pki(w), keygen(w, "keys.key")
+    s = w.server().start()
+    pair = {"cert_file_path": pki + "/ca.crt", "key_file_path": pki + "/ca.key"}
+    blocks = {
+        ENDPOINT: pair,
+        UPSTREAM: dict(pair, bundle_file_path=pki + "/root.crt"),
+        X509POP: {"ca_bundle_path": pki + "/root.crt"},
+        FEDERATED: {"bootstrap_bundle_path": pki + "/root.crt", "bundle_endpoint_url": "https://127.0.0.1:1",
+                    "bundle_endpoint_profile.https_spiffe.endpoint_spiffe_id": "spiffe://other.test/server"},
+    }
+    cases = [(block, key) for block, keys in blocks.items() for key in keys if key.endswith("_path")]
+    bare_identity = w.write("bare.key", read(identity).split()[-1].decode())
+    for path in s.data + "/keys.json", bare_identity, make_pki(w, "other") + "/ca.key":
+        secret = re.search(r"[\w+/]{40,}", read(path).decode())[0]
+        for block, key in cases:
+            settings = ["%s%s=%s" % (block, *item) for item in {**blocks[block], key: path}.items()]
+            text = "".join(s.cli("settings", "set", *settings, code=None)[1:])
+            check(re.search("(unable to|failed to|Cannot) load", text), "the check did not read the file: " + text)
+            check(not any(secret[at:at + 6] in text for at in range(len(secret) - 5)), "a key is quoted: " + text)

@@ -3,6 +3,7 @@
 
 #include "backup/bucket.h"
 #include "backup/take.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/gotext.h"
 #include "base/loop.h"
@@ -132,9 +133,26 @@ enum code checks_backups(struct preflight *preflight, struct err *err)
 
 /* --- for new shared settings --- */
 
+static bool differs(const struct config_backup *block, const char *before, const char *after, struct arena *arena)
+{
+	struct setting_change *changes;
+	size_t n = settings_compare(before, after, arena, &changes);
+
+	for (size_t i = 0; i < n; i++)
+		if (setting_key_is_within(changes[i].key, arena_printf(arena, "backup.%s", block->name)))
+			return true;
+	return false;
+}
+
+static bool is_shared(const struct config_backup *block, const struct config *config, struct arena *arena)
+{
+	return differs(block, "", config->settings, arena);
+}
+
 struct bucket_probe {
 	const struct config_backup_s3 *s3;
 	const char *folder; /* NULL: only look for credentials */
+	int64_t deadline_ms;
 	struct fetcher *fetcher;
 	struct arena *arena;
 	enum code code;
@@ -159,6 +177,8 @@ static void probe_bucket(void *arg)
 	struct aws_credentials found;
 	struct bucket *bucket;
 
+	probe->code = CODE_OK;
+	task_limit(probe->deadline_ms);
 	if (probe->s3->access_key_id == NULL &&
 	    aws_credentials(probe->fetcher, NULL, probe->s3->region, probe->arena, &found, probe->err) != CODE_OK) {
 		probe->code =
@@ -175,30 +195,67 @@ static void probe_bucket(void *arg)
 	bucket_free(bucket);
 }
 
-enum code checks_backup_destination(struct preflight *preflight, const struct config_backup *block, bool must_work,
-				    struct err *err)
+static void *run_probe_loop(void *arg)
 {
-	struct bucket_probe probe = { block->s3, .arena = preflight->arena, .err = err };
-	struct loop *loop;
+	struct bucket_probe *probe = arg;
+	struct loop *loop = loop_new_private("probe");
 
-	if (block->directory != NULL && (!must_work || check_writable(preflight, block, err) == CODE_OK))
-		return CODE_OK;
-	if (block->directory != NULL && err->code == CODE_DEADLINE_EXCEEDED)
-		return err_set(err, CODE_UNAVAILABLE, "the directory %s does not respond", block->directory);
-	if (block->directory != NULL)
-		return err_set(err, err->code,
-			       "the server cannot write to %s; the directory must belong to the server's user. " NAME
-			       ".service can write only to /var/backups/" NAME ", if that existed when it started",
-			       block->directory);
-	if (must_work)
-		probe.folder = arena_printf(preflight->arena, "%s/", preflight->config->trust_domain);
-	loop = loop_new_private("probe");
 	if (loop == NULL)
-		return err_set(err, CODE_UNAVAILABLE, "cannot create an event loop");
-	probe.fetcher = fetcher_new(loop);
-	if (!loop_run_task(loop, probe_bucket, &probe))
-		probe.code = err_set(err, CODE_UNAVAILABLE, "cannot start a task");
+		return NULL;
+	probe->fetcher = fetcher_new(loop);
+	loop_run_task(loop, probe_bucket, probe);
 	loop_free(loop);
-	fetcher_free(probe.fetcher);
-	return probe.code;
+	fetcher_free(probe->fetcher);
+	return NULL;
+}
+
+/* The caller is a worker thread, which must not run an event loop. */
+static enum code run_bucket_probe(struct bucket_probe *probe)
+{
+	pthread_t thread;
+
+	probe->code = err_set(probe->err, CODE_UNAVAILABLE, "cannot start the check; try again");
+	if (thread_start(&thread, run_probe_loop, probe, false))
+		pthread_join(thread, NULL);
+	if (probe->code != CODE_OK && clock_mono_ms() >= probe->deadline_ms)
+		return err_set(probe->err, CODE_UNAVAILABLE, "S3 or the source of the AWS credentials hangs");
+	return probe->code;
+}
+
+enum code checks_shared_buckets(const struct config *config, const char *old_settings, int64_t deadline_ms,
+				struct arena *arena, struct err *err)
+{
+	for (size_t i = 0; i < config->n_backups; i++) {
+		const struct config_backup *block = &config->backups[i];
+		struct bucket_probe probe = { block->s3, .deadline_ms = deadline_ms, .arena = arena, .err = err };
+
+		if (differs(block, old_settings, config->settings, arena))
+			probe.folder = arena_printf(arena, "%s/", config->trust_domain);
+		if (block->s3 != NULL && is_shared(block, config, arena) && run_bucket_probe(&probe) != CODE_OK)
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "backup \"%s\"", block->name);
+	}
+	return CODE_OK;
+}
+
+enum code checks_shared_directories(const struct preflight *preflight, const char *old_settings, struct err *err)
+{
+	const struct config *config = preflight->config;
+
+	for (size_t i = 0; i < config->n_backups; i++) {
+		const struct config_backup *block = &config->backups[i];
+
+		if (block->directory == NULL || !is_shared(block, config, preflight->arena) ||
+		    !differs(block, old_settings, config->settings, preflight->arena) ||
+		    check_writable(preflight, block, err) == CODE_OK)
+			continue;
+		if (err->code == CODE_DEADLINE_EXCEEDED)
+			return err_set(err, CODE_INVALID_ARGUMENT, "backup \"%s\": the directory %s does not respond",
+				       block->name, block->directory);
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "backup \"%s\": the server cannot write to %s; the directory must belong to the "
+			       "server's user. " NAME ".service can write only to /var/backups/" NAME
+			       ", if that existed when it started",
+			       block->name, block->directory);
+	}
+	return CODE_OK;
 }

@@ -10,9 +10,11 @@
  * first backup reports the problem instead. */
 enum code checks_backups(struct preflight *preflight, struct err *err);
 
-/* Fails if the credentials for the destination are missing. With `must_work`, also fails unless this process can write
- * there. Blocks. */
-enum code checks_backup_destination(struct preflight *preflight, const struct config_backup *block, bool must_work,
-				    struct err *err);
+/* Checks the destinations in the shared settings: either the buckets or the directories. Fails if credentials are
+ * missing, or if this process cannot write to a destination that differs from `old_settings`. An outage of an unchanged
+ * destination must block neither a join nor an unrelated change. Both functions block. */
+enum code checks_shared_buckets(const struct config *config, const char *old_settings, int64_t deadline_ms,
+				struct arena *arena, struct err *err);
+enum code checks_shared_directories(const struct preflight *preflight, const char *old_settings, struct err *err);
 
 #endif

@@ -273,6 +273,11 @@ enum code reloader_use_settings(struct reloader *reloader, const char *settings,
 	return perform(reloader, reload, &report, err);
 }
 
+const struct config_flags *reloader_flags(const struct reloader *reloader)
+{
+	return &reloader->flags;
+}
+
 struct handover reloader_texts(struct reloader *reloader, struct arena *arena)
 {
 	struct handover texts;

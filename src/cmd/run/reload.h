@@ -27,5 +27,6 @@ struct strings reloader_restart_keys(const struct config *before, const struct c
 
 /* From any thread: sets `file` and `old_settings` to the texts that were last loaded. */
 struct handover reloader_texts(struct reloader *reloader, struct arena *arena);
+const struct config_flags *reloader_flags(const struct reloader *reloader);
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "authority/upstream.h"
 #include "backup/take.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/memory.h"
 #include "base/offload.h"
@@ -83,29 +84,6 @@ enum code settings_check_upstream(const struct preflight *preflight, struct err 
 		       buf_text(&missing), is_service ? "" : ", or name their directory with -upstream");
 }
 
-/* An outage of a destination must block neither a join nor an unrelated change. */
-static enum code check_backups(struct comparison *c, struct err *err)
-{
-	struct arena *arena = c->preflight.arena;
-	const struct settings shared = settings_split(c->new.settings, arena);
-	struct settings changed = { arena };
-	struct setting_change *changes;
-
-	changed.n = settings_compare(c->old.settings, c->new.settings, arena, &changes);
-	changed.items = arena_zalloc(arena, changed.n * sizeof *changed.items);
-	for (size_t i = 0; i < changed.n; i++)
-		changed.items[i].key = changes[i].key;
-	for (const struct config_backup *block = c->new.backups; block < c->new.backups + c->new.n_backups; block++) {
-		const char *key = arena_printf(arena, "backup.%s", block->name);
-
-		if (settings_have(&shared, key) &&
-		    checks_backup_destination(&c->preflight, block, c->is_proposal && settings_have(&changed, key),
-					      err) != CODE_OK)
-			return err_wrap(err, CODE_INVALID_ARGUMENT, "backup \"%s\"", block->name);
-	}
-	return CODE_OK;
-}
-
 /* The change is accepted all the same, because each node's operator can approve it afterwards. */
 static void report_unapproved(const struct config *config, int result, struct arena *arena)
 {
@@ -137,7 +115,8 @@ static enum code check(struct comparison *c, const struct handover *handover, co
 			       "the change needs a restart, in which KeyManager \"memory\" would lose its keys; use "
 			       "KeyManager \"disk\"");
 	TRY(settings_check_upstream(&c->preflight, err));
-	TRY(check_backups(c, err));
+	if (c->is_proposal)
+		TRY(checks_shared_directories(&c->preflight, c->old.settings, err));
 	return checks_run(&c->preflight, NULL, err);
 }
 
@@ -183,24 +162,33 @@ int settings_check_main(const struct handover *handover, const struct config_fla
 
 struct job {
 	const struct handover *handover;
+	const struct config_flags *flags;
 	struct arena *arena;
 	const char *output;
 };
 
-static enum code run_child(void *arg, struct err *err)
+/* The child is not confined and reads the keys, so it must not parse responses from an address in the settings. */
+static enum code run_checks(void *arg, struct err *err)
 {
 	struct job *job = arg;
+	const struct handover *handover = job->handover;
+	const char *before = handover->purpose == HANDOVER_PROPOSAL ? handover->old_settings : handover->settings;
+	int64_t deadline_ms = clock_mono_ms() + fault_number("settings.check_s", CHECK_S) * 1000;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct config *config = arena_zalloc(arena, sizeof *config);
 
-	return handover_to_child(job->handover, job->arena, &job->output, err);
+	TRY(handover_to_child(handover, job->arena, &job->output, err));
+	TRY(handover_load(handover, handover->settings, job->flags, arena, config, &(struct config_notes){ 0 }, err));
+	return checks_shared_buckets(config, before, deadline_ms, arena, err);
 }
 
-enum code settings_check(const struct handover *handover, struct arena *arena, Pb__SettingsChecked *out,
-			 struct err *err)
+enum code settings_check(const struct handover *handover, const struct config_flags *flags, struct arena *arena,
+			 Pb__SettingsChecked *out, struct err *err)
 {
-	struct job job = { handover, arena };
+	struct job job = { handover, flags, arena };
 	char *rest;
 
-	TRY(offload_call(run_child, &job, err));
+	TRY(offload_call(run_checks, &job, err));
 	rest = arena_strdup(arena, job.output);
 	out->upstream_roots = strsep(&rest, "\n");
 	while (rest != NULL) {

@@ -7,11 +7,11 @@
 #include "settings.pb-c.h"
 
 /* Checks whether this node can run with other shared settings. A child process does that, because it has the server's
- * user and mounts, can open plugins a second time, and can hang without harm. */
+ * user and mounts, can open plugins a second time, and can hang without harm. The server probes S3 itself. */
 
 /* In a task. INVALID_ARGUMENT: the node cannot use the settings. */
-enum code settings_check(const struct handover *handover, struct arena *arena, Pb__SettingsChecked *out,
-			 struct err *err);
+enum code settings_check(const struct handover *handover, const struct config_flags *flags, struct arena *arena,
+			 Pb__SettingsChecked *out, struct err *err);
 int settings_check_main(const struct handover *handover, const struct config_flags *flags, struct arena *arena);
 
 /* Names the missing files of the upstream CA and their source, which the plugin's own error does not. */

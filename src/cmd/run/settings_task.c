@@ -75,7 +75,7 @@ static enum code check(struct settings_task *task, enum handover_purpose purpose
 
 	handover.purpose = purpose;
 	handover.settings = text;
-	return settings_check(&handover, arena, out, err);
+	return settings_check(&handover, reloader_flags(task->reloader), arena, out, err);
 }
 
 static enum code check_proposal(void *arg, const Pb__SettingsCheckRequest *request, struct arena *arena,
