@@ -257,13 +257,14 @@ sim-servers: all
 .PHONY: sim-servers
 
 # make fuzz FUZZ=peer SECONDS=60 runs tests/fuzz/fuzz_peer.c under libFuzzer. FUZZFLAGS adds options for libFuzzer.
-# The corpus and any failing input are kept in build/fuzz.
+# The corpus and any failing input are kept in build/fuzz. Leaks are reported only at the exit, because LeakSanitizer
+# does not scan the slabs of open connections.
 FUZZ    := peer
 fuzz:
 	$(Q)$(MAKE) --no-print-directory MODE=libfuzzer build/libfuzzer/fuzz/$(FUZZ)
 	@mkdir -p build/fuzz/$(FUZZ)
 	cd build/fuzz && ../libfuzzer/fuzz/$(FUZZ) -max_total_time=$(SECONDS) -max_len=4096 -print_final_stats=1 \
-		$(FUZZFLAGS) $(FUZZ) $(wildcard $(CURDIR)/tests/fuzz/samples/$(FUZZ))
+		-detect_leaks=0 $(FUZZFLAGS) $(FUZZ) $(wildcard $(CURDIR)/tests/fuzz/samples/$(FUZZ))
 .PHONY: fuzz
 
 # A fuzz target takes what it needs from the archives. In the modes without libFuzzer, replay.c supplies main.
