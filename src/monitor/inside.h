@@ -15,7 +15,7 @@ const char *files_program_of(pid_t pid, struct arena *arena);
 
 /* policy.c: what the server may do with files. It may read all but the secrets, and write only its own files. A `real`
  * path has no symbolic link before its last component. */
-bool policy_configure(const struct config *config); /* returns whether there are new secrets */
+enum code policy_configure(const struct config *config, bool *has_new_secrets, struct err *err);
 bool policy_is_secret(const char *real, const struct stat *st, struct arena *arena);
 bool policy_is_writable(const char *real, struct arena *arena);
 int policy_ruleset(void);                      /* the part that Landlock can express; -1: no Landlock */

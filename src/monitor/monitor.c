@@ -178,14 +178,15 @@ static enum code reload_file(struct monitor_message *request, struct arena *aren
 static enum code prepare_confinement(const struct config *config, struct monitor_message *reply, struct err *err)
 {
 	bool has_module = !config->key_manager->external && strcmp(config->key_manager->name, "pkcs11") == 0;
-	bool is_first = monitor.gap == NULL, has_new_secrets;
+	bool is_first = monitor.gap == NULL, has_new_secrets = false;
 	int ruleset = -1;
 	enum code rc;
 
+	if (monitor.options.config->confinement)
+		TRY(policy_configure(config, &has_new_secrets, err));
 	if (is_first)
 		monitor.gap = !config->confinement ? "disabled" : has_module ? "hsm" : "";
 	reply->texts = (struct strings){ &monitor.gap, 1 };
-	has_new_secrets = monitor.options.config->confinement && policy_configure(config);
 	if (monitor.gap[0] == '\0' && (is_first || has_new_secrets) && access("/proc/self/fd", F_OK) == 0)
 		ruleset = policy_ruleset();
 	if (monitor.gap[0] == '\0' && is_first && ruleset < 0)

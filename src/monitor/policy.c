@@ -13,6 +13,7 @@
 #include "confine/confine.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <fnmatch.h>
 #include <libgen.h>
 #include <link.h>
@@ -25,6 +26,7 @@
 #define AND_COPIES "?([-._~]*([!/]))"
 #define ROTATED_LOG "/*([!/])-+([-0-9])T+([-0-9]).[0-9][0-9][0-9]*([!/])"
 #define AND_CONTENTS "?(/*)"
+#define LIST_END "\nend\n"
 
 struct rule {
 	const char *path, *first_real;
@@ -170,30 +172,41 @@ static void protect_upstream_key(struct hcl_leaves values)
 			add_rule(&policy.secrets, values.items[i].text, "");
 }
 
-/* The server could remove the setting and exit. The file keeps the key protected after the next start. */
-static void protect_shared_upstream_key(struct arena *arena)
+/* The server could remove the setting and exit. The file keeps the key protected after the next start. The server can
+ * make that file unreadable, and before Linux 6.2 truncate it, so both are errors and new paths go to the end. */
+static enum code protect_shared_upstream_key(struct arena *arena, struct err *err)
 {
-	struct span text = { (const uint8_t *)"" };
+	const char *path = in_data_dir(SETTINGS_PROTECTED_FILE), *end;
+	int missing = access(path, F_OK) == 0 ? 0 : errno;
+	struct span text = { (const uint8_t *)LIST_END };
 	const struct rule *before;
 	struct err why = { 0 };
 	OWN_BUF lines = { 0 };
 
+	if (missing == 0 && file_read(path, arena, &text, &why) != CODE_OK)
+		return err_set(err, CODE_FAILED_PRECONDITION, "%s; let the server's user read the file", why.text);
+	end = strstr((const char *)text.data, LIST_END);
+	if (end == NULL)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s is truncated; write the path of each upstream key on this node into it, one per "
+			       "line, and then the line \"end\"",
+			       path);
+	buf_append(&lines, text.data, (size_t)(end - (const char *)text.data));
 	add_rule(&policy.secrets, SETTINGS_UPSTREAM_DIR "/ca.key", "");
-	file_read(in_data_dir(SETTINGS_PROTECTED_FILE), arena, &text, &why);
-	for (char *rest = arena_strdup(arena, (const char *)text.data); rest != NULL;)
+	for (char *rest = arena_strdup(arena, buf_text(&lines)); rest != NULL;)
 		add_rule(&policy.secrets, strsep(&rest, "\n"), "");
 	before = policy.secrets;
 	protect_upstream_key(hcl_flatten(policy.config->shared_tree, arena));
 	if (policy.secrets == before)
-		return;
-	buf_printf(&lines, "%s\n%s", policy.secrets->path, (const char *)text.data);
-	if (lines.len > FILE_READ_MAX ||
-	    file_replace(in_data_dir(SETTINGS_PROTECTED_FILE), buf_span(&lines), NULL, &why) != CODE_OK)
-		log_warn("Failed to record the path of the upstream key",
-			 KV("path", in_data_dir(SETTINGS_PROTECTED_FILE)));
+		return CODE_OK;
+	buf_printf(&lines, "\n%s" LIST_END, policy.secrets->path);
+	if (missing == EACCES || lines.len > FILE_READ_MAX ||
+	    file_replace(path, buf_span(&lines), NULL, &why) != CODE_OK)
+		log_warn("Failed to record the path of the upstream key", KV("path", path));
+	return CODE_OK;
 }
 
-static void add_key_rules(const struct config *config, struct arena *arena)
+static enum code add_key_rules(const struct config *config, struct arena *arena, struct err *err)
 {
 	const struct key_encryption *encryption = config->key_manager->encryption ?: &(struct key_encryption){ 0 };
 	struct rule **list = config->key_process ? &policy.secrets : &policy.writable;
@@ -202,16 +215,17 @@ static void add_key_rules(const struct config *config, struct arena *arena)
 	add_rule(list, config->key_manager->file, AND_COPIES);
 	add_rule(list, config->data_dir, "/@(" KEY_FILE_OF_TAKEOVER "*|former-*/*|reset-*/*)");
 	if (!config->key_process)
-		return;
+		return CODE_OK;
 	add_rule(list, encryption->key_file, "");
 	if (encryption->credential != NULL && credential_path(encryption->credential, arena, &path, NULL) == CODE_OK)
 		add_rule(list, path, "");
-	protect_shared_upstream_key(arena);
+	TRY(protect_shared_upstream_key(arena, err));
 	protect_upstream_key(policy.values);
+	return CODE_OK;
 }
 
 /* Later rules are tried first, so a hung log directory does not delay the data. */
-bool policy_configure(const struct config *config)
+enum code policy_configure(const struct config *config, bool *has_new_secrets, struct err *err)
 {
 	static const char *const directories[] = { "bundle-acme", "node", "raft/log", "raft" };
 	struct arena *arena = policy.arena = policy.arena ?: arena_new();
@@ -228,12 +242,13 @@ bool policy_configure(const struct config *config)
 	for (char *rest = arena_strdup(arena, getenv("RUNTIME_DIRECTORY") ?: ""); rest != NULL;)
 		add_rule(writable, strsep(&rest, ":"), "/@(reload.request|control.sock)");
 	add_rule(writable, config->socket_path, "");
-	add_key_rules(config, arena);
+	TRY(add_key_rules(config, arena, err));
 	for (size_t i = 0; i < sizeof directories / sizeof *directories; i++)
 		add_rule(writable, in_data_dir(directories[i]), AND_CONTENTS);
 	add_rule(writable, in_data_dir("state.db"), "?(-wal|-shm|-journal)"); /* SQLite follows a symbolic link */
 	add_rule(writable, config->data_dir, "/@(state.*([!/])|" SETTINGS_FILE "|audit.chain|backup-*.json)?(.tmp)");
-	return policy.secrets != secrets;
+	*has_new_secrets = policy.secrets != secrets;
+	return CODE_OK;
 }
 
 /* --- Landlock --- */

@@ -11,7 +11,7 @@ import signal
 import sys
 
 import preloads
-from lib import OUR_AGENT, SANITIZED, SERVER, TD, Skip, check, descendants, free_port, has, same, test, tool, until
+from lib import OUR_AGENT, SANITIZED, SERVER, TD, Skip, check, descendants, free_port, has, run, same, test, tool, until
 from t_plugins import Plugin
 
 CREATE_RULESET = 444
@@ -139,6 +139,18 @@ def shared_upstream(w):
     s.cli("settings", "unset", "plugins.UpstreamAuthority")
     hook.denied("read", directory + "/ca.key")
     s.stop()
+    s.start()
+    hook.denied("read", directory + "/ca.key")
+    s.stop()
+
+    # A compromised server can truncate the record, or make it unreadable. A mode would not stop root in this test.
+    record = pathlib.Path(s.data, "protected-files")
+    for size, error in (10, "is truncated"), (0, "is truncated"), (2 << 20, "read the file"):
+        os.truncate(record, size)
+        status, out, err = run(s.argv)
+        same("exit status", status, 1)
+        has("the error", out + err, str(record), error)
+    record.write_text(directory + "/ca.key\nend\n")
     s.start()
     hook.denied("read", directory + "/ca.key")
 
