@@ -250,11 +250,11 @@ def agent(w):
     text, hook = conf.read_text().replace('/agent"', '/agent/data"'), Hook(a)
     token = s.call("Agent.CreateJoinToken", {"ttl": 600})["value"]
     unix = '"unix" { plugin_data {'
-    for block, key, write, run in (("agent {", "", hook.denied, hook.denied),
-                                   (unix, "discover_workload_path = true", hook.allowed, hook.denied),
-                                   ("agent {", "confinement = false", hook.allowed, hook.allowed)):
+    for block, key, write, start in (("agent {", "", hook.denied, hook.denied),
+                                     (unix, "discover_workload_path = true", hook.allowed, hook.denied),
+                                     ("agent {", "confinement = false", hook.allowed, hook.allowed)):
         conf.write_text(text.replace(block, block + key))
         a.start(token)
         write("write", a.conf)
-        run("run", "/bin/true")
+        start("run", "/bin/true")
         same("exit status", a.stop(), 0)
