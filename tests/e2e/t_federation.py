@@ -155,6 +155,7 @@ def federation_hostile(w):
         relate(s, td, "%s/%s" % (bad.base, way))
         status, out, err = s.refresh(td, code=None)
         check(status == 1 and re.search(words, err), lambda: "%s: %r" % (way, err))
+        s.wait_log("Failed to refresh bundle", 10, mark)
         lines = [line for line in s.log(mark).splitlines() if "level=error" in line and td in line]
         check(len(lines) >= 1 and all(re.search(words, line) for line in lines), lambda: "%s: it is logged: %s" % (way, lines))
         check(len(err) < 3000, lambda: "%s: the error has %d characters" % (way, len(err)))
