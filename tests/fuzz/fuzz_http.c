@@ -83,7 +83,8 @@ static bool exchange(struct span requests, size_t longest, struct buf *responses
 	while (loop_turn(loop))
 		;
 	for (char *date = (char *)buf_text(responses); (date = strstr(date, "\r\nDate: ")) != NULL; date += 8)
-		memset(date + 8, '-', strcspn(date + 8, "\r"));
+		if (date[-1] != '\n') /* after an empty line, it is the body's echo of a method "Date:" */
+			memset(date + 8, '-', strcspn(date + 8, "\r"));
 	return is_closed;
 }
 
