@@ -1,0 +1,207 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/agent_names.h"
+
+#include "base/id.h"
+#include "cli/listing.h"
+#include "cmd/caller_roles.h"
+#include "store/codec.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { LOOKUP_COST = 200 }; /* a call for one agent takes about as long as listing so many entries */
+enum { LISTED_AGENTS = 8 }; /* so many fit into an error */
+
+struct row {
+	const char *id, **name;
+	const Pb__Agent *agent;
+};
+
+struct rows {
+	struct row *items;
+	size_t n;
+};
+
+static int by_id(const void *a, const void *b)
+{
+	return strcmp(((const struct row *)a)->id, ((const struct row *)b)->id);
+}
+
+const char *agent_name_in_selectors(const Pb__Agent *agent)
+{
+	static const char *const prefixes[] = { "agent_node_name:", "subject:cn:", "hostname:", "instance-name:" };
+
+	for (size_t k = 0; k < sizeof prefixes / sizeof *prefixes; k++)
+		for (size_t i = 0; i < agent->n_selectors; i++)
+			if (strncmp(agent->selectors[i]->value, prefixes[k], strlen(prefixes[k])) == 0)
+				return agent->selectors[i]->value + strlen(prefixes[k]);
+	return "";
+}
+
+static bool has_token(const struct row *row)
+{
+	return row->agent->id != NULL && strcmp(row->agent->attestation_type, "join_token") == 0;
+}
+
+const char *agent_name_in_alias(const Pb__Entry *entry)
+{
+	size_t len = strlen(AGENT_NAME_PREFIX);
+
+	if (entry->n_selectors != 1 || strcmp(entry->selectors[0]->type, "spiffe_id") != 0 || entry->spiffe_id == NULL)
+		return NULL;
+	return entry->spiffe_id->path + (strncmp(entry->spiffe_id->path, AGENT_NAME_PREFIX, len) == 0 ? len : 0);
+}
+
+static void note_alias(const struct rows *rows, const Pb__Entry *entry, struct arena *arena)
+{
+	const char *name = agent_name_in_alias(entry);
+	struct row *row;
+
+	if (name == NULL)
+		return;
+	row = bsearch(&(struct row){ entry->selectors[0]->value }, rows->items, rows->n, sizeof *row, by_id);
+	if (row != NULL && has_token(row) && (*row->name)[0] == '\0')
+		*row->name = arena_strdup(arena, name);
+}
+
+/* Searches the entries of `parent`, or with NULL all entries. Only one page is in memory at a time. */
+static enum code search_aliases(struct cli *cli, const struct rows *rows, Pb__SPIFFEID *parent, struct err *err)
+{
+	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
+	Pb__ListEntriesResponse *page;
+	struct list_reader list = { cli, RPC(ListEntries, &request, &page) };
+
+	mask.spiffe_id = mask.selectors = true;
+	filter.by_parent_id = parent;
+	request.filter = &filter;
+	request.output_mask = &mask;
+	while (listing_next(&list, err))
+		note_alias(rows, page->entries[list.index], cli_replies(cli));
+	return listing_end(&list);
+}
+
+/* Looks up each agent, or scans all entries, whichever is cheaper. */
+static enum code find_aliases(struct cli *cli, const struct rows *rows, struct err *err)
+{
+	Pb__CountEntriesRequest request = PB__COUNT_ENTRIES_REQUEST__INIT;
+	Pb__CountEntriesResponse *entries;
+	size_t n = 0;
+
+	for (size_t i = 0; i < rows->n; i++)
+		n += has_token(&rows->items[i]);
+	if (n == 0)
+		return CODE_OK;
+	TRY(cli_call(cli, RPC(CountEntries, &request, &entries), err));
+	if (n * LOOKUP_COST > (size_t)entries->count)
+		return search_aliases(cli, rows, NULL, err);
+	for (size_t i = 0; i < rows->n; i++)
+		if (has_token(&rows->items[i]))
+			TRY(search_aliases(cli, rows, rows->items[i].agent->id, err));
+	return CODE_OK;
+}
+
+enum code agent_names_fetch(struct cli *cli, Pb__Agent *const *agents, size_t n, const char ***names, struct err *err)
+{
+	struct arena *arena = cli_replies(cli);
+	struct rows rows = { arena_alloc(arena, n * sizeof *rows.items), n };
+
+	*names = arena_alloc(arena, n * sizeof **names);
+	for (size_t i = 0; i < n; i++) {
+		(*names)[i] = agent_name_in_selectors(agents[i]);
+		rows.items[i] = (struct row){ spiffe_id_text(agents[i]->id, arena), &(*names)[i], agents[i] };
+	}
+	qsort(rows.items, n, sizeof *rows.items, by_id);
+	return find_aliases(cli, &rows, err);
+}
+
+const char *agent_name(struct cli *cli, Pb__Agent *agent)
+{
+	struct err ignored = { 0 };
+	const char **names;
+
+	return agent_names_fetch(cli, &agent, 1, &names, &ignored) == CODE_OK ? names[0] : "";
+}
+
+/* --- from a name to the agents --- */
+
+/* Whether the entry is the alias of the agent's join token, or a node entry that selects the agent. */
+static bool is_alias_of(const Pb__Entry *entry, const Pb__Agent *agent, const char *id)
+{
+	size_t matches = 0;
+
+	if (agent_name_in_alias(entry) != NULL)
+		return strcmp(entry->selectors[0]->value, id) == 0;
+	if (entry->parent_id == NULL || strcmp(entry->parent_id->path, "/spire/server") != 0)
+		return false;
+	for (size_t i = 0; i < entry->n_selectors; i++)
+		for (size_t k = 0; k < agent->n_selectors && matches == i; k++)
+			matches += selector_compare(entry->selectors[i], agent->selectors[k]) == 0;
+	return matches == entry->n_selectors;
+}
+
+/* Lists the agents, because GetAgent for each alias would put unused tokens into the server's log. */
+enum code agents_named(struct cli *cli, const char *name, struct named_agents *out, struct err *err)
+{
+	Pb__ListEntriesRequest by_alias = PB__LIST_ENTRIES_REQUEST__INIT;
+	Pb__ListAgentsRequest all = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__ListEntriesResponse *aliases = &(Pb__ListEntriesResponse)PB__LIST_ENTRIES_RESPONSE__INIT;
+	Pb__ListAgentsResponse *page;
+	struct list_reader list = { cli, RPC(ListAgents, &all, &page) };
+	struct arena *arena = cli_replies(cli);
+	Pb__SPIFFEID alias = PB__SPIFFEID__INIT;
+	bool is_path, hidden, incomplete = false;
+	const struct roles *roles;
+	struct spiffe_id id;
+
+	TRY(cli_trust_domain(cli, &alias.trust_domain, err));
+	TRY(caller_roles_fetch(cli, &roles, err));
+	alias.path = name[0] == '/' ? name : arena_printf(arena, AGENT_NAME_PREFIX "%s", name);
+	is_path = id_from_parts(alias.trust_domain, alias.path, arena, &id, NULL) == CODE_OK; /* a CN can have spaces */
+	hidden = is_path && !roles_see(roles, PERMIT_ENTRIES_READ, id.text);
+	by_alias.filter = &(Pb__ListEntriesRequest__Filter)PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	by_alias.filter->by_spiffe_id = &alias;
+	if (is_path && !hidden)
+		TRY(listing_read(cli, RPC(ListEntries, &by_alias, &aliases), err));
+	for (size_t i = 0; i < aliases->n_entries; i++)
+		incomplete |= agent_name_in_alias(aliases->entries[i]) != NULL &&
+			      !roles_see(roles, PERMIT_AGENTS_READ, aliases->entries[i]->selectors[0]->value);
+	while (listing_next(&list, err)) {
+		const Pb__Agent *agent = page->agents[list.index];
+		const char *agent_id = spiffe_id_text(agent->id, list.scratch);
+		bool matches = name[0] != '\0' && name[0] != '/' && strcmp(agent_name_in_selectors(agent), name) == 0;
+
+		for (size_t i = 0; i < aliases->n_entries && !matches; i++)
+			matches = is_alias_of(aliases->entries[i], agent, agent_id);
+		if (matches)
+			listing_keep(&list, message_copy(agent, arena));
+		incomplete |= hidden && strcmp(agent->attestation_type, "join_token") == 0;
+	}
+	TRY(listing_end(&list));
+	*out = (struct named_agents){ (Pb__Agent **)list.kept, list.n_kept, incomplete };
+	return CODE_OK;
+}
+
+enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, struct err *err)
+{
+	struct named_agents found;
+	OWN_BUF list = { 0 };
+
+	TRY(agents_named(cli, name, &found, err));
+	if (found.incomplete)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "your role cannot read all aliases and agents with this name; pass the agent's own ID");
+	if (found.n == 0)
+		return err_set(err, CODE_NOT_FOUND, "no agent has this name; see `" NAME " agent list -output table`");
+	if (found.n == 1) {
+		*id = spiffe_id_text(found.items[0]->id, cli_replies(cli));
+		return CODE_OK;
+	}
+	for (size_t i = 0; i < found.n && i < LISTED_AGENTS; i++)
+		buf_printf(&list, "\n  %s", printable(spiffe_id_text(found.items[i]->id, cli_replies(cli))));
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "%zu agents have this name, so pass an ID; `" NAME
+		       " agent list -output table` shows their addresses:%s",
+		       found.n, buf_text(&list));
+}

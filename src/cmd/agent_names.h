@@ -1,0 +1,33 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_AGENT_NAMES_H
+#define CMD_AGENT_NAMES_H
+
+#include "cli/cli.h"
+#include "types.pb-c.h"
+
+/* An agent's name comes from its attestor's selectors, or from the oldest alias of its join token: "web1" for
+ * /host/web1, and otherwise the alias's path. Names are not unique, and "" means no name. Print them with `printable`.
+ * These functions use only SPIRE's API, and their results are in cli_replies. */
+
+#define AGENT_NAME_PREFIX "/host/"
+
+const char *agent_name_in_selectors(const Pb__Agent *agent);
+/* The name that the entry gives to the agent whose ID is the value of its only selector; NULL for other entries. */
+const char *agent_name_in_alias(const Pb__Entry *entry);
+
+/* (*names)[i] is the name of agents[i]. *names is also set on failure, and then lacks the names from aliases. */
+enum code agent_names_fetch(struct cli *cli, Pb__Agent *const *agents, size_t n, const char ***names, struct err *err);
+const char *agent_name(struct cli *cli, Pb__Agent *agent); /* ignores errors */
+
+struct named_agents {
+	Pb__Agent **items; /* also banned and expired agents */
+	size_t n;
+	bool incomplete; /* the caller's role may hide another agent with the name */
+};
+
+/* `name` is a name, or the path of an alias. */
+enum code agents_named(struct cli *cli, const char *name, struct named_agents *out, struct err *err);
+/* The ID of the only such agent. NOT_FOUND: there is none. FAILED_PRECONDITION: there are or may be several. */
+enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, struct err *err);
+
+#endif
