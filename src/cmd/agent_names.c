@@ -6,6 +6,9 @@
 #include "cmd/caller_roles.h"
 #include "store/codec.h"
 
+#include "agent.pb-c.h"
+#include "entry.pb-c.h"
+
 #include <stdlib.h>
 #include <string.h>
 
