@@ -8,12 +8,13 @@
  *   PING, because an agent of a large fleet is otherwise silent for minutes.
  *
  * A call costs one atomic store. The lock of the table is taken only for the first call of a connection, and
- * for a long poll. */
+ * for a sync or long poll. */
 #include "api/contact.h"
 
 #include "api/call/cached.h"
 #include "api/cluster/contact_table.h"
 #include "api/handlers/svc.h"
+#include "api/svc_sync.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/task.h"
@@ -26,6 +27,7 @@
 
 enum { CONFIRM_MS = 1000 };
 enum { FIELD_SEQUENCE = 5 }; /* of message Bundle */
+enum { FIELD_FACTS = 6, FIELD_REFUSALS = 7 }; /* of message AgentSyncRequest */
 
 uint64_t bundle_sequence_of(struct span bundle)
 {
@@ -93,15 +95,32 @@ static bool has_current_svid(struct call *call)
 	       (strcmp(agent.serial, call->caller->serial) == 0 || strcmp(agent.new_serial, call->caller->serial) == 0);
 }
 
+/* A new connection removes the report, because the agent may have been replaced with a program that sends none. */
+static void note_report(struct contact *contact, const struct call *call, bool is_first_call)
+{
+	struct span rest = call->request, facts = { 0 }, refusals = { 0 };
+	struct pb_wire_field field;
+
+	while (call->route->unary == news_sync && rest.len > 0 && pb_wire_next(&rest, &field)) {
+		if (field.number == FIELD_FACTS)
+			facts = field.bytes;
+		else if (field.number == FIELD_REFUSALS)
+			refusals = field.bytes;
+	}
+	if (facts.len > 0 || is_first_call)
+		contact_set_report(contact, facts, refusals);
+}
+
 void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum code rc)
 {
 	bool has_bundle = call->route->unary == bundle_get_own || call->bundle_sequence != 0;
 	bool sends_bundle = rc == CODE_OK && has_bundle && !task_cancelled();
+	bool is_first_call = conn->contact == NULL;
 	int64_t now_ms;
 
 	if (call->conn->grpc.h2 == NULL || (call->caller->as != WHO_AGENT && !sends_bundle))
 		return;
-	if (conn->contact == NULL) {
+	if (is_first_call) {
 		if (call->caller->as != WHO_AGENT && !has_current_svid(call))
 			return;
 		conn->contact = contact_connect(call->caller->id, call->caller->ip);
@@ -109,6 +128,7 @@ void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum c
 	}
 	if (call->route->unary == news_await)
 		contact_set_servers(conn->contact, call_metadata(call, METADATA_SERVERS), true);
+	note_report(conn->contact, call, is_first_call);
 	now_ms = clock_mono_ms();
 	atomic_store_explicit(&conn->contact->call_ms, now_ms, memory_order_relaxed);
 	if (sends_bundle)

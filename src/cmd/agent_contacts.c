@@ -40,10 +40,18 @@ static enum code fetch_page(struct list_reader *list, struct arena *arena, struc
 
 enum code agent_contacts_fetch(struct cli *cli, Pb__AgentContacts **out, struct err *err)
 {
-	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
+	return agent_contacts_query(cli, &(Pb__AgentContactsRequest)PB__AGENT_CONTACTS_REQUEST__INIT, out, err);
+}
+
+enum code agent_contacts_query(struct cli *cli, const Pb__AgentContactsRequest *filter, Pb__AgentContacts **out,
+			       struct err *err)
+{
+	Pb__AgentContactsRequest request = *filter;
 	Pb__AgentContacts sum = PB__AGENT_CONTACTS__INIT, *all;
 	struct list_reader list = { cli, RPC(AgentContacts, &request, &all), NULL, fetch_page, &sum };
 
+	for (size_t i = 0; i < filter->n_skip; i++)
+		add_silent(&sum, filter->skip[i], cli_replies(cli));
 	TRY(listing_collect(&list, err));
 	all->silent = sum.silent;
 	all->n_silent = sum.n_silent;

@@ -14,6 +14,8 @@
 
 /* All pages as one message, with the contacts sorted by ID. */
 enum code agent_contacts_fetch(struct cli *cli, Pb__AgentContacts **out, struct err *err);
+enum code agent_contacts_query(struct cli *cli, const Pb__AgentContactsRequest *filter, Pb__AgentContacts **out,
+			       struct err *err);
 /* Searches such a message. NULL: no contact, or `contacts` is NULL. */
 const Pb__AgentContact *agent_contacts_find(const Pb__AgentContacts *contacts, const char *id);
 

@@ -5,6 +5,7 @@
 #include "agent/serve/attestation.h"
 
 #include "agent/attest/workload.h"
+#include "agent/sync/report.h"
 #include "base/loop_task.h"
 
 #include <stdlib.h>
@@ -141,6 +142,12 @@ enum code attestation_check_complete(const struct workload_attestation *attestat
 	return err_set(err, CODE_UNAVAILABLE,
 		       "workload attestation failed: workload attestor \"%s\" failed; retry, or see the agent's log",
 		       workload_failed_attestor(attestation->socket->agent->config, attestation->failed));
+}
+
+enum code attestation_refuse(const struct workload_attestation *attestation, struct err *err)
+{
+	report_refusal(attestation->socket->agent, attestation->selectors, attestation->failed);
+	return attestation_check_complete(attestation, err);
 }
 
 /* --- for calls --- */

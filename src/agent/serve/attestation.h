@@ -31,6 +31,8 @@ enum code attestation_of_selectors(struct rpc_call *call, struct buf *selectors,
 
 /* UNAVAILABLE if the selectors are incomplete. */
 enum code attestation_check_complete(const struct workload_attestation *attestation, struct err *err);
+/* The same, for a process that is about to be denied an identity. Reports the process to the servers. */
+enum code attestation_refuse(const struct workload_attestation *attestation, struct err *err);
 
 /* If the selectors are incomplete, attests the process again in the background, with backoff, for as long as a call
  * uses them. A better result replaces the selectors, and the streams that use them are resumed. Accepts NULL. */

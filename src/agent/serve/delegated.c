@@ -18,7 +18,7 @@ static enum code check_delegate(struct rpc_call *call, struct arena *arena, stru
 	for (size_t i = 0; i < ids.n; i++)
 		if (strings_have(&call->agent->config->agent->delegates, ids.records[i]->spiffe_id))
 			return CODE_OK;
-	TRY(attestation_check_complete(call->attestation, err));
+	TRY(attestation_refuse(call->attestation, err));
 	logged = selectors_for_log(call->agent->config->agent, call->attestation->selectors, arena);
 	if (ids.n == 0) { /* SPIRE writes this message in lower case */
 		RPC_LOG(LOG_ERROR, call, "no identity issued", KV_SELECTORS("delegate_selectors", logged));
@@ -97,7 +97,7 @@ static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, str
 			       "a workload attestor has recovered from a failure; subscribe again");
 	identities_of(call->agent, call->subject->selectors, NOT_PRIVILEGED, arena, &ids);
 	if (ids.n == 0)
-		TRY(attestation_check_complete(call->subject, err));
+		TRY(attestation_refuse(call->subject, err));
 	ids.rank = rpc_rank(call);
 	TRY(identities_with_svids(call->agent, &ids, &wait, err));
 	if (wait || !rpc_has_changed(call, identities_sum(&ids)))

@@ -34,7 +34,7 @@ enum code no_identity(const struct rpc_call *call, const struct workload_attesta
 {
 	struct logged_selectors logged;
 
-	TRY(attestation_check_complete(attestation, err));
+	TRY(attestation_refuse(attestation, err));
 	logged = selectors_for_log(call->agent->config->agent, attestation->selectors, arena);
 	RPC_LOG(LOG_ERROR, call, "No identity issued", KV_BOOL("registered", false), KV_SELECTORS("selectors", logged));
 	return err_set(err, CODE_PERMISSION_DENIED, "no identity issued");

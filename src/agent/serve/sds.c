@@ -216,7 +216,7 @@ static enum code choose(const struct rpc_call *call, struct arena *arena, struct
 			buf_printf(&missing, "%s%s", missing.len > 0 ? " " : "", go_quoted(arena, name));
 	if (missing.len == 0 && (sds->names[0] != '\0' || ids.n > 0))
 		return is_chosen(out, config->sds.all_bundles) ? check_bundles_complete(call, &ids, err) : CODE_OK;
-	TRY(attestation_check_complete(call->attestation, err));
+	TRY(attestation_refuse(call->attestation, err));
 	return missing.len == 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "workload is not authorized for the requested identities [%s]", buf_text(&missing));
 }
 

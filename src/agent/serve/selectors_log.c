@@ -2,6 +2,7 @@
 #include "agent/serve/selectors_log.h"
 
 #include "agent/cache/texts.h"
+#include "agent/sync/report.h"
 #include "base/json_writer.h"
 
 enum {
@@ -25,17 +26,6 @@ static bool append_selector(struct buf *list, const char *selector)
 	return false;
 }
 
-static bool may_log(const struct strings *kinds, const char *selector)
-{
-	for (size_t i = 0; i < kinds->n; i++) {
-		size_t len = strlen(kinds->items[i]);
-
-		if (strncmp(selector, kinds->items[i], len) == 0 && (selector[len] == '\0' || selector[len] == ':'))
-			return true;
-	}
-	return kinds->items == NULL;
-}
-
 struct logged_selectors selectors_for_log(const struct config_agent *config, const char *selectors, struct arena *arena)
 {
 	struct logged_selectors out = { .omitted = KV("selectors_omitted", NULL) };
@@ -43,7 +33,7 @@ struct logged_selectors selectors_for_log(const struct config_agent *config, con
 	int64_t omitted = 0;
 
 	TEXTS_FOR (selector, selectors)
-		omitted += !may_log(&config->log_selectors, selector) || !append_selector(&list, selector);
+		omitted += !selector_may_be_shown(config, selector) || !append_selector(&list, selector);
 	out.json = json_text(arena, J_ARRAY(NULL, J_FROM(&list)));
 	if (omitted > 0)
 		out.omitted = (struct log_pair)KV_NUM("selectors_omitted", omitted);

@@ -109,6 +109,7 @@ struct agent {
 	bool is_told;    /* the server says when something is new */
 	bool is_failing; /* the last sync or signing has failed: nobody waits for the next */
 	bool is_unready; /* as last logged */
+	struct refusal *refusals; /* report.c */
 	struct fresh_key *spare_keys;
 	size_t batch;
 	uint32_t open_rounds;   /* the latest rounds of the cache that some streams have not seen yet */

@@ -11,6 +11,7 @@
  * entry is new, or if one of more than DIGEST_ABOVE entries has changed. */
 #include "agent/sync/inside.h"
 
+#include "agent/sync/report.h"
 #include "base/limits.h"
 #include "proto/pb.h"
 
@@ -200,6 +201,7 @@ static enum code exchange(struct agent *agent, struct extras *extras, struct pro
 	if (extras->signs)
 		TRY(add_due_keys(agent, arena, &request, &keys, err));
 	extras->renews = extras->signs = false; /* only the first call carries them */
+	report_add(agent, &request, arena);
 	TRY(call_delta(agent, &request, arena, &response, err));
 	if (request.renewal == NULL && leader_search_is_due(agent, response->news))
 		TRY(leader_search(agent, err)); /* first, so that stale state does not replace newer state */

@@ -5,6 +5,7 @@
 #include "agent/sync/inside.h"
 
 #include "agent/cache/kept.h"
+#include "agent/sync/report.h"
 #include "base/clock.h"
 #include "base/rand.h"
 #include "base/reason.h"
@@ -59,6 +60,7 @@ void agent_close(struct agent *agent)
 	uplink_free(agent->uplink);
 	uplink_free(agent->stranger);
 	fresh_keys_free(agent->spare_keys);
+	report_free(agent);
 	key_table_done(&agent->keys);
 	buf_done(&agent->digest);
 	buf_done(&agent->mark);
@@ -435,6 +437,7 @@ static enum code keep_in_sync(struct agent *agent, struct err *err)
 	note_renewal_in_sync(agent, &extras, rc, began_ms, err);
 	if (rc != CODE_OK && err->reason == REASON_REJECTED && agent->has_cached_bundle)
 		recheck_own_svid(agent);
+	report_prune(agent);
 	agent->syncs_ended = agent->syncs_begun;
 	condition_wake(&agent->progress);
 	count_call(agent, "manager_sync_fetch_entries_updates", rc, began_ms);
@@ -503,6 +506,7 @@ static enum code tidy(struct agent *agent, struct err *err __attribute__((unused
 	watch_clock(agent);
 	persist_watch(agent);
 	tidy_svids(agent);
+	report_prune(agent);
 	if (clock_mono_ms() >= kept_purge_due_ms(agent->cache))
 		kept_flush(agent->cache);
 	return CODE_OK;

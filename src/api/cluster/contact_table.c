@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A hash table of agents that is also sorted by the hash, so that all members list their agents in the same order.
  *
- * The lock is taken when a connection opens or closes, for a long poll, and for one page at a time. A record with a
- * connection is never freed. The other records are dropped after a week, or oldest first when the table is full. */
+ * The lock is taken when a connection opens or closes, for a sync or long poll, and for one page at a time. A record
+ * with a connection is never freed. The others are dropped after a week, or oldest first when the table is full. */
 #include "api/cluster/contact_table.h"
 
 #include "api/cluster/agent_census.h"
@@ -22,6 +22,9 @@ enum {
 	BUCKET_BITS = 14,
 	TABLE_BYTES = 64 << 20, /* 200,000 agents with IDs of 100 bytes, and as much for their servers */
 	SERVERS_BYTES = 1300,
+	FACTS_BYTES = 512,
+	REFUSALS_BYTES = 32 << 10,
+	ALL_REFUSALS_BYTES = 32 << 20,
 	KEEP_MS = 7 * 24 * 3600 * 1000,
 	PAGE_BYTES = 256 << 10,
 	ROW_BYTES = 192, /* of an encoded contact, without its ID and its servers */
@@ -35,6 +38,8 @@ struct record {
 	uint64_t key;
 	unsigned n_connections;
 	char *servers; /* NULL: unknown */
+	struct span facts, refusals;
+	int64_t report_ms;
 	char address[IP_PORT_TEXT];
 	char id[];
 };
@@ -42,7 +47,7 @@ struct record {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct record *buckets[1 << BUCKET_BITS];
 static struct link disconnected = { &disconnected, &disconnected }; /* the oldest first */
-static size_t table_bytes;
+static size_t table_bytes, refusals_bytes;
 
 /* This function is part of the peer protocol. The multiplication spreads the last bytes of the ID to the top bits. */
 uint64_t contact_key(const char *id)
@@ -75,6 +80,13 @@ static struct record **find(uint64_t key, const char *id)
 	return at;
 }
 
+static void replace_bytes(struct span *stored, struct span bytes, size_t *total)
+{
+	*total += bytes.len - stored->len;
+	free((void *)stored->data);
+	*stored = (struct span){ bytes.len > 0 ? memcpy(xmalloc(bytes.len), bytes.data, bytes.len) : NULL, bytes.len };
+}
+
 static void drop_old_records(int64_t now_ms)
 {
 	size_t max = (size_t)fault_number("contacts.table_bytes", TABLE_BYTES);
@@ -88,6 +100,7 @@ static void drop_old_records(int64_t now_ms)
 		*find(oldest->key, oldest->id) = oldest->next;
 		list_remove(&oldest->idle);
 		table_bytes -= record_size(oldest->id) + servers_size(oldest);
+		replace_bytes(&oldest->facts, (struct span){ 0 }, &table_bytes);
 		free(oldest->servers);
 		free(oldest);
 	}
@@ -144,13 +157,30 @@ void contact_set_servers(struct contact *contact, const char *servers, bool is_c
 	pthread_mutex_unlock(&lock);
 }
 
+void contact_set_report(struct contact *contact, struct span facts, struct span refusals)
+{
+	struct record *record = LIST_ITEM(contact, struct record, contact);
+
+	if (facts.len > FACTS_BYTES)
+		facts.len = 0;
+	pthread_mutex_lock(&lock);
+	if (refusals.len > REFUSALS_BYTES || refusals_bytes - record->refusals.len + refusals.len > ALL_REFUSALS_BYTES)
+		refusals.len = 0;
+	replace_bytes(&record->facts, facts, &table_bytes);
+	replace_bytes(&record->refusals, refusals, &refusals_bytes);
+	record->report_ms = clock_mono_ms();
+	pthread_mutex_unlock(&lock);
+}
+
 void contact_disconnect(struct contact *contact)
 {
 	struct record *record = LIST_ITEM(contact, struct record, contact);
 
 	pthread_mutex_lock(&lock);
-	if (--record->n_connections == 0)
+	if (--record->n_connections == 0) {
 		list_push(&disconnected, &record->idle);
+		replace_bytes(&record->refusals, (struct span){ 0 }, &refusals_bytes);
+	}
 	pthread_mutex_unlock(&lock);
 }
 
@@ -160,10 +190,21 @@ static void add_key(Pb__MemberContacts *page, const struct record *record, struc
 	page->connected_keys[page->n_connected_keys++] = record->key;
 }
 
-static void add_record(Pb__MemberContacts *page, const struct record *record, int64_t now_ms, struct arena *arena)
+static ProtobufCBinaryData copy_bytes(struct span bytes, struct arena *arena)
+{
+	return (ProtobufCBinaryData){ bytes.len, bytes.len > 0 ? arena_memdup(arena, bytes.data, bytes.len) : NULL };
+}
+
+/* Returns how many bytes of the page the record counts as. */
+static size_t add_record(const Pb__MemberContactsRequest *request, Pb__MemberContacts *page,
+			 const struct record *record, int64_t now_ms, struct arena *arena)
 {
 	Pb__MemberContact *out;
 
+	if (request->only_connected && record->n_connections > 0)
+		add_key(page, record, arena);
+	if (request->only_connected || (request->only_refusing && record->refusals.len == 0))
+		return KEY_BYTES;
 	page->contacts = arena_grow(arena, page->contacts, page->n_contacts, sizeof *page->contacts);
 	out = page->contacts[page->n_contacts++] = pb_new(&pb__member_contact__descriptor, arena);
 	out->key = record->key;
@@ -175,6 +216,11 @@ static void add_record(Pb__MemberContacts *page, const struct record *record, in
 	out->received_sequence = record->contact.received_sequence;
 	out->sent_sequence = record->contact.sent_sequence;
 	out->sent_age_ms = now_ms - record->contact.sent_ms;
+	out->facts = copy_bytes(record->facts, arena);
+	out->report_age_ms = now_ms - record->report_ms;
+	if (request->only_first_key || request->only_refusing)
+		out->refusals = copy_bytes(record->refusals, arena);
+	return ROW_BYTES + strlen(record->id) + 2 * servers_size(record) + out->facts.len + out->refusals.len;
 }
 
 Pb__MemberContacts *contact_page(const Pb__MemberContactsRequest *request, struct arena *arena)
@@ -187,17 +233,11 @@ Pb__MemberContacts *contact_page(const Pb__MemberContactsRequest *request, struc
 		for (const struct record *record = buckets[i]; record != NULL; record = record->next) {
 			if (record->key < request->from_key)
 				continue;
-			if (left <= 0 && record->key > request->from_key) {
+			if ((left <= 0 || request->only_first_key) && record->key > request->from_key) {
 				page->next_key = record->key;
 				break;
 			}
-			left -= request->only_connected
-					? KEY_BYTES
-					: ROW_BYTES + (int64_t)(strlen(record->id) + 2 * servers_size(record));
-			if (!request->only_connected)
-				add_record(page, record, now_ms, arena);
-			else if (record->n_connections > 0)
-				add_key(page, record, arena);
+			left -= (int64_t)add_record(request, page, record, now_ms, arena);
 		}
 	pthread_mutex_unlock(&lock);
 	page->cluster_began_at = agent_census_merge_start(0);

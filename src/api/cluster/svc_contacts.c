@@ -9,6 +9,7 @@
 #include "api/handlers/svc.h"
 #include "base/clock.h"
 #include "base/cond.h"
+#include "proto/pb.h"
 #include "server/server.h"
 #include "store/role.h"
 
@@ -16,8 +17,9 @@
 
 enum {
 	ASK_MS = 1500,
-	SERVERS_MAX = 64,  /* of one agent */
-	UNHEARD_MS = 2000, /* members report four times a second, so such a member is not worth a wait */
+	SERVERS_MAX = 64,   /* of one agent */
+	REPORT_GROWTH = 12, /* a decoded report may take so many times its encoded size */
+	UNHEARD_MS = 2000,  /* members report four times a second, so such a member is not worth a wait */
 };
 
 /* One page of every member. */
@@ -35,7 +37,8 @@ struct query {
 	struct replica_member *members;
 	bool *silent; /* for each member */
 	size_t n;
-	bool only_counts;
+	bool only_counts, only_refusing;
+	const char *id; /* "": all agents */
 	Pb__AgentContacts *out;
 	struct buf *keys; /* receives the keys that are counted; may be NULL */
 };
@@ -48,6 +51,8 @@ static enum code ask_all(const struct query *query, uint64_t from_key, struct ar
 	struct member_answer *answers = arena_zalloc(arena, query->n * sizeof *answers);
 
 	request.from_key = from_key;
+	request.only_first_key = query->id[0] != '\0';
+	request.only_refusing = query->only_refusing;
 	request.only_connected = query->only_counts && roles_see_all(query->call->caller->roles); /* omits the IDs */
 	for (size_t i = 0; i < query->n; i++) {
 		if (query->members[i].self) {
@@ -96,10 +101,39 @@ static void add_servers(Pb__AgentContact *out, const char *list, struct arena *a
 	}
 }
 
+/* Returns NULL for an empty or invalid message. */
+static void *parse_report(const ProtobufCMessageDescriptor *type, ProtobufCBinaryData bytes, struct arena *arena)
+{
+	size_t max = REPORT_GROWTH * bytes.len + 1024;
+	struct err ignored;
+	void *out;
+
+	return bytes.len > 0 && pb_parse_within(type, pb_span(bytes), arena, max, &out, &ignored) == CODE_OK ? out
+													     : NULL;
+}
+
+static void add_report(Pb__AgentContact *out, const Pb__MemberContact *seen, struct arena *arena)
+{
+	const Pb__Refusals *list = parse_report(&pb__refusals__descriptor, seen->refusals, arena);
+
+	out->facts = parse_report(&pb__agent_facts__descriptor, seen->facts, arena);
+	if (out->facts == NULL)
+		return;
+	if (!seen->connected)
+		out->facts->refused = 0;
+	if (list == NULL)
+		return;
+	out->refusals = list->refusals;
+	out->n_refusals = list->n_refusals;
+	for (size_t i = 0; i < list->n_refusals; i++)
+		list->refusals[i]->age_s += (uint32_t)(seen->report_age_ms / 1000);
+}
+
 /* Merges what the members know about one agent. The ID and the address of *out are borrowed. */
 static void merge_agent(const struct query *query, struct round *round, const Pb__MemberContact *agent,
 			Pb__AgentContact *out)
 {
+	const Pb__MemberContact *latest = agent;
 	uint64_t last_sent = 0;
 	int64_t last_sent_ms = INT64_MIN;
 
@@ -118,6 +152,7 @@ static void merge_agent(const struct query *query, struct round *round, const Pb
 			out->last_call_ms = answer->at_ms - seen->call_age_ms;
 			out->node = query->members[i].name;
 			out->address = seen->address;
+			latest = seen;
 		}
 		if (seen->received_sequence > out->bundle_sequence)
 			out->bundle_sequence = seen->received_sequence;
@@ -129,6 +164,8 @@ static void merge_agent(const struct query *query, struct round *round, const Pb
 	/* An agent replaces its bundle with the one that it fetched last, also with that of a lagging member. */
 	if (last_sent < out->bundle_sequence)
 		out->bundle_sequence = last_sent;
+	if (!query->only_counts)
+		add_report(out, latest, query->call->arena);
 }
 
 static const uint64_t *peek_key(const struct answer *answer)
@@ -170,6 +207,14 @@ static void add_contact(const struct query *query, const Pb__AgentContact *conta
 	out->contacts[out->n_contacts++] = copy;
 }
 
+/* Members of earlier releases ignore the filters. */
+static bool is_wanted(const struct query *query, const Pb__AgentContact *contact)
+{
+	return (query->id[0] == '\0' || strcmp(query->id, contact->id) == 0) &&
+	       (!query->only_refusing || contact->n_refusals > 0) &&
+	       roles_see(query->call->caller->roles, PERMIT_AGENTS_READ, contact->id);
+}
+
 /* Adds the page that begins at out->next_page, and advances that field. */
 static enum code add_page(const struct query *query)
 {
@@ -193,13 +238,13 @@ static enum code add_page(const struct query *query)
 		Pb__AgentContact merged = PB__AGENT_CONTACT__INIT;
 
 		merge_agent(query, &round, agent, &merged);
-		if (!roles_see(query->call->caller->roles, PERMIT_AGENTS_READ, merged.id))
+		if (!is_wanted(query, &merged))
 			continue;
 		query->out->connected += merged.connected;
 		if (!query->only_counts)
 			add_contact(query, &merged);
 	}
-	query->out->next_page = end_key;
+	query->out->next_page = query->id[0] == '\0' ? end_key : 0;
 	return CODE_OK;
 }
 
@@ -215,13 +260,18 @@ static bool is_skipped(const Pb__AgentContactsRequest *request, const struct rep
 static enum code collect(struct call *call, const Pb__AgentContactsRequest *in, Pb__AgentContacts *out,
 			 struct buf *keys)
 {
-	struct query query = { call, .only_counts = in->only_counts, .out = out, .keys = keys };
+	struct query query = { call,
+			       .only_counts = in->only_counts,
+			       .only_refusing = in->only_refusing,
+			       .id = in->id,
+			       .out = out,
+			       .keys = keys };
 
 	query.n = replica_members(call->server->replica, call->arena, &query.members);
 	query.silent = arena_alloc(call->arena, query.n * sizeof *query.silent);
 	for (size_t i = 0; i < query.n; i++)
 		query.silent[i] = is_skipped(in, &query.members[i]);
-	out->next_page = in->only_counts ? 0 : in->page;
+	out->next_page = in->id[0] != '\0' ? contact_key(in->id) : in->only_counts ? 0 : in->page;
 	do
 		TRY(add_page(&query));
 	while (in->only_counts && out->next_page != 0);

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_SYNC_REPORT_H
+#define AGENT_SYNC_REPORT_H
+
+#include "agent/sync/agent.h"
+#include "news.pb-c.h"
+
+/* What the agent tells the servers about itself in each News.Sync: its version, its WorkloadAttestors, and the
+ * workloads that it has recently refused (proto/contacts.proto). */
+
+/* Remembers a call whose selectors (texts.h) match no entry. `failed` is from workload_attest. */
+void report_refusal(struct agent *agent, const char *selectors, uint64_t failed);
+/* Forgets the refusals that are old, or that an entry now matches. */
+void report_prune(struct agent *agent);
+void report_add(const struct agent *agent, Pb__AgentSyncRequest *request, struct arena *arena);
+void report_free(struct agent *agent);
+
+/* Whether log_selectors permits the selector in log lines and reports. */
+bool selector_may_be_shown(const struct config_agent *config, const char *selector);
+
+#endif
