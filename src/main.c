@@ -44,6 +44,11 @@ static const struct command commands[] = {
 			 "that can attest again are deleted.",
 	  .examples = "# List the agents that expired more than a week ago\n"
 		      "agent purge -expiredFor 168h -dryRun" },
+	{ "agent refusals", "Shows why workloads got no identity", &cmd_agent_refusals, .ours = true,
+	  .description = "Lists the workloads that connected agents have refused in the last hour, and that still "
+			 "match no entry. Shows the selectors of each, the nearest entry and the likely cause.",
+	  .examples = "agent refusals\n"
+		      "agent refusals -name web1" },
 	{ "agent run", "Runs an agent on this machine", .of_agent = true, .ours = true,
 	  .description = "Runs an agent on this machine. The same as `trefoil-agent run`.",
 	  .examples = "agent run -config /etc/trefoil/agent.conf" },

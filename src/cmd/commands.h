@@ -7,7 +7,7 @@
 /* Every command that talks to a server, for the table in main.c. */
 
 extern const struct cli_command cmd_agent_ban, cmd_agent_count, cmd_agent_evict, cmd_agent_list, cmd_agent_purge,
-	cmd_agent_show;
+	cmd_agent_refusals, cmd_agent_show;
 extern const struct cli_command cmd_agent_token;
 extern const struct cli_command cmd_apply, cmd_diff;
 extern const struct cli_command cmd_bench;

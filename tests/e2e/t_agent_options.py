@@ -219,7 +219,7 @@ def explain_selectors(w):
     notes = {"k8s:image-signature:verified": "does not verify image signatures",
              "docker:image-signature-subject:a": "does not verify image signatures",
              "k8s:ns-label:a:b": "enable_namespace_labels", "unix:sha256:00": "discover_workload_path",
-             "k8s:kind:Deployment": "Broker API", "k8s:pod-labels:a:b": "check the spelling",
+             "k8s:kind:Deployment": "Broker API", "k8s:annotation:a:b": "check the spelling",
              "slurm:job:1": "external plugin", "windows:user_sid:S-1": "only on Linux",
              "docker:image_config_digest:sha256:00": None, "k8s:pod-init-image-count:0": None, "own:x": None,
              "systemd:id:a.service": None, "unix:supplementary_gid:1": None}

@@ -48,6 +48,7 @@ def explained(w):
     has("another trust domain", explain(s, ".uk/web")[1], "this server's trust domain is example.org")
     has("without selectors", s.cli("explain", "-spiffeID", td + "/service-a", code=None)[2], "selectors with -selector")
     steps, _ = explain(s, "/service-a", issued=True)
+    has("the simulated agent", steps.pop(0)[1], "agent /agent/node1 is not connected, and has not called")
     has("agent", steps[0][1], agent + " is attested by join_token, and its SVID is valid until ")
     has("alias", steps[1][1], "has the SPIFFE ID spiffe://example.org/agent/node1 and the parent ID " + agent)
     explain(s, "/service-a", "-agent", agent, "-selector", "k8s:sa:service-a", "-selector", "k8s:ns:x", issued=True)
@@ -58,7 +59,7 @@ def explained(w):
         "the entry is delivered to agent ", ", not to spiffe://example.org/spire/agent/join_token/x")
     # Two levels up, a bundle that is not there, an entry that has expired.
     create_entry(s, "below", td + "/service-a", "unix:uid:1")
-    same("links", [link for link, _ in explain(s, "/below", issued=True)[0]], ["ok"] * 4)
+    same("links", [link for link, _ in explain(s, "/below", issued=True)[0]], ["note"] + ["ok"] * 4)
     s.cli("bundle", "set", "-id", "spiffe://other.org", "-path", w.write("other.pem", s.cli("bundle", "show")))
     create_entry(s, "federated", td + "/service-a", "unix:uid:2", more=("-federatesWith", "spiffe://other.org"))
     has("bundle", explain(s, "/federated", issued=True)[0][0][1],

@@ -3,8 +3,8 @@
 #include "base/gotime.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
-#include "cmd/admin/explain_chain.h"
 #include "cmd/commands.h"
+#include "cmd/explain/explain_chain.h"
 #include "cmd/history_client.h"
 
 #include <stdio.h>
@@ -174,8 +174,8 @@ static void print_pretty(struct cli *cli, const struct explain_question *questio
 	if (result->issued && has_entries(result) && question->selectors.n == 0 && result->chains[0].pod == NULL &&
 	    !is_for_certificates(&result->chains[0]))
 		terminal_say("Only workloads with all of the entry's selectors get this SPIFFE ID. To check a "
-			     "workload, pass each of its\nselectors with -selector. The agent logs them in the "
-			     "`selectors` field of its `No identity issued` error.");
+			     "workload, pass each of its\nselectors with -selector. `" NAME
+			     " agent refusals` shows those of refused workloads.");
 }
 
 static const struct explain_step *first_unknown(const struct explanation *result)

@@ -8,6 +8,7 @@
 #include "cmd/changes/apply_plan.h"
 #include "cmd/changes/batch_write.h"
 #include "cmd/commands.h"
+#include "cmd/explain/entry_warnings.h"
 #include "cmd/input/entry_set.h"
 #include "store/role.h"
 
@@ -172,11 +173,30 @@ static enum code refuse_mass_deletion(const struct job *job, struct err *err)
 		       what, all);
 }
 
+static const Pb__Entry *pending_entry(const struct plan_step *step, const Pb__ObjectValue *value)
+{
+	return step->state == STEP_PENDING && value != NULL ? value->entry : NULL;
+}
+
+static void warn_of_entries(const struct job *job)
+{
+	const struct plan_step *steps = job->plan.steps;
+	OWN_WARNINGS warnings = { { job->cli } };
+
+	for (size_t i = 0; i < job->plan.n; i++)
+		lookups_plan(&warnings.lookups, pending_entry(&steps[i], steps[i].before),
+			     pending_entry(&steps[i], steps[i].after));
+	for (size_t i = 0; i < job->plan.n; i++)
+		entry_warnings_check(&warnings, pending_entry(&steps[i], steps[i].after));
+}
+
 static enum code refuse(const struct job *job, struct err *err)
 {
 	plan_print_skipped(&job->plan);
 	TRY(plan_refuse_problems(&job->plan, err));
-	return refuse_mass_deletion(job, err);
+	TRY(refuse_mass_deletion(job, err));
+	warn_of_entries(job);
+	return CODE_OK;
 }
 
 /* --- the commands --- */

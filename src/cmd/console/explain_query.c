@@ -2,10 +2,10 @@
 /* `explain` for the page: the chains as JSON, with the parts of each step apart. */
 #include "base/json_writer.h"
 #include "base/url.h"
-#include "cmd/admin/explain_chain.h"
 #include "cmd/console/join_tokens.h"
 #include "cmd/console/listing.h"
 #include "cmd/console/queries.h"
+#include "cmd/explain/explain_chain.h"
 
 enum { SELECTORS_MAX = 64, CHAINS_SHOWN = 50 };
 

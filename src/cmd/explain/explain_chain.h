@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_ADMIN_EXPLAIN_CHAIN_H
-#define CMD_ADMIN_EXPLAIN_CHAIN_H
+#ifndef CMD_EXPLAIN_CHAIN_H
+#define CMD_EXPLAIN_CHAIN_H
 
-#include "cli/cli.h"
+#include "cmd/explain/explain_lookup.h"
 
 #include "cluster.pb-c.h"
 #include "history.pb-c.h"
@@ -43,6 +43,7 @@ struct explain_step {
 	/* Of the subject, in a broken step. UNMATCHED: no agent has the selectors of a node entry. */
 	enum { ABSENCE_NONE, ABSENCE_MISSING, ABSENCE_BANNED, ABSENCE_UNMATCHED } absence;
 	const struct explain_cause *cause; /* of that absence; NULL: unknown */
+	const char *label; /* a few words, if the step shows that the entry cannot work, or probably cannot */
 };
 
 /* From an entry up through its parents to an agent, and then the other conditions. A broken step is the last. */
@@ -71,6 +72,11 @@ struct explanation {
 
 /* The result is in cli->arena. */
 enum code explain(struct cli *cli, const struct explain_question *question, struct explanation *out, struct err *err);
+
+/* Says why an entry cannot work for any workload: *problem is a step with a label, which is LINK_BROKEN, or LINK_NOTE
+ * for a doubt. NULL: the caller can see no problem. The entry need not be stored yet. */
+enum code explain_entry(struct lookups *lookups, const Pb__Entry *entry, const struct explain_step **problem,
+			struct err *err);
 
 enum explain_link explain_verdict(const struct explain_chain *chain); /* LINK_OK, LINK_BROKEN or LINK_UNKNOWN */
 const char *explain_link_name(enum explain_link link);                /* "ok", "note", "broken", "unknown" */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The chain of an entry with options continues with the state of its cluster. All other clusters share one chain. */
-#include "cmd/admin/explain_certificates.h"
+#include "cmd/explain/explain_certificates.h"
 
 #include "config/pod_certificates.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A remedy must be a command that works, so it follows the rules of cmd/changes/undo_plan.c. */
-#include "cmd/admin/explain_history.h"
+#include "cmd/explain/explain_history.h"
 
 #include "base/clock.h"
 #include "cmd/history_client.h"

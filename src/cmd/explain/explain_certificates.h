@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_ADMIN_EXPLAIN_CERTIFICATES_H
-#define CMD_ADMIN_EXPLAIN_CERTIFICATES_H
+#ifndef CMD_EXPLAIN_CERTIFICATES_H
+#define CMD_EXPLAIN_CERTIFICATES_H
 
-#include "cmd/admin/explain_chain.h"
+#include "cmd/explain/explain_chain.h"
 #include "types.pb-c.h"
 
 /* Explains Pod Certificates, which need neither an entry nor an agent. `entries` are those of result->chains, which

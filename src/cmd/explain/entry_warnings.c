@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/explain/entry_warnings.h"
+
+#include "base/clock.h"
+#include "cli/terminal.h"
+#include "cmd/explain/explain_chain.h"
+
+enum { PRINTED_MAX = 10, CHECKED_MAX = 100000, CHECK_MS = 5000 };
+
+void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entry)
+{
+	struct cli *cli = warnings->lookups.cli;
+	const struct explain_step *problem;
+	struct err ignored;
+	void **printed;
+
+	if (flags_are_spires() || entry == NULL || entry->parent_id == NULL || entry->spiffe_id == NULL)
+		return;
+	if (warnings->n_seen++ == 0)
+		warnings->deadline_ms = clock_mono_ms() + CHECK_MS;
+	if (warnings->n_seen > CHECKED_MAX || clock_mono_ms() > warnings->deadline_ms ||
+	    explain_entry(&warnings->lookups, entry, &problem, &ignored) != CODE_OK) {
+		warnings->n_unchecked++;
+		cli->lost = false; /* the calls were reads */
+		return;
+	}
+	if (problem == NULL)
+		return;
+	if (warnings->n_printed == PRINTED_MAX ||
+	    *(printed = lookup_slot(&warnings->lookups, problem->finding)) != NULL) {
+		warnings->n_more++;
+		return;
+	}
+	*printed = warnings;
+	warnings->n_printed++;
+	fflush(stdout);
+	terminal_say("Warning: %s %s be issued: %s", printable(entry->spiffe_id->path),
+		     problem->link == LINK_BROKEN ? "cannot" : "may not",
+		     printable(explain_step_text(problem, cli->arena)));
+}
+
+void entry_warnings_end(struct entry_warnings *warnings)
+{
+	if (warnings->n_more > 0)
+		terminal_say("Warning: %zu more %s such a problem; `" NAME " console` lists all", warnings->n_more,
+			     cli_plural(warnings->n_more, "entry has", "entries have"));
+	if (warnings->n_unchecked > 0)
+		terminal_say("Note: %zu %s not checked for mistakes; `" NAME " console` checks all",
+			     warnings->n_unchecked, cli_plural(warnings->n_unchecked, "entry was", "entries were"));
+	lookups_done(&warnings->lookups);
+}

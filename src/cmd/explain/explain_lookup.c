@@ -1,0 +1,383 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/explain/explain_lookup.h"
+
+#include "base/clock.h"
+#include "cli/guess.h"
+#include "cli/listing.h"
+#include "cmd/agent_contacts.h"
+#include "cmd/input/entry_set.h"
+#include "proto/pb.h"
+
+#include <search.h>
+#include <string.h>
+
+enum {
+	AGENTS_MAX = 200,
+	PAGE_SIZE = 1000,
+	SUGGESTION_PAGES = 10,  /* of entries that are searched for aliases */
+	GUESSES_MAX = 1000000,  /* comparisons for all suggestions together */
+	CONTACT_CALLS_MAX = 20, /* for single agents, before all contacts are fetched */
+};
+
+/* --- the cache --- */
+
+struct slot {
+	const char *key;
+	void *value;
+};
+
+static int by_key(const void *a, const void *b)
+{
+	return strcmp(((const struct slot *)a)->key, ((const struct slot *)b)->key);
+}
+
+void **lookup_slot(struct lookups *lookups, const char *key)
+{
+	struct slot wanted = { key }, **found = tfind(&wanted, &lookups->cache, by_key);
+
+	if (found == NULL) {
+		wanted.key = arena_strdup(lookups->cli->arena, key);
+		found = tsearch(arena_memdup(lookups->cli->arena, &wanted, sizeof wanted), &lookups->cache, by_key);
+	}
+	if (found == NULL)
+		out_of_memory(0);
+	return &(*found)->value;
+}
+
+static void leave_to_arena(void *slot __attribute__((unused)))
+{
+}
+
+void lookups_done(struct lookups *lookups)
+{
+	tdestroy(TAKE(lookups->cache), leave_to_arena);
+}
+
+struct answer {
+	enum code rc;
+	void *reply;
+	const char *error;
+};
+
+enum code lookup_call(struct lookups *lookups, struct rpc rpc, struct err *err)
+{
+	struct arena *arena = lookups->cli->arena;
+	OWN_BUF encoded = { 0 }, key = { 0 };
+	struct answer *answer;
+	void **slot;
+
+	pb_encode(rpc.request, &encoded);
+	buf_printf(&key, "%s ", rpc.method);
+	buf_hex(&key, encoded.data, encoded.len);
+	slot = lookup_slot(lookups, buf_text(&key));
+	answer = *slot;
+	if (answer == NULL) {
+		struct err why = lookups->failure;
+
+		*slot = answer = arena_zalloc(arena, sizeof *answer);
+		answer->rc = why.code ?: cli_call(lookups->cli, rpc_with(rpc, rpc.request, &answer->reply), &why);
+		if (answer->rc == CODE_UNAVAILABLE || answer->rc == CODE_DEADLINE_EXCEEDED)
+			lookups->failure = why;
+		answer->error = arena_strdup(arena, why.text);
+	}
+	if (answer->rc != CODE_OK)
+		return err_set(err, answer->rc, "%s", answer->error);
+	rpc_set_reply(rpc, answer->reply);
+	return CODE_OK;
+}
+
+enum code lookups_open(struct lookups *lookups, struct err *err)
+{
+	if (lookups->td != NULL)
+		return CODE_OK;
+	TRY(caller_roles_fetch(lookups->cli, &lookups->roles, err));
+	return cli_trust_domain(lookups->cli, &lookups->td, err);
+}
+
+/* --- objects that the caller provides --- */
+
+struct group {
+	const void **items;
+	size_t n;
+};
+
+static struct group *group_of(struct lookups *lookups, const char *index, const char *first, const char *second)
+{
+	OWN_BUF key = { 0 };
+	void **slot;
+
+	buf_printf(&key, "%s %s:%s", index, first, second);
+	slot = lookup_slot(lookups, buf_text(&key));
+	if (*slot == NULL)
+		*slot = arena_zalloc(lookups->cli->arena, sizeof(struct group));
+	return *slot;
+}
+
+static void group_add(const struct lookups *lookups, struct group *group, const void *item)
+{
+	group->items = arena_grow(lookups->cli->arena, group->items, group->n, sizeof *group->items);
+	group->items[group->n++] = item;
+}
+
+bool entry_is_for_nodes(const Pb__Entry *entry)
+{
+	return strcmp(entry->parent_id->path, "/spire/server") == 0;
+}
+
+static void note_parent(struct lookups *lookups, const Pb__Entry *entry)
+{
+	struct strings *paths = &lookups->parents;
+
+	if (!entry_is_for_nodes(entry) && !entry_is_token_alias(entry))
+		return;
+	paths->items = arena_grow(lookups->cli->arena, paths->items, paths->n, sizeof *paths->items);
+	paths->items[paths->n++] = entry->spiffe_id->path;
+}
+
+void lookups_plan(struct lookups *lookups, const Pb__Entry *before, const Pb__Entry *after)
+{
+	if (before != NULL)
+		group_add(lookups, group_of(lookups, "replaced", before->id, ""), before);
+	if (after == NULL)
+		return;
+	group_add(lookups, group_of(lookups, "added", after->spiffe_id->path, ""), after);
+	note_parent(lookups, after);
+}
+
+void lookups_set_entries(struct lookups *lookups, Pb__Entry *const *entries, size_t n)
+{
+	lookups->has_all_entries = lookups->has_parents = true;
+	for (size_t i = 0; i < n; i++)
+		lookups_plan(lookups, NULL, entries[i]);
+}
+
+void lookups_set_agents(struct lookups *lookups, Pb__Agent *const *agents, size_t n)
+{
+	lookups->has_all_agents = lookups->lacks_contacts = true;
+	for (size_t i = 0; i < n; i++) {
+		const Pb__Agent *agent = agents[i];
+
+		group_add(lookups, group_of(lookups, "agent", agent->id->path, agent->id->trust_domain), agent);
+		for (size_t k = 0; k < agent->n_selectors; k++)
+			group_add(lookups,
+				  group_of(lookups, "selector", agent->selectors[k]->type, agent->selectors[k]->value),
+				  agent);
+	}
+}
+
+/* --- entries and agents --- */
+
+bool selectors_have(Pb__Selector *const *selectors, size_t n, const Pb__Selector *wanted)
+{
+	for (size_t i = 0; i < n; i++)
+		if (strcmp(wanted->type, selectors[i]->type) == 0 && strcmp(wanted->value, selectors[i]->value) == 0)
+			return true;
+	return false;
+}
+
+/* The page stays in the cache, so its items outlive the reader. */
+static enum code fetch_cached(struct list_reader *list, struct arena *arena __attribute__((unused)), struct err *err)
+{
+	return lookup_call(list->ctx, list->rpc, err);
+}
+
+enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,
+			 struct err *err)
+{
+	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	Pb__ListEntriesResponse *all = NULL;
+	struct group *found;
+	struct list_reader list = { lookups->cli, RPC(ListEntries, &request, &all), NULL, fetch_cached, lookups };
+	Pb__SPIFFEID by = *id;
+	OWN_BUF key = { 0 };
+	void **slot;
+
+	buf_printf(&key, "entries %s%s", id->trust_domain, id->path);
+	slot = lookup_slot(lookups, buf_text(&key));
+	if (*slot != NULL) {
+		*out = *slot;
+		return CODE_OK;
+	}
+	filter.by_spiffe_id = &by;
+	request.filter = &filter;
+	if (!lookups->has_all_entries)
+		TRY(listing_collect(&list, err));
+	found = group_of(lookups, "added", id->path, "");
+	for (size_t i = 0; all != NULL && i < all->n_entries; i++)
+		if (group_of(lookups, "replaced", all->entries[i]->id, "")->n == 0)
+			group_add(lookups, found, all->entries[i]);
+	all = pb_new(&pb__list_entries_response__descriptor, lookups->cli->arena);
+	all->entries = (Pb__Entry **)found->items;
+	all->n_entries = found->n;
+	lookups->n_entries += all->n_entries;
+	*out = *slot = all;
+	return CODE_OK;
+}
+
+enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__Agent **out, struct err *err)
+{
+	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
+	Pb__SPIFFEID asked = *id;
+	enum code rc;
+
+	*out = NULL;
+	if (lookups->has_all_agents) {
+		const struct group *found = group_of(lookups, "agent", id->path, id->trust_domain);
+
+		*out = found->n > 0 ? found->items[0] : NULL;
+		return CODE_OK;
+	}
+	request.id = &asked;
+	rc = lookup_call(lookups, RPC(GetAgent, &request, out), err);
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+}
+
+/* Serves a request of lookup_matching_agents from the agents with its rarest selector. */
+static enum code fetch_matching(struct list_reader *list, struct arena *arena __attribute__((unused)),
+				struct err *err __attribute__((unused)))
+{
+	const Pb__SelectorMatch *match = ((const Pb__ListAgentsRequest *)list->rpc.request)->filter->by_selector_match;
+	Pb__ListAgentsResponse *page = pb_new(&pb__list_agents_response__descriptor, list->cli->arena);
+	struct group rarest = { 0 }, found = { 0 };
+
+	for (size_t k = 0; k < match->n_selectors; k++) {
+		const struct group *with =
+			group_of(list->ctx, "selector", match->selectors[k]->type, match->selectors[k]->value);
+
+		if (k == 0 || with->n < rarest.n)
+			rarest = *with;
+	}
+	for (size_t i = 0; i < rarest.n; i++) {
+		const Pb__Agent *agent = rarest.items[i];
+		size_t k = 0;
+
+		while (k < match->n_selectors &&
+		       selectors_have(agent->selectors, agent->n_selectors, match->selectors[k]))
+			k++;
+		if (k == match->n_selectors)
+			group_add(list->ctx, &found, agent);
+	}
+	page->agents = (Pb__Agent **)found.items;
+	page->n_agents = found.n;
+	rpc_set_reply(list->rpc, page);
+	return CODE_OK;
+}
+
+enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias, Pb__ListAgentsResponse *out,
+				 struct err *err)
+{
+	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
+	Pb__ListAgentsResponse found = PB__LIST_AGENTS_RESPONSE__INIT, *page;
+	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__SelectorMatch match = PB__SELECTOR_MATCH__INIT;
+	struct list_reader list = { lookups->cli, RPC(ListAgents, &request, &page), NULL, fetch_cached, lookups };
+	Pb__Agent **absent = NULL;
+
+	if (lookups->has_all_agents)
+		list.fetch = fetch_matching;
+	match.match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUPERSET;
+	match.selectors = alias->selectors;
+	match.n_selectors = alias->n_selectors;
+	filter.by_selector_match = &match;
+	request.filter = &filter;
+	request.page_size = AGENTS_MAX;
+	while (list.n_kept < AGENTS_MAX && listing_next(&list, err)) {
+		Pb__Agent **agent = &page->agents[list.index];
+
+		if (!(*agent)->banned && (*agent)->x509svid_expires_at > clock_wall_s())
+			listing_keep(&list, *agent);
+		else if (absent == NULL)
+			absent = agent;
+	}
+	TRY(listing_end(&list));
+	found.agents = (Pb__Agent **)list.kept;
+	found.n_agents = list.n_kept;
+	found.next_page_token = lookups->has_all_agents && list.n_kept == AGENTS_MAX ? "more" : request.page_token;
+	if (found.n_agents == 0 && absent != NULL) {
+		found.agents = absent;
+		found.n_agents = 1;
+	}
+	*out = found;
+	return CODE_OK;
+}
+
+const Pb__ListEntriesResponse *lookup_page(struct lookups *lookups, Pb__ListEntriesRequest__Filter *filter,
+					   const char *token)
+{
+	static const Pb__ListEntriesResponse empty = PB__LIST_ENTRIES_RESPONSE__INIT;
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	const Pb__ListEntriesResponse *page;
+	struct err ignored;
+
+	if (!caller_may(lookups->roles, PERMIT_ENTRIES_READ))
+		return &empty;
+	request.filter = filter;
+	request.page_size = PAGE_SIZE;
+	request.page_token = token;
+	return lookup_call(lookups, RPC(ListEntries, &request, &page), &ignored) == CODE_OK ? page : &empty;
+}
+
+const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *agent_id)
+{
+	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
+	Pb__AgentContacts *found;
+	struct group *known;
+	struct err ignored;
+
+	if (lookups->contacts != NULL || lookups->lacks_contacts)
+		return lookups->contacts;
+	known = group_of(lookups, "contacts", agent_id, "");
+	if (known->n > 0)
+		return known->items[0];
+	request.id = lookups->n_contact_calls++ < CONTACT_CALLS_MAX ? agent_id : "";
+	request.skip = lookups->silent.items;
+	request.n_skip = lookups->silent.n;
+	lookups->lacks_contacts = agent_contacts_query(lookups->cli, &request, &found, &ignored) != CODE_OK;
+	if (lookups->lacks_contacts)
+		return NULL;
+	lookups->silent = (struct strings){ found->silent, found->n_silent };
+	if (request.id[0] == '\0' || found->n_contacts > 1) /* release 0.3.0 ignores the filter */
+		lookups->contacts = found;
+	group_add(lookups, known, found);
+	return found;
+}
+
+/* --- suggestions --- */
+
+/* No filter selects the aliases of join tokens, so only the oldest entries are searched. */
+static void fetch_parents(struct lookups *lookups)
+{
+	const char *token = "";
+
+	for (int n = 0; !lookups->has_parents; n++) {
+		const Pb__ListEntriesResponse *page = lookup_page(lookups, NULL, token);
+
+		for (size_t i = 0; i < page->n_entries; i++)
+			note_parent(lookups, page->entries[i]);
+		token = page->next_page_token;
+		lookups->has_parents = token[0] == '\0' || n + 1 == SUGGESTION_PAGES;
+	}
+}
+
+/* Compares the last segments, because all names of agents begin alike. */
+const char *lookup_similar_parent(struct lookups *lookups, const char *path)
+{
+	size_t best_distance = SIZE_MAX;
+	const char *best = NULL;
+
+	fetch_parents(lookups);
+	for (size_t i = 0; i < lookups->parents.n; i++) {
+		const char *other = lookups->parents.items[i];
+		struct guess guess = { basename(path) };
+
+		if (++lookups->n_guesses > GUESSES_MAX)
+			return NULL;
+		guess_offer(&guess, basename(other));
+		if (guess.best[0] != '\0' && guess.distance < best_distance && strcmp(other, path) != 0) {
+			best_distance = guess.distance;
+			best = other;
+		}
+	}
+	return best;
+}

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_EXPLAIN_LOOKUP_H
+#define CMD_EXPLAIN_LOOKUP_H
+
+#include "cmd/caller_roles.h"
+
+#include "agent.pb-c.h"
+#include "contacts.pb-c.h"
+#include "entry.pb-c.h"
+
+/* The calls of one explanation. Thousands of entries can have one SPIFFE ID and share their parents, so each answer is
+ * cached. Answers live in cli->arena. */
+struct lookups {
+	struct cli *cli;
+	void *cache;                       /* a tsearch tree */
+	size_t n_entries;                  /* fetched so far */
+	const char *td;                    /* the server's; set by lookups_open */
+	const struct roles *roles;         /* the caller's; NULL: an administrator */
+	const Pb__AgentContacts *contacts; /* of all agents, from agent_contacts_fetch; NULL: not fetched */
+	struct strings silent;             /* members that have not sent their contacts, and are not asked again */
+	bool lacks_contacts;
+	struct err failure; /* of a call that no server has answered; later calls then fail at once */
+
+	/* Private. */
+	bool has_all_entries, has_all_agents, has_parents;
+	struct strings parents; /* the paths of aliases */
+	size_t n_contact_calls, n_guesses;
+};
+
+enum code lookups_open(struct lookups *lookups, struct err *err); /* may be repeated */
+void lookups_done(struct lookups *lookups);
+#define OWN_LOOKUPS __attribute__((cleanup(lookups_done))) struct lookups
+
+/* These three come before the first lookup, and borrow the messages. */
+
+/* Lookups then see the state after this write. Either entry may be NULL. */
+void lookups_plan(struct lookups *lookups, const Pb__Entry *before, const Pb__Entry *after);
+/* For a caller that has listed everything: lookups then make no calls, and use only `contacts`. An entry needs its
+ * IDs and selectors. It may be left out if it is no alias and no other entry's parent. */
+void lookups_set_entries(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
+void lookups_set_agents(struct lookups *lookups, Pb__Agent *const *agents, size_t n);
+
+/* The cache's slot for a key. It holds NULL at first. */
+void **lookup_slot(struct lookups *lookups, const char *key);
+
+/* cli_call, once for each request. A failure is cached too. */
+enum code lookup_call(struct lookups *lookups, struct rpc rpc, struct err *err);
+
+/* All entries with the SPIFFE ID. */
+enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,
+			 struct err *err);
+
+/* *out is NULL if the agent is not attested. */
+enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__Agent **out, struct err *err);
+
+/* Some of the agents that have the selectors of a node entry; with a next_page_token, there may be more. A banned or
+ * expired agent is returned only if no other agent matches, and then only one. */
+enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias, Pb__ListAgentsResponse *out,
+				 struct err *err);
+
+/* One page of entries. It is empty after a failure. */
+const Pb__ListEntriesResponse *lookup_page(struct lookups *lookups, Pb__ListEntriesRequest__Filter *filter,
+					   const char *token);
+
+/* Contacts among which this agent's is, if it has one. NULL: the server does not tell. */
+const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *agent_id);
+
+/* The path of the agent's alias or node entry that is nearest to a mistyped one, or NULL. */
+const char *lookup_similar_parent(struct lookups *lookups, const char *path);
+
+bool entry_is_for_nodes(const Pb__Entry *entry); /* its parent is the server */
+bool selectors_have(Pb__Selector *const *selectors, size_t n, const Pb__Selector *wanted);
+
+#endif

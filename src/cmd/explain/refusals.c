@@ -1,0 +1,424 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Three kinds of entries compete for "nearest": the agent's own with similar selectors, other agents' with matching
+ * selectors, and deleted ones. Any process can cause a refusal, so no remedy is a ready command that would give the
+ * process an identity which it never had. */
+#include "cmd/explain/refusals.h"
+
+#include "backup/summary.h"
+#include "cli/guess.h"
+#include "cmd/agent_contacts.h"
+#include "cmd/agent_names.h"
+#include "cmd/explain/explain_chain.h"
+#include "cmd/explain/explain_selectors.h"
+#include "cmd/history_client.h"
+#include "cmd/input/convert.h"
+#include "cmd/input/entry_set.h"
+#include "store/codec.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+enum { PARENTS_MAX = 16, OTHERS_MAX = 20, EXPLAINED_MAX = 20, RECORDS_SEARCHED = 5000 };
+enum score {
+	SCORE_SAME_KIND = 20,
+	SCORE_NO_ATTESTOR = 45,
+	SCORE_OTHER_AGENT = 65,
+	SCORE_TYPO = 75,
+	SCORE_NO_PARENT = 96,
+	SCORE_DELETED = 98,
+	SCORE_EQUAL = 100,
+};
+
+struct search {
+	struct lookups *lookups;
+	struct arena *arena;
+	struct refused_workload *workload;
+	Pb__SelectorMatch selectors;        /* of the workload */
+	Pb__SPIFFEID *parents[PARENTS_MAX]; /* the agent's ID and its aliases */
+	size_t n_parents;
+	int best; /* the score of workload->nearest */
+};
+
+/* --- the workload and its agent --- */
+
+static const Pb__ListEntriesResponse *find_entries(const struct search *s, Pb__SPIFFEID *parent,
+						   Pb__SelectorMatch *within)
+{
+	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+
+	filter.by_parent_id = parent;
+	filter.by_selectors = within;
+	return lookup_page(s->lookups, &filter, "");
+}
+
+static void add_aliases(struct search *s, const Pb__ListEntriesResponse *page)
+{
+	for (size_t i = 0; i < page->n_entries && s->n_parents < PARENTS_MAX; i++) {
+		const Pb__Entry *entry = page->entries[i];
+
+		if (entry_is_token_alias(entry) && s->workload->agent_name[0] == '\0')
+			s->workload->agent_name = agent_name_in_alias(entry);
+		if (entry_is_token_alias(entry) || entry_is_for_nodes(entry))
+			s->parents[s->n_parents++] = entry->spiffe_id;
+	}
+}
+
+static struct search begin_search(struct lookups *lookups, struct refused_workload *workload)
+{
+	struct search s = { lookups, lookups->cli->arena, workload, PB__SELECTOR_MATCH__INIT };
+	const Pb__Refusal *report = workload->report;
+	Pb__SelectorMatch *own = &s.selectors, of_agent;
+	const Pb__Agent *agent;
+	Pb__SPIFFEID server;
+	struct err ignored;
+
+	own->match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET;
+	own->selectors = arena_alloc(s.arena, report->n_selectors * sizeof *own->selectors);
+	for (size_t i = 0; i < report->n_selectors; i++)
+		if (convert_selector(report->selectors[i], s.arena, &own->selectors[own->n_selectors], &ignored) ==
+		    CODE_OK)
+			own->n_selectors++;
+	if (convert_id(workload->agent_id, s.arena, &s.parents[0], &ignored) != CODE_OK ||
+	    lookup_agent(lookups, s.parents[0], &agent, &ignored) != CODE_OK || agent == NULL)
+		return s;
+	s.n_parents = 1;
+	workload->agent_name = agent_name_in_selectors(agent);
+	add_aliases(&s, find_entries(&s, agent->id, NULL));
+	server = *agent->id;
+	server.path = "/spire/server";
+	of_agent = *own;
+	of_agent.selectors = agent->selectors;
+	of_agent.n_selectors = agent->n_selectors;
+	if (agent->n_selectors > 0)
+		add_aliases(&s, find_entries(&s, &server, &of_agent));
+	return s;
+}
+
+static bool is_at_agent(const struct search *s, const Pb__Entry *entry)
+{
+	for (size_t i = 0; i < s->n_parents; i++)
+		if (strcmp(s->parents[i]->path, entry->parent_id->path) == 0)
+			return true;
+	return false;
+}
+
+static const char *agent_text(const struct search *s)
+{
+	return s->workload->agent_name[0] != '\0' ? s->workload->agent_name : s->workload->agent_id;
+}
+
+/* --- comparing selectors --- */
+
+static int compare_selectors(const Pb__Selector *wanted, const Pb__Selector *have)
+{
+	size_t len = selector_kind_len(wanted);
+	const char *value = strrchr(wanted->value, ':') ?: "", *other = strrchr(have->value, ':') ?: "";
+	struct guess guess = { value };
+
+	if (strcmp(wanted->type, have->type) != 0 || strncmp(wanted->value, have->value, len + 1) != 0)
+		return value[0] != '\0' && strcmp(value, other) == 0 ? SCORE_TYPO - 1 : 0;
+	if (strcmp(wanted->value, have->value) == 0)
+		return SCORE_EQUAL;
+	if (value[0] != '\0' && !isdigit((unsigned char)value[1])) /* neighboring user IDs are no typos */
+		guess_offer(&guess, other);
+	return guess.best[0] != '\0' ? SCORE_TYPO : SCORE_SAME_KIND;
+}
+
+/* The mean score of the entry's selectors. `differences` may be NULL. */
+static int similarity(const struct search *s, const Pb__Entry *entry, struct buf *differences)
+{
+	const struct strings attestors = { s->workload->facts->attestors, s->workload->facts->n_attestors };
+	size_t sum = 0;
+
+	for (size_t i = 0; i < entry->n_selectors; i++) {
+		const Pb__Selector *wanted = entry->selectors[i], *nearest = NULL;
+		int best = strings_have(&attestors, wanted->type) ? 0 : SCORE_NO_ATTESTOR;
+
+		for (size_t k = 0; k < s->selectors.n_selectors; k++) {
+			int score = compare_selectors(wanted, s->selectors.selectors[k]);
+
+			if (score > best) {
+				best = score;
+				nearest = s->selectors.selectors[k];
+			}
+		}
+		sum += (size_t)best;
+		if (differences == NULL || best == SCORE_EQUAL)
+			continue;
+		buf_puts(differences, differences->len > 0 ? ", and " : "");
+		if (nearest != NULL)
+			buf_printf(differences, "has %s:%s instead of ", nearest->type, nearest->value);
+		buf_printf(differences, "%s%s:%s", nearest != NULL ? "" : "lacks ", wanted->type, wanted->value);
+	}
+	return entry->n_selectors > 0 ? (int)(sum / entry->n_selectors) : 0;
+}
+
+/* --- candidates --- */
+
+/* Of equal candidates the newest one counts, which comes last. */
+static void offer(struct search *s, const Pb__Entry *entry, int score, uint64_t deleted_by)
+{
+	if (score == 0 || score < s->best || entry_is_token_alias(entry) || entry_is_for_nodes(entry) ||
+	    entry->store_svid)
+		return;
+	s->best = score;
+	s->workload->nearest = entry;
+	s->workload->deleted_by = deleted_by;
+}
+
+static const struct explain_step *problem_of(const struct search *s, const Pb__Entry *entry)
+{
+	const struct explain_step *problem;
+	struct err ignored;
+
+	return explain_entry(s->lookups, entry, &problem, &ignored) == CODE_OK ? problem : NULL;
+}
+
+static bool has_no_agent(const struct explain_step *problem)
+{
+	return problem != NULL && (problem->absence == ABSENCE_MISSING || problem->absence == ABSENCE_UNMATCHED);
+}
+
+static void offer_stored(struct search *s)
+{
+	const Pb__ListEntriesResponse *page;
+
+	for (size_t k = 0; k < s->n_parents; k++) {
+		page = find_entries(s, s->parents[k], NULL);
+		for (size_t i = 0; i < page->n_entries; i++)
+			offer(s, page->entries[i], similarity(s, page->entries[i], NULL), 0);
+	}
+	if (s->selectors.n_selectors == 0)
+		return;
+	page = find_entries(s, NULL, &s->selectors);
+	for (size_t i = page->n_entries > OTHERS_MAX ? page->n_entries - OTHERS_MAX : 0; i < page->n_entries; i++)
+		offer(s, page->entries[i],
+		      has_no_agent(problem_of(s, page->entries[i])) ? SCORE_NO_PARENT : SCORE_OTHER_AGENT, 0);
+}
+
+/* NULL: the server has no history, or denies it. */
+static const Pb__HistoryRecords *fetch_deletions(struct cli *cli)
+{
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	const Pb__HistoryStatus *status;
+	Pb__HistoryRecords *records;
+	struct err ignored;
+
+	if (history_fetch_status(cli, &status, &ignored) != CODE_OK)
+		return NULL;
+	filter.only_deletions = true;
+	request.filter = &filter;
+	request.after = status->last_record > RECORDS_SEARCHED ? status->last_record - RECORDS_SEARCHED : 0;
+	return history_fetch_records(cli, &request, &records, &ignored) == CODE_OK ? records : NULL;
+}
+
+static void offer_deleted(struct search *s, const Pb__HistoryRecords *deletions)
+{
+	Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
+	struct err ignored;
+
+	for (size_t i = deletions != NULL ? deletions->n_records : 0; i-- > 0 && s->best < SCORE_DELETED;) {
+		const Pb__HistoryRecord *record = deletions->records[i];
+		const Pb__Entry *entry = record->before != NULL ? record->before->entry : NULL;
+
+		request.id = record->name;
+		if (entry != NULL && is_at_agent(s, entry) && similarity(s, entry, NULL) == SCORE_EQUAL &&
+		    lookup_call(s->lookups, RPC(GetEntry, &request, NULL), &ignored) == CODE_NOT_FOUND)
+			offer(s, entry, SCORE_DELETED, record->change);
+	}
+}
+
+/* --- the conclusion --- */
+
+static void conclude(const struct search *s, const char *label, const char *finding, const char *remedy)
+{
+	s->workload->label = label;
+	s->workload->finding = finding;
+	s->workload->remedy = remedy;
+}
+
+static const char *edit_remedy(const struct search *s, const char *flag)
+{
+	const char *id = s->workload->nearest->id, *set = set_of_id(id, s->arena);
+
+	if (entry_is_generated(s->workload->nearest))
+		return "The entry was made for a pod; check the annotation of the refused pod";
+	if (set != NULL)
+		return arena_printf(s->arena,
+				    "If the entry is meant for this workload, correct the files of the set '%s'", set);
+	return arena_printf(s->arena,
+			    "If the entry is meant for this workload, run `" NAME " entry edit -entryID %s %s`", id,
+			    flag);
+}
+
+static void describe_stored(const struct search *s, const Pb__Entry *entry)
+{
+	const struct explain_step *problem = problem_of(s, entry);
+	OWN_BUF differences = { 0 };
+
+	similarity(s, entry, &differences);
+	if (has_no_agent(problem) || (problem != NULL && is_at_agent(s, entry)))
+		conclude(s, problem->label, problem->finding, problem->remedy);
+	else if (!is_at_agent(s, entry))
+		conclude(s, "other parent",
+			 arena_printf(s->arena, "the selectors match, but the entry's parent ID is %s, not agent %s",
+				      entry->parent_id->path, agent_text(s)),
+			 edit_remedy(s, "-parentID ID"));
+	else if (differences.len > 0)
+		conclude(s, "other selectors", arena_printf(s->arena, "the workload %s", buf_text(&differences)),
+			 edit_remedy(s, "-selector TYPE:VALUE"));
+	else
+		conclude(s, "matches now", "the entry matches, but the agent had not received it", NULL);
+}
+
+static void describe(const struct search *s)
+{
+	const struct refused_workload *w = s->workload;
+
+	if (w->report->failed_attestor[0] != '\0')
+		conclude(s, "attestor failed",
+			 arena_printf(s->arena,
+				      "WorkloadAttestor \"%s\" failed or was not ready, so its selectors are missing",
+				      w->report->failed_attestor),
+			 "If this continues, run `" NAME "-agent status` on the agent's machine");
+	else if (w->nearest == NULL)
+		conclude(s, "no entry",
+			 s->lookups->roles == NULL ? "no entry is similar" : "no entry that you may read is similar",
+			 "If the workload needs an identity, run `" NAME " entry create` with some of its selectors");
+	else if (w->deleted_by != 0)
+		conclude(s, "entry deleted",
+			 arena_printf(s->arena, "the entry matched, but change %" PRIu64 " deleted it", w->deleted_by),
+			 arena_printf(s->arena,
+				      "If that was a mistake, run `" NAME " history undo %" PRIu64 " -entryID %s`",
+				      w->deleted_by, w->nearest->id));
+	else
+		describe_stored(s, w->nearest);
+}
+
+/* --- the list --- */
+
+static int by_age(const void *a, const void *b)
+{
+	uint32_t left = ((const struct refused_workload *)a)->report->age_s,
+		 right = ((const struct refused_workload *)b)->report->age_s;
+
+	return (left > right) - (left < right);
+}
+
+static enum code list_refusals(struct lookups *lookups, const char *agent_id, size_t limit, struct refusals *out,
+			       struct err *err)
+{
+	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
+	Pb__AgentContacts *contacts;
+
+	*out = (struct refusals){ 0 };
+	request.id = agent_id ?: "";
+	request.only_refusing = true;
+	request.skip = lookups->silent.items;
+	request.n_skip = lookups->silent.n;
+	TRY(agent_contacts_query(lookups->cli, &request, &contacts, err));
+	lookups->silent = (struct strings){ contacts->silent, contacts->n_silent };
+	for (size_t i = 0; i < contacts->n_contacts; i++) {
+		const Pb__AgentContact *contact = contacts->contacts[i];
+
+		for (size_t k = 0; contact->facts != NULL && k < contact->n_refusals; k++) {
+			out->items = arena_grow(lookups->cli->arena, out->items, out->total, sizeof *out->items);
+			out->items[out->total++] =
+				(struct refused_workload){ contact->id, "", contact->facts, contact->refusals[k] };
+		}
+	}
+	if (out->total > 0)
+		qsort(out->items, out->total, sizeof *out->items, by_age);
+	out->n = out->total < limit ? out->total : limit;
+	out->contacts = contacts;
+	return CODE_OK;
+}
+
+enum code refusals_fetch(struct cli *cli, const char *agent_id, size_t limit, struct refusals *out, struct err *err)
+{
+	const Pb__HistoryRecords *deletions;
+	OWN_LOOKUPS lookups = { cli };
+
+	TRY(list_refusals(&lookups, agent_id, limit, out, err));
+	if (out->n == 0)
+		return CODE_OK;
+	TRY(lookups_open(&lookups, err));
+	deletions = caller_may(lookups.roles, PERMIT_ENTRIES_READ) ? fetch_deletions(cli) : NULL;
+	for (size_t i = 0; i < out->n; i++) {
+		struct search s = begin_search(&lookups, &out->items[i]);
+
+		offer_stored(&s);
+		offer_deleted(&s, deletions);
+		describe(&s);
+	}
+	if (lookups.failure.code != CODE_OK) /* "no entry is similar" would be wrong */
+		*err = lookups.failure;
+	return lookups.failure.code;
+}
+
+/* An array that ends with a search without a workload. */
+static struct search *begin_recent_searches(struct lookups *lookups)
+{
+	struct search *searches = arena_zalloc(lookups->cli->arena, (EXPLAINED_MAX + 1) * sizeof *searches);
+	struct refusals recent;
+	struct err ignored;
+
+	if (!lookups->lacks_contacts && caller_may(lookups->roles, PERMIT_AGENTS_READ) &&
+	    list_refusals(lookups, NULL, EXPLAINED_MAX, &recent, &ignored) == CODE_OK)
+		for (size_t i = 0; i < recent.n; i++)
+			searches[i] = begin_search(lookups, &recent.items[i]);
+	return searches;
+}
+
+const char *refusals_near_entry(struct lookups *lookups, const Pb__Entry *entry)
+{
+	void **searches = lookup_slot(lookups, "refusals");
+	const struct search *nearest = NULL;
+	OWN_BUF differences = { 0 };
+	int best = 0;
+
+	if (entry_is_generated(entry))
+		return NULL;
+	if (*searches == NULL)
+		*searches = begin_recent_searches(lookups);
+	for (const struct search *s = *searches; s->workload != NULL; s++) {
+		int score = is_at_agent(s, entry) ? similarity(s, entry, NULL) : 0;
+
+		if (score > best && score < SCORE_EQUAL) {
+			best = score;
+			nearest = s;
+		}
+	}
+	if (nearest == NULL)
+		return NULL;
+	similarity(nearest, entry, &differences);
+	return arena_printf(nearest->arena, "%s ago, agent %s refused a workload that %s",
+			    backup_duration_text(nearest->workload->report->age_s, nearest->arena), agent_text(nearest),
+			    buf_text(&differences));
+}
+
+void refusals_put_json(struct buf *out, const struct refusals *refusals, struct arena *arena)
+{
+	const Pb__AgentContacts *contacts = refusals->contacts;
+
+	json_write(out, J_NUM("total", refusals->total), J_STRINGS("silent", contacts->silent, contacts->n_silent),
+		   J_BEGIN_ARRAY("refusals"));
+	for (size_t i = 0; i < refusals->n; i++) {
+		const struct refused_workload *w = &refusals->items[i];
+
+		json_write(out, J_BEGIN_OBJECT(NULL), J_STR("agent_id", w->agent_id),
+			   J_STR("agent_name", w->agent_name),
+			   J_STRINGS("selectors", w->report->selectors, w->report->n_selectors),
+			   J_NUM("selectors_omitted", w->report->selectors_omitted), J_NUM("count", w->report->count),
+			   J_NUM("last_at", contacts->now_ms / 1000 - w->report->age_s), J_STR("label", w->label),
+			   J_STR("finding", w->finding), J_OPT("remedy", w->remedy));
+		if (w->nearest != NULL)
+			json_write(out, J_OBJECT("nearest", J_STR("entry_id", w->nearest->id),
+						 J_STR("spiffe_id", spiffe_id_text(w->nearest->spiffe_id, arena)),
+						 J_IF(w->deleted_by != 0, J_NUM("deleted_by_change", w->deleted_by))));
+		json_write(out, J_END_OBJECT);
+	}
+	json_write(out, J_END_ARRAY);
+}
