@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "backup/summary.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { MINUTE_S = 60, HOUR_S = 60 * MINUTE_S, DAY_S = 24 * HOUR_S, CLOCK_SKEW_MAX_S = 5 * MINUTE_S };
+enum { CLOCK_SKEW_MAX_S = 5 * 60 };
 
 bool backup_counts(const Pb__BackupOverview *overview, const Pb__BackupState *block)
 {
@@ -63,22 +62,4 @@ size_t backup_groups(const Pb__BackupOverview *overview, struct arena *arena, st
 	qsort(groups, n, sizeof *groups, compare_groups);
 	*out = groups;
 	return n;
-}
-
-static const char *two_units(struct arena *arena, int64_t large, char large_unit, int64_t small, char small_unit)
-{
-	if (small == 0)
-		return arena_printf(arena, "%" PRId64 "%c", large, large_unit);
-	return arena_printf(arena, "%" PRId64 "%c%" PRId64 "%c", large, large_unit, small, small_unit);
-}
-
-const char *backup_duration_text(int64_t seconds, struct arena *arena)
-{
-	if (seconds >= DAY_S)
-		return two_units(arena, seconds / DAY_S, 'd', seconds % DAY_S / HOUR_S, 'h');
-	if (seconds >= HOUR_S)
-		return two_units(arena, seconds / HOUR_S, 'h', seconds % HOUR_S / MINUTE_S, 'm');
-	if (seconds >= MINUTE_S)
-		return two_units(arena, seconds / MINUTE_S, 'm', seconds % MINUTE_S, 's');
-	return arena_printf(arena, "%" PRId64 "s", seconds);
 }

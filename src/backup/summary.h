@@ -31,7 +31,4 @@ bool backup_counts(const Pb__BackupOverview *overview, const Pb__BackupState *bl
 
 int64_t backup_age_s(const Pb__BackupOverview *overview, const Pb__BackupState *block); /* never negative */
 
-/* Rounds down to at most two units: "45s", "12m30s", "3h5m", "2d4h". */
-const char *backup_duration_text(int64_t seconds, struct arena *arena);
-
 #endif

@@ -3,6 +3,7 @@
  * ends the flags; a bool takes a value only behind '='. */
 #include "cli/flags.h"
 
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "cli/guess.h"
 
@@ -231,6 +232,7 @@ const char *flag_type_word(enum flag_type type)
 
 bool flag_put_default_value(struct buf *out, const struct flag *flag)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	char text[GO_DURATION_MAX];
 
 	if (flag->type == FLAG_TYPE_STRING && flag->text[0] != '\0')
@@ -238,7 +240,7 @@ bool flag_put_default_value(struct buf *out, const struct flag *flag)
 	else if (flag->type == FLAG_TYPE_INT && flag->number != 0)
 		buf_printf(out, "%lld", (long long)flag->number);
 	else if (flag->type == FLAG_TYPE_DURATION && flag->number != 0)
-		buf_puts(out, go_format_duration(flag->number, text));
+		buf_puts(out, as_spire ? go_format_duration(flag->number, text) : duration_exact(flag->number, arena));
 	else if (flag->type == FLAG_TYPE_BOOL && flag->number != 0)
 		buf_puts(out, "true");
 	else

@@ -2,8 +2,8 @@
 #include "cli/reach.h"
 
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/foreign_text.h"
-#include "base/gotext.h"
 #include "base/rand.h"
 #include "base/token_text.h"
 #include "cli/cli.h"
@@ -417,15 +417,13 @@ static void learn_addresses(struct reach *reach, const Pb__LoginFacts *facts, st
 
 static void warn_of_expiry(struct reach *reach, const Pb__LoginFacts *facts)
 {
-	char left[GO_DURATION_MAX];
-
 	if (reach->warned || facts->seconds_left > EXPIRY_WARNING_S || terminal_width(stderr) == 0 ||
 	    facts->seconds_left > facts->lifetime_s / 10)
 		return;
 	reach->warned = true;
 	terminal_say("Warning: the login of context '%s' expires in %s; get a new token with `" NAME
 		     " login token` on a server",
-		     reach->context.name, go_format_duration(facts->seconds_left * GO_SECOND, left));
+		     reach->context.name, duration_rounded(facts->seconds_left, reach->arena));
 }
 
 static enum code open_client(struct reach *reach, int64_t wait_ms, struct client **out, struct err *err)

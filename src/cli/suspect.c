@@ -2,6 +2,7 @@
 #include "cli/suspect.h"
 
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/text_hint.h"
@@ -87,16 +88,13 @@ const char *suspect_number(const char *key, int64_t value, struct arena *arena)
 
 static const char *check_duration(const char *name, int64_t ns, struct arena *arena)
 {
-	char text[GO_DURATION_MAX];
-
 	if (meaning_of(name) != LIFETIME || ns == 0 || ns >= GO_SECOND)
 		return NULL;
 	if (ns < 0)
-		return flags_are_spires()
-			       ? NULL
-			       : arena_printf(arena, "%s %s is negative", name, go_format_duration(ns, text));
+		return flags_are_spires() ? NULL
+					  : arena_printf(arena, "%s %s is negative", name, duration_exact(ns, arena));
 	return arena_printf(arena, "%s %s is less than a second (\"ms\" means milliseconds, and \"m\" minutes)", name,
-			    go_format_duration(ns, text));
+			    duration_exact(ns, arena));
 }
 
 /* ---- texts and lists ---- */

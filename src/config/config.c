@@ -3,6 +3,7 @@
  * mistakes the same one is told), then ours. */
 #include "config/config.h"
 
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/id.h"
 #include "base/reason.h"
@@ -320,21 +321,6 @@ static enum code check_ttls(struct check *c, struct err *err)
 	return read_ttl(c, "default CA ttl", server->ca_ttl, "24h", &out->ca_ttl_s, err);
 }
 
-/* A duration without what is zero at its end: "4h", "1h30m". */
-static const char *short_duration(struct arena *arena, int64_t seconds)
-{
-	char text[GO_DURATION_MAX];
-	size_t len;
-
-	go_format_duration(seconds * GO_SECOND, text);
-	len = strlen(text);
-	if (len > 3 && strcmp(text + len - 3, "m0s") == 0)
-		text[len -= 2] = '\0';
-	if (len > 3 && strcmp(text + len - 3, "h0m") == 0)
-		text[len -= 2] = '\0';
-	return arena_strdup(arena, text);
-}
-
 /* An SVID can live as long as its CA only if the CA is renewed early enough: after five sixths, at most seven days
  * before. */
 static void note_long_ttl(struct check *c, const char *name, int64_t ttl)
@@ -349,17 +335,19 @@ static void note_long_ttl(struct check *c, const char *name, int64_t ttl)
 		text = arena_printf(
 			c->arena,
 			"%s is too high for the configured ca_ttl value. SVIDs with shorter lifetimes may be issued. Please set %s to %s or less, or the ca_ttl to %s or more, to guarantee the full %s lifetime when CA rotations are scheduled.",
-			name, name, short_duration(c->arena, most), short_duration(c->arena, ttl * parts), name);
+			name, name, duration_exact(most * GO_SECOND, c->arena),
+			duration_exact(ttl * parts * GO_SECOND, c->arena), name);
 	else if (ca_ttl < cap * parts)
 		text = arena_printf(
 			c->arena,
 			"%s is too high and the ca_ttl is too low. SVIDs with shorter lifetimes may be issued. Please set %s to %s or less, and the ca_ttl to %s or more, to guarantee the full %s lifetime when CA rotations are scheduled.",
-			name, name, short_duration(c->arena, cap), short_duration(c->arena, cap * parts), name);
+			name, name, duration_exact(cap * GO_SECOND, c->arena),
+			duration_exact(cap * parts * GO_SECOND, c->arena), name);
 	else
 		text = arena_printf(
 			c->arena,
 			"%s is too high. SVIDs with shorter lifetimes may be issued. Please set %s to %s or less to guarantee the full %s lifetime when CA rotations are scheduled.",
-			name, name, short_duration(c->arena, most), name);
+			name, name, duration_exact(most * GO_SECOND, c->arena), name);
 	NOTE(c, LOG_WARN, text);
 }
 

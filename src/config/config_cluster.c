@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* cluster {}: names, addresses and durations (peers.md "Configuration"). A text of error names the key, the value
  * and what is allowed. */
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/id.h"
 #include "config/config_raw.h"
@@ -238,14 +239,13 @@ static enum code check_staleness(struct check *c, struct err *err)
 {
 	const int64_t ttl_s = c->out->ca_ttl_s, day_s = 24 * 3600;
 	int64_t most_s = least(ttl_s / 2, 30 * day_s) - least(ttl_s / 6, 7 * day_s);
-	char text[GO_DURATION_MAX];
 
 	TRY(check_seconds(c, "max_staleness", c->raw->cluster.max_staleness, &c->out->cluster.max_staleness_s, err));
 	if (c->out->cluster.max_staleness_s <= most_s)
 		return CODE_OK;
 	c->out->cluster.max_staleness_s = most_s;
 	NOTE(c, LOG_WARN, "max_staleness is too long for the configured ca_ttl; using a shorter value",
-	     KV("max_staleness", arena_strdup(c->arena, go_format_duration(most_s * GO_SECOND, text))));
+	     KV("max_staleness", duration_exact(most_s * GO_SECOND, c->arena)));
 	return CODE_OK;
 }
 

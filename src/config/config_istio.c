@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* istio {}: who may ask for certificates as Istio's proxies do. */
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/id.h"
 #include "config/config_raw.h"
@@ -102,7 +103,6 @@ static enum code check_clusters(struct check *c, const struct blocks *blocks, st
 static void spread_as_slowly_as_proxies_learn(struct check *c)
 {
 	struct config_cluster *cluster = &c->out->cluster;
-	char text[GO_DURATION_MAX];
 
 	if (!cluster->enabled || cluster->authority_spread_s >= c->out->default_x509_svid_ttl_s)
 		return;
@@ -110,8 +110,7 @@ static void spread_as_slowly_as_proxies_learn(struct check *c)
 	NOTE(c, LOG_INFO,
 	     "Raised authority_spread to default_x509_svid_ttl, because Istio proxies receive new CAs only when they "
 	     "renew their certificates",
-	     KV("authority_spread",
-		arena_strdup(c->arena, go_format_duration(cluster->authority_spread_s * GO_SECOND, text))));
+	     KV("authority_spread", duration_exact(cluster->authority_spread_s * GO_SECOND, c->arena)));
 }
 
 enum code check_istio(struct check *c, struct err *err)

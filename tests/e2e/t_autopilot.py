@@ -281,7 +281,7 @@ def commands(w):
     n4, n5 = join(c, "-spare"), join(c, "-signer", cluster=autopilot("5m"))
     n1.cli("cluster", "wait", "-members", "5")
     for node in (n2, n5):
-        has("settings", wait_problem(node, "autopilot_settings_differ", "n5")["text"], "replace_after is 5m0s")
+        has("settings", wait_problem(node, "autopilot_settings_differ", "n5")["text"], "replace_after is 5m")
 
     refused(n1, "replace", "usage: trefoil cluster replace OLD [NEW]")
     refused(n1, "replace nobody", "no member is named 'nobody'")

@@ -253,7 +253,7 @@ def checks(w):
 
     hourly = block(w, interval="1h")
     check("ackup" not in validate(hourly), "a good block draws a warning")
-    has("a long interval", validate(block(w, interval="24h")), "longer than a sixth of ca_ttl", "at most 4h0m0s")
+    has("a long interval", validate(block(w, interval="24h")), "longer than a sixth of ca_ttl", "at most 4h")
     has("no keys", validate(block(w, interval="1h", more="include_keys = false")), "will contain no keys")
     has("in data_dir", validate(block(w, folder="data/b")), "inside data_dir")
     key, private = recipient(w), pathlib.Path(w.dir, "backup.key").read_text().split()[-1]

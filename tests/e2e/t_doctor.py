@@ -65,7 +65,7 @@ def cluster(world):
     world.write("first-start", "TREFOIL_FLAGS=-bootstrap\n")
     checks = until("all report", lambda: (got := doctor(n1))["reports"]["result"] == "ok" and got, 20)
     same("settings", [(f["members"], f["text"]) for f in checks["settings"]["findings"]],
-         [(["n2"], "server.agent_ttl is 2h0m0s, but 1h0m0s on n1, n3, n4")])
+         [(["n2"], "server.agent_ttl is 2h, but 1h on n1, n3, n4")])
     same("first-start", checks["first-start"]["result"], "warning")
     same("-skip for a member", doctor(n1, "-skip", "settings:n2")["settings"]["result"], "skipped")
     files = unpack(world, n1)

@@ -32,7 +32,7 @@ def node_checks(world):
     checks = doctor(server.start())
     same("the results", results(checks, *names), ["warning", "warning", "failure"])
     same("resources", texts(checks, "resources"), ["the limit of 400 open files is too low for 0 agents"])
-    same("lifetimes", texts(checks, "lifetimes"), ["agent_ttl is 4h0m1s, but some SVIDs get only 4h0m0s"])
+    same("lifetimes", texts(checks, "lifetimes"), ["agent_ttl is 4h0m1s, but some SVIDs get only 4h"])
     server.stop()
 
     os.mkdir(world.dir + "/backups")

@@ -261,7 +261,7 @@ def members(w):
     for node in n3, n2:
         n1.cli("cluster", "transfer", node.name)
         until("the leader's value applies", lambda: status(n1)["keep_s"] == 3600 * int(c.leader().name[1]), 10)
-    has("doctor", json.dumps(doctor(n1)["settings"]), "history.keep is 2h0m0s")
+    has("doctor", json.dumps(doctor(n1)["settings"]), "history.keep is 2h")
     reload(n2, '"2h"', '"0"', "Stopped recording")
     has("the reason", status(n1)["reason"], "the leader, 'n2', has history")
     reload(n2, 'keep = "0"', 'keep = "2h"', "Recording the change history")

@@ -149,6 +149,7 @@ def commands(*words):
         return {head: flags for word in below for head, flags in commands(*words, word).items()}
     flags, arguments = [], re.search(r"^Usage: .*?((?: \[?[A-Z]+\]?(?:\.{3})?)*) \[flags\]", text, re.M)[1]
     for flag, kind, help in re.findall(r"^  -(\S+)(?: (\S+))?((?:\n {8}.*)+)", text, re.M):
+        help = re.sub(r"(\d+m)\)$", r"\g<1>0s)", re.sub(r"(\d+h)\)$", r"\g<1>0m)", help))  # as releases print it
         default = re.search(r"\(default (\S+)\)$", help)
         flags.append("-" + flag + (" " + kind if kind else "") + (" " + default[1] if default else ""))
     return {" ".join(words): (["takes" + arguments] if arguments else []) + flags}

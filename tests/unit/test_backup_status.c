@@ -4,6 +4,7 @@
 #include "api/cluster/cluster_problems.h"
 #include "backup/report.h"
 #include "backup/summary.h"
+#include "base/duration_text.h"
 #include "cmd/cluster/cluster_print.h"
 #include "lib/test.h"
 #include "proto/pb.h"
@@ -299,8 +300,8 @@ TEST(backup_ages_have_two_units)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 
-	CHECK_STR(backup_duration_text(59, arena), "59s");
-	CHECK_STR(backup_duration_text(HOUR - 1, arena), "59m59s");
-	CHECK_STR(backup_duration_text(24 * HOUR - 1, arena), "23h59m");
-	CHECK_STR(backup_duration_text(52 * HOUR + 60, arena), "2d4h");
+	CHECK_STR(duration_rounded(59, arena), "59s");
+	CHECK_STR(duration_rounded(HOUR - 1, arena), "59m59s");
+	CHECK_STR(duration_rounded(24 * HOUR - 1, arena), "23h59m");
+	CHECK_STR(duration_rounded(52 * HOUR + 60, arena), "2d4h");
 }

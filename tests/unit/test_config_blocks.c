@@ -189,7 +189,7 @@ TEST(the_cluster_block)
 	CHECK_NUM(config.cluster.signer_permissions, CONFIG_SIGNER_ENTRIES | CONFIG_SIGNER_AUTHORITIES);
 	CHECK_CODE(load(SERVER("ca_ttl = \"30m\"") " cluster { name = \"n1\" }"), CODE_OK); /* V9 */
 	CHECK_NUM(config.cluster.max_staleness_s, 600);
-	CHECK_STR(pair_of(find_note("max_staleness is too long"), "max_staleness"), "10m0s");
+	CHECK_STR(pair_of(find_note("max_staleness is too long"), "max_staleness"), "10m");
 	CHECK_CODE(load(SERVER("ca_ttl = \"4320h\"") " cluster { name = \"n1\" max_staleness = \"552h\" }"), CODE_OK);
 	CHECK_NUM(config.cluster.max_staleness_s, 23 * 24 * 3600);
 	static const struct {

@@ -80,7 +80,7 @@ TEST(a_new_authority_waits_for_proxies)
 	CHECK_NUM(config.cluster.authority_spread_s, 600);
 	CHECK_CODE(load(printed("%s %s", ISTIO(GOOD), cluster)), CODE_OK);
 	CHECK_NUM(config.cluster.authority_spread_s, 3600);
-	CHECK_STR(pair_of(find_note(note), "authority_spread"), "1h0m0s");
+	CHECK_STR(pair_of(find_note(note), "authority_spread"), "1h");
 	CHECK_CODE(load(printed("%s istio { " GOOD " } %s", SERVER("default_x509_svid_ttl = \"5m\""), cluster)), CODE_OK);
 	CHECK_NUM(config.cluster.authority_spread_s, 600);
 	CHECK(find_note(note) == NULL);

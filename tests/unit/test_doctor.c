@@ -76,7 +76,7 @@ TEST(svids_live_at_most_seven_days)
 	CHECK_STR(finding(arena, facts, "lifetimes"), "");
 	facts->x509_svid_ttl_s = ++facts->agent_ttl_s;
 	CHECK_STR(finding(arena, facts, "lifetimes"),
-		  "default_x509_svid_ttl is 168h0m1s, but some SVIDs get only 168h0m0s");
+		  "default_x509_svid_ttl is 168h0m1s, but some SVIDs get only 168h");
 }
 
 TEST(metrics_must_be_scraped)

@@ -4,6 +4,7 @@
 #include "agent/commands/commands.h"
 #include "agent/serve/sockets.h"
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/gotime.h"
 #include "base/string_list.h"
 #include "cli/terminal.h"
@@ -30,14 +31,13 @@ static const char *timestamp(int64_t unix_s, struct arena *arena)
 static const char *moment(int64_t unix_s, struct arena *arena)
 {
 	int64_t ahead_s = unix_s - clock_wall_s();
-	char distance[GO_DURATION_MAX];
 
 	if (unix_s == 0)
 		return "never";
 	if (llabs(ahead_s) > INT64_MAX / GO_SECOND)
 		return timestamp(unix_s, arena);
 	return arena_printf(arena, ahead_s > 0 ? "%s (in %s)" : "%s (%s ago)", timestamp(unix_s, arena),
-			    go_format_duration(llabs(ahead_s) * GO_SECOND, distance));
+			    duration_rounded(llabs(ahead_s), arena));
 }
 
 static void print_line(const char *key, const char *value)

@@ -4,6 +4,7 @@
 
 #include "agent/commands/ask.h"
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/id.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -139,12 +140,12 @@ static void timeout_task(void *arg)
 {
 	struct files *files = arg;
 	int64_t ns = files->options->cli.timeout_ns ?: files->options->once * ONCE_TIMEOUT_S * GO_SECOND;
-	char text[GO_DURATION_MAX];
+	OWN_STRUCT(arena) arena = arena_new();
 
 	if (ns == 0 || task_sleep(ns / 1000000) != CODE_OK || files->is_ready)
 		return;
 	(void)err_wrap(&files->problem, CODE_DEADLINE_EXCEEDED, "the files are not ready after %s",
-		       go_format_duration(ns, text));
+		       duration_exact(ns, arena));
 	files_stop(files, 1, &files->problem);
 }
 

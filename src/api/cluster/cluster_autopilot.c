@@ -4,7 +4,7 @@
 #include "api/cluster/cluster_autopilot.h"
 
 #include "api/cluster/cluster_problems.h"
-#include "base/gotext.h"
+#include "base/duration_text.h"
 #include "base/gotime.h"
 #include "kube/pod_remedy.h"
 #include "raft/autopilot.h"
@@ -16,7 +16,7 @@
 
 static const char *duration(struct call *call, int64_t ms)
 {
-	return go_format_duration(ms * (GO_SECOND / 1000), arena_alloc(call->arena, GO_DURATION_MAX));
+	return duration_exact(ms * (GO_SECOND / 1000), call->arena);
 }
 
 static void add_waiting_learner(struct call *call, const struct replica_cluster *cluster, Pb__ClusterStatus *status,

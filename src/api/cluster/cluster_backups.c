@@ -5,6 +5,7 @@
 
 #include "api/cluster/cluster_problems.h"
 #include "backup/summary.h"
+#include "base/duration_text.h"
 #include "base/gotime.h"
 
 #include <string.h>
@@ -67,7 +68,7 @@ static void check_age(struct arena *arena, Pb__ClusterStatus *status, const stru
 			return;
 		problem.text = arena_printf(
 			arena, "backup \"%s\" has not succeeded on any node for %s; its interval is %s", group->name,
-			backup_duration_text(age_s, arena), backup_duration_text(group->interval_s, arena));
+			duration_rounded(age_s, arena), duration_rounded(group->interval_s, arena));
 	}
 	problem.remedy = retry_remedy(arena, status->backups, group->name);
 	cluster_add_problem(arena, status, &problem);

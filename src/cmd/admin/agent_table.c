@@ -2,6 +2,7 @@
 /* `agent list -output table`. */
 #include "backup/summary.h"
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/gotime.h"
 #include "cli/table.h"
 #include "cmd/admin/record_tables.h"
@@ -66,7 +67,7 @@ static void add_row(struct text_table *table, const struct row *row, const Pb__A
 	add_state(table, row->agent, contact);
 	table_cell(table, contact != NULL ? contact->address : "");
 	table_cell(table, contact != NULL ? contact->node : "");
-	table_cell(table, contact != NULL ? backup_duration_text(age_ms > 0 ? age_ms / 1000 : 0, arena) : "");
+	table_cell(table, contact != NULL ? duration_rounded(age_ms > 0 ? age_ms / 1000 : 0, arena) : "");
 	table_cell(table, row->agent->attestation_type);
 	table_cell(table, go_time_rfc3339(row->agent->x509svid_expires_at, expiry));
 	table_cell(table, row->id);

@@ -2,6 +2,7 @@
 /* `agent token` creates an ordinary join token, and wraps it in an enrollment token (config/enrollment_token.h). The
  * join token is created last, so that a mistake leaves nothing behind on the server. */
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/host_name.h"
@@ -100,7 +101,8 @@ static enum code pin_roots(struct cli *cli, struct enrollment_token *token, stru
 static enum code choose_ttl(const struct options *o, const struct horizon *horizon, int32_t *out, struct err *err)
 {
 	int64_t now_s = clock_wall_s(), left_s = horizon->expires_s > now_s ? horizon->expires_s - now_s : 1;
-	char when[GO_TIME_MAX], left[GO_DURATION_MAX];
+	OWN_STRUCT(arena) arena = arena_new();
+	char when[GO_TIME_MAX];
 	int32_t ttl_s;
 
 	if (cli_ttl_seconds(o->ttl_ns, &ttl_s, err) != CODE_OK)
@@ -109,7 +111,7 @@ static enum code choose_ttl(const struct options *o, const struct horizon *horiz
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-ttl is too long: the token pins the current root CAs, and the last of them expires in "
 			       "%s; use a shorter -ttl, or an upstream CA with a long-lived root",
-			       go_format_duration(left_s * GO_SECOND, left));
+			       duration_rounded(left_s, arena));
 	*out = ttl_s > left_s ? (int32_t)left_s : ttl_s;
 	if (now_s + *out > horizon->replaced_s)
 		terminal_say("Warning: the token may stop working before it expires, because the servers can replace "

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/ca/rotation_plan.h"
 
-#include "base/gotext.h"
+#include "base/duration_text.h"
 #include "base/gotime.h"
 #include "cli/terminal.h"
 #include "cmd/ca/authorities.h"
@@ -16,11 +16,6 @@ enum {
 	PROBLEMS_MAX = 20,
 	LINES_MAX = 10 + PROBLEMS_MAX,
 };
-
-const char *rotation_duration(int64_t seconds, struct arena *arena)
-{
-	return go_format_duration(MIN(seconds, INT32_MAX) * GO_SECOND, arena_alloc(arena, GO_DURATION_MAX));
-}
 
 const char *rotation_kind_label(bool jwt)
 {
@@ -97,7 +92,7 @@ static void add_wait(struct lines *steps, int64_t seconds, const char *what)
 {
 	if (seconds <= 0)
 		return;
-	ADD_LINE(steps, "Wait about %s for %s", rotation_duration(seconds, steps->arena), what);
+	ADD_LINE(steps, "Wait about %s for %s", duration_rounded(seconds, steps->arena), what);
 	steps->seconds += seconds;
 }
 
@@ -225,7 +220,7 @@ static void warn_of_delays(struct lines *warnings, const struct rotation_plan *p
 		ADD_LINE(warnings, "%s", plan->problems[i]);
 	if (offline.n > 0 && plan->policy->agent_wait_s == 0)
 		ADD_LINE(warnings, "the rotation waits up to %s longer for %zu %s not connected: %s",
-			 rotation_duration(until_s - plan->all->now, warnings->arena), offline.n,
+			 duration_rounded(until_s - plan->all->now, warnings->arena), offline.n,
 			 cli_plural(offline.n, "agent that is", "agents that are"),
 			 name_list_text(&offline, warnings->arena));
 }
@@ -238,7 +233,7 @@ static struct lines list_warnings(const struct rotation_plan *plan, struct arena
 	warn_of_delays(&warnings, plan);
 	if (plan->policy->agent_wait_s != 0)
 		ADD_LINE(&warnings, "an agent that does not sync within %s will need a new trust bundle and token",
-			 rotation_duration(plan->policy->agent_wait_s, arena));
+			 duration_rounded(plan->policy->agent_wait_s, arena));
 	if (plan->policy->emergency)
 		ADD_LINE(&warnings,
 			 "with -emergency, JWT-SVIDs that are in use become invalid. Federated trust domains, "
@@ -287,7 +282,7 @@ void rotation_print_plan(const struct rotation_plan *plan, FILE *out, struct are
 			fprintf(out, "  %-6s %zu. %s\n", i == 0 ? rotation_kind_label(jwt) : "", i + 1, steps.items[i]);
 		estimate_s = MAX(estimate_s, steps.seconds);
 	}
-	fprintf(out, "Estimated time: %s\n", rotation_duration(estimate_s, arena));
+	fprintf(out, "Estimated time: %s\n", duration_rounded(estimate_s, arena));
 	fflush(out);
 	print_warnings(&warnings);
 }
@@ -342,7 +337,7 @@ void rotation_print_result(const struct rotation_plan *plan, const Pb__Authoriti
 			     J_STRINGS("warnings", warnings.items, warnings.n));
 		return;
 	}
-	printf("Rotated %s in %s.\n", subject(plan, arena), rotation_duration(elapsed_s, arena));
+	printf("Rotated %s in %s.\n", subject(plan, arena), duration_rounded(elapsed_s, arena));
 	printf("Earlier backups have the old keys. Nodes with a backup block take a new backup now.\n"
 	       "Without that block, run `" NAME " snapshot save`.\n");
 	if (revokes_cas(plan))

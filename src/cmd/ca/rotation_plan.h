@@ -24,7 +24,6 @@ void rotation_print_plan_json(const struct rotation_plan *plan, struct arena *ar
 void rotation_print_result(const struct rotation_plan *plan, const Pb__Authorities *after, int64_t elapsed_s,
 			   const char *skipped, bool json, struct arena *arena);
 
-const char *rotation_duration(int64_t seconds, struct arena *arena); /* "1m30s" */
 const char *rotation_kind_label(bool jwt);                           /* "X.509" or "JWT" */
 const char *rotation_count(size_t n, bool jwt, struct arena *arena); /* "3 CAs", "1 JWT key" */
 

@@ -4,6 +4,7 @@
 #include "cmd/ca/rotation_run.h"
 
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/fault.h"
 #include "cli/client.h"
 #include "cli/interrupt.h"
@@ -82,7 +83,7 @@ static void announce(struct run *run, struct announcement *last, const char *lab
 	/* Running agents sync within seconds, so their upper bound of an hour would mislead at first. */
 	if (wait->left_s > 0 && (wait->reason != WAIT_AGENTS || repeated))
 		left = arena_printf(arena, " %s%s", wait->reason == WAIT_AGENTS ? "up to " : "",
-				    rotation_duration(wait->left_s, arena));
+				    duration_rounded(wait->left_s, arena));
 	say(run, label,
 	    arena_printf(arena, "Waiting%s for %s%s%s", left, wait->what, wait->names != NULL ? ": " : "",
 			 wait->names != NULL ? wait->names : ""));
@@ -98,7 +99,7 @@ static void add_status(struct round *round, bool jwt, const struct rotation_wait
 {
 	buf_printf(&round->status, "%s%s: ", round->status.len > 0 ? "; " : "", rotation_kind_label(jwt));
 	if (wait->left_s > 0 && wait->reason != WAIT_AGENTS)
-		buf_printf(&round->status, "%s left", rotation_duration(wait->left_s, arena));
+		buf_printf(&round->status, "%s left", duration_rounded(wait->left_s, arena));
 	else
 		buf_printf(&round->status, "waiting for %s", wait->reason == WAIT_AGENTS ? "agents" : wait->names);
 }

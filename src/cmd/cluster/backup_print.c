@@ -5,6 +5,7 @@
 
 #include "api/cluster/cluster_decode.h"
 #include "backup/summary.h"
+#include "base/duration_text.h"
 #include "base/gotime.h"
 #include "cli/print.h"
 #include "cli/table.h"
@@ -21,7 +22,7 @@ static const char *time_text(int64_t unix_s, const char *if_zero, struct arena *
 static const char *describe_newest(const Pb__BackupOverview *overview, const Pb__BackupState *newest,
 				   struct arena *arena)
 {
-	const char *age = backup_duration_text(backup_age_s(overview, newest), arena);
+	const char *age = duration_rounded(backup_age_s(overview, newest), arena);
 	const char *by = newest->node[0] != '\0' ? " by " : "";
 
 	if (newest->usable_until == 0)
@@ -76,7 +77,7 @@ static const char *age_of(const Pb__BackupOverview *overview, const Pb__BackupSt
 {
 	if (!backup_counts(overview, block))
 		return block->taken_at == 0 ? "never" : "future";
-	return backup_duration_text(backup_age_s(overview, block), arena);
+	return duration_rounded(backup_age_s(overview, block), arena);
 }
 
 static bool is_unreported(const Pb__BackupOverview *overview, const char *node)

@@ -6,6 +6,7 @@
 #include "api/cluster/cluster_decode.h"
 #include "api/cluster/strays.h"
 #include "backup/summary.h"
+#include "base/duration_text.h"
 #include "base/gotime.h"
 #include "cli/help.h"
 #include "cli/terminal.h"
@@ -67,7 +68,7 @@ __attribute__((format(printf, 4, 5))) static void field(const struct page *page,
 
 static const char *time_until(const struct page *page, int64_t unix_s)
 {
-	return backup_duration_text(unix_s > page->report->now_s ? unix_s - page->report->now_s : 0, page->arena);
+	return duration_rounded(unix_s > page->report->now_s ? unix_s - page->report->now_s : 0, page->arena);
 }
 
 static bool is_present(const Pb__ClusterMember *member)

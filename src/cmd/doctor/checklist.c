@@ -5,6 +5,7 @@
 #include "cmd/doctor/checklist.h"
 
 #include "api/cluster/cluster_decode.h"
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "base/string_list.h"
@@ -24,7 +25,7 @@ static const char *duration(struct assessment *a, int64_t seconds)
 	const int64_t max_s = INT64_MAX / GO_SECOND;
 
 	seconds = seconds < 0 ? 0 : seconds > max_s ? max_s : seconds;
-	return go_format_duration(seconds * GO_SECOND, arena_alloc(a->arena, GO_DURATION_MAX));
+	return duration_exact(seconds * GO_SECOND, a->arena);
 }
 
 static bool is_present(const Pb__ClusterMember *member)
@@ -124,8 +125,13 @@ static const char *setting_of(const Pb__MemberDiagnostics *member, const char *k
 	return NULL;
 }
 
-static const char *setting_text(const char *value)
+static const char *setting_text(const char *value, struct arena *arena)
 {
+	struct err ignored;
+	int64_t ns;
+
+	if (go_parse_duration(value, &ns, &ignored) == CODE_OK && ns != 0)
+		return duration_exact(ns, arena);
 	return value[0] != '\0' ? value : "not set";
 }
 
@@ -154,7 +160,8 @@ static void check_setting(struct assessment *a, const Pb__NodeSetting *own)
 		     pod_remedy(REMEDY_ROLLOUT,
 				"Delete the setting from the nodes' files, restart them, and share it with `" NAME
 				" settings set`."),
-		     "%s is %s, but %s on %s", own->key, setting_text(own->value), setting_text(usual), on);
+		     "%s is %s, but %s on %s", own->key, setting_text(own->value, a->arena),
+		     setting_text(usual, a->arena), on);
 }
 
 static void check_settings(struct assessment *a, const Pb__NodeFacts *facts)

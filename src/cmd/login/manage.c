@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `login token`, `login list` and `login revoke`: the cluster's side of logins. */
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/rand.h"
@@ -66,15 +67,6 @@ static enum code set_role(void *field, const char *text, struct arena *arena __a
 	return CODE_OK;
 }
 
-static const char *lifetime_text(int64_t seconds, struct arena *arena)
-{
-	size_t days = (size_t)(seconds / DAY_S);
-
-	if (seconds % DAY_S == 0)
-		return arena_printf(arena, "%zu %s", days, cli_plural(days, "day", "days"));
-	return go_format_duration(seconds * GO_SECOND, arena_alloc(arena, GO_DURATION_MAX));
-}
-
 static const char *default_name(void)
 {
 	const char *before_sudo = getenv("SUDO_USER");
@@ -101,7 +93,7 @@ static void print_token(struct cli *cli, const char *token, const Pb__LoginSumma
 	printf("Token: %s\n", token);
 	terminal_say("\nRun this command on the administrator's machine:\n\n    " NAME " login %s\n\n"
 		     "The token works once, and expires at %s.\nThe login '%s' then gives %s for %s.",
-		     token, expires, login->name, rights, lifetime_text(login->lifetime_s, cli->arena));
+		     token, expires, login->name, rights, duration_rounded(login->lifetime_s, cli->arena));
 }
 
 /* The secret is created here, and the server gets only keys that cannot redeem the token. */

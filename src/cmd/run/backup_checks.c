@@ -4,8 +4,8 @@
 #include "backup/bucket.h"
 #include "backup/take.h"
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/fault.h"
-#include "base/gotext.h"
 #include "base/loop.h"
 #include "base/path.h"
 #include "base/task.h"
@@ -95,7 +95,6 @@ static void check_usefulness(struct preflight *preflight, const struct config_ba
 {
 	const struct config *config = preflight->config;
 	const struct key_manager_plugin *keys = config->key_manager;
-	char longest[GO_DURATION_MAX];
 
 	if (config->upstream != NULL)
 		return;
@@ -104,7 +103,7 @@ static void check_usefulness(struct preflight *preflight, const struct config_ba
 		     "The backup interval is longer than a sixth of ca_ttl, so one failed backup can leave you "
 		     "without a backup that agents trust",
 		     arena_printf(preflight->arena, "set interval to at most %s, or use an upstream CA",
-				  go_format_duration(config->ca_ttl_s / 6 * GO_SECOND, longest)));
+				  duration_exact(config->ca_ttl_s / 6 * GO_SECOND, preflight->arena)));
 	if (strcmp(keys->name, "memory") == 0 && !keys->external)
 		warn(preflight, block, "Backups will contain no keys, so all agents need a new bundle after a restore",
 		     "use KeyManager \"disk\" instead of \"memory\", or use an upstream CA");

@@ -9,9 +9,9 @@
 
 #include "base/clock.h"
 #include "base/condition.h"
+#include "base/duration_text.h"
 #include "base/fault.h"
 #include "base/file.h"
-#include "base/gotext.h"
 #include "base/hangup.h"
 #include "base/io_source.h"
 #include "base/json_writer.h"
@@ -163,12 +163,12 @@ static void report_list(struct reload *reload, const struct list_change *change,
 static void apply_history(struct server *server, struct reload *reload, struct buf *report)
 {
 	const struct config_history old = history_settings_get(server), new = reload->config.history;
-	char text[GO_DURATION_MAX];
+	OWN_STRUCT(arena) arena = arena_new();
 
 	history_settings_set(server, new);
 	if (new.keep_s != old.keep_s) {
 		reload->applied.items[reload->applied.n++] = HISTORY_KEEP;
-		buf_printf(report, HISTORY_KEEP ": changed to %s\n", go_format_duration(new.keep_s *GO_SECOND, text));
+		buf_printf(report, HISTORY_KEEP ": changed to %s\n", duration_exact(GO_SECOND * new.keep_s, arena));
 	}
 	if (new.max_records != old.max_records) {
 		reload->applied.items[reload->applied.n++] = HISTORY_MAX_RECORDS;
