@@ -17,6 +17,7 @@
 #include "base/memory.h"
 #include "base/systemd.h"
 #include "base/task.h"
+#include "cli/print.h"
 #include "plugin_host/external.h"
 
 #include <malloc.h>
@@ -263,7 +264,7 @@ static int run_configured(struct run *run)
 		return 0;
 	}
 	systemd_say("", run->err.text);
-	log_error("Agent crashed", KV("error", run->err.text));
+	log_error("Agent crashed", KV("error", plain_error(run->err.text)));
 	restart_delay(run->err.text);
 	return 1;
 }
@@ -297,8 +298,8 @@ int cmd_agent_run(int argc, char **argv)
 		agent_confine(&run->config);
 		return run_configured(run);
 	}
-	systemd_say("", run->err.text);
-	fprintf(stderr, "%s\n", run->err.text);
+	systemd_say("", plain_error(run->err.text));
+	fprintf(stderr, "%s\n", plain_error(run->err.text));
 	return 1;
 }
 
@@ -326,7 +327,7 @@ int cmd_agent_validate(int argc, char **argv)
 	if (!flags_parse(&agent_validate_flags, &flags, arena, argc, argv, NULL, &status))
 		return status;
 	if (validate(&flags, arena, &err) != CODE_OK) {
-		fprintf(stderr, "SPIRE agent configuration file is invalid: %s\n", err.text);
+		fprintf(stderr, "SPIRE agent configuration file is invalid: %s\n", plain_error(err.text));
 		return 1;
 	}
 	printf("SPIRE agent configuration file is valid.\n");

@@ -4,6 +4,7 @@
 #include "base/string_list.h"
 
 #include <fnmatch.h>
+#include <stdio.h>
 #include <string.h>
 
 /* The first row that matches decides. */
@@ -14,6 +15,7 @@ static const struct {
 } known[] = {
 	{ FOREIGN_SPIRE, 0, "authorization denied for method *: *" }, /* Trefoil has added the cause */
 	{ FOREIGN_SPIRE, REASON_NOT_ALLOWED, "authorization denied for method *" },
+	{ FOREIGN_SPIRE, REASON_NO_IDENTITY, "no identity issued" },
 	{ FOREIGN_SPIRE, REASON_TOKEN_USED, "*has already been used*" },
 	{ FOREIGN_SPIRE, REASON_TOKEN_EXPIRED, "*join token expired*" },
 	{ FOREIGN_OLD_ERROR, REASON_IN_DOUBT, "*outcome unknown*" },
@@ -42,20 +44,50 @@ int foreign_reason(enum foreign_source source, const char *text)
 	return 0;
 }
 
-const char *foreign_rpc_message(const char *text)
+/* The length of the wrapper "rpc error: code = NAME desc = " at the start of `text`, or 0. */
+static size_t status_wrapper(const char *text)
 {
-	const char *at = strstr(text, " desc = ");
+	int len = 0;
 
-	return at != NULL ? at + strlen(" desc = ") : text;
+	(void)sscanf(text, "rpc error: code = %*s desc =%n", &len);
+	return len > 0 && text[len] == ' ' ? (size_t)len + 1 : 0;
 }
 
-const char *foreign_dial_message(const char *text, struct arena *arena)
+const char *foreign_rpc_message(const char *text)
 {
-	char *plain = string_replace(arena, text, "connection error: desc = \"transport: Error while dialing: ", "");
+	const char *at = strstr(text, "rpc error: ");
 
-	if (strlen(plain) < strlen(text) && strrchr(plain, '"') != NULL)
-		*strrchr(plain, '"') = '\0';
-	return plain;
+	return at != NULL ? at + status_wrapper(at) : text;
+}
+
+static bool skip_prefix(const char **text, const char *prefix)
+{
+	bool found = strncmp(*text, prefix, strlen(prefix)) == 0;
+
+	*text += found ? strlen(prefix) : 0;
+	return found;
+}
+
+void foreign_unwrap(char *text)
+{
+	const char *in = text;
+	bool quoted = false;
+
+	while (*in != '\0') {
+		if (status_wrapper(in) > 0) {
+			in += status_wrapper(in);
+		} else if (!quoted && skip_prefix(&in, "connection error: desc = \"")) {
+			skip_prefix(&in, "transport: ");
+			skip_prefix(&in, "Error while dialing: ");
+			quoted = true;
+		} else if (quoted && skip_prefix(&in, "\"")) {
+			quoted = false;
+		} else {
+			in += quoted && in[0] == '\\' && (in[1] == '"' || in[1] == '\\');
+			*text++ = *in++;
+		}
+	}
+	*text = '\0';
 }
 
 const char *foreign_reword_stored(const char *text, struct arena *arena)

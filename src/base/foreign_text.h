@@ -19,9 +19,10 @@ enum foreign_source {
 
 int foreign_reason(enum foreign_source source, const char *text); /* 0: none */
 
-/* These remove grpc-go's wrappers `rpc error: code = C desc = TEXT` and `connection error: desc = "...: TEXT"`. */
+/* What follows grpc-go's wrapper `rpc error: code = C desc = `, or the whole text if it has none. */
 const char *foreign_rpc_message(const char *text);
-const char *foreign_dial_message(const char *text, struct arena *arena);
+/* Removes each such wrapper, and each `connection error: desc = "..."`, in place. The causes stay. */
+void foreign_unwrap(char *text);
 
 /* Today's wording of a refusal whose text is replicated state (store/README.md). */
 const char *foreign_reword_stored(const char *text, struct arena *arena);

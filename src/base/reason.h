@@ -34,6 +34,7 @@ enum {
 
 	/* The table in foreign_text.c defines these. */
 	REASON_NOT_ALLOWED,
+	REASON_NO_IDENTITY,
 	REASON_TOKEN_USED,
 	REASON_TOKEN_EXPIRED,
 	REASON_WAITS_TO_STOP,

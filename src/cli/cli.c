@@ -124,7 +124,7 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	if (rc == CODE_OK && written != CODE_OK)
 		err = broken;
 	if (rc != CODE_OK || written != CODE_OK)
-		fprintf(stderr, "%s%s\n", command->bare ? "" : "Error: ", err.text);
+		fprintf(stderr, "%s%s\n", command->bare ? "" : "Error: ", plain_error(err.text));
 	if (rc != CODE_OK && advice != NULL)
 		fprintf(stderr, "%s\n", advice);
 	interrupt_deliver();
@@ -301,6 +301,16 @@ enum code cli_call(struct cli *cli, struct rpc rpc, struct err *err)
 	if (rc != CODE_OK && is_about_access(cli, rc))
 		return err_set(err, rc, "%s", printable(err->text));
 	return rc == CODE_OK ? rc : cli_refusal(rc, err);
+}
+
+void cli_word_refusal(enum code rc, struct err *err)
+{
+	const char *text = printable(plain_error(err->text));
+
+	if (flags_are_spires())
+		err_because(err, rc, err->reason, "rpc error: code = %s desc = %s", code_name((int)rc), text);
+	else
+		err_because(err, rc, err->reason, "%s", text[0] != '\0' ? text : code_name((int)rc));
 }
 
 const char *cli_reason(const struct err *err)

@@ -9,6 +9,7 @@
 #include "cli/help.h"
 #include "cli/print.h"
 #include "cli/version.h"
+#include "config/config.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -344,6 +345,8 @@ int command_main(const struct program *program, int argc, char **argv)
 	line.spire = command_is_spire(called);
 	if (line.spire)
 		flags_as_spire();
+	else
+		config_locate_unknown_keys();
 	if (getenv("COMP_LINE") != NULL && (argc < 2 || strcmp(argv[1], "complete") != 0))
 		return complete_line(commands, getenv("COMP_LINE"), getenv("COMP_POINT"));
 	read_line(&line, argc, argv);

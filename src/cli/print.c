@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/print.h"
 
+#include "base/foreign_text.h"
 #include "base/gotext.h"
 #include "base/utf8.h"
+#include "cli/flags.h"
 
 #include <stdarg.h>
 #include <string.h>
@@ -43,6 +45,17 @@ const char *printable(const char *text)
 		return text;
 	buf_append(out, text + plain, len - plain);
 	return buf_text(out);
+}
+
+const char *plain_error(const char *text)
+{
+	static _Thread_local char plain[ERR_TEXT_MAX];
+
+	if (flags_are_spires())
+		return text;
+	err_shorten(plain, sizeof plain, text);
+	foreign_unwrap(plain);
+	return plain;
 }
 
 void print_json_tokens(FILE *out, const struct json_token *tokens, size_t n)

@@ -11,6 +11,10 @@
  * turn it around is escaped as Go's %q does, all else is as it was. Good until eight more have been made. */
 const char *printable(const char *text);
 
+/* An error as the user sees it: without grpc-go's wrappers, except under SPIRE's names. The result is not escaped, and
+ * is valid until the thread's next call. */
+const char *plain_error(const char *text);
+
 /* Print one line of JSON: any value, or an object with these members. */
 #define print_document(out, ...) print_json_tokens(out, J_TOKENS(__VA_ARGS__))
 #define print_object(out, ...) print_document(out, J_OBJECT(NULL, __VA_ARGS__))

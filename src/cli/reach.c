@@ -554,7 +554,7 @@ enum code reach_call(struct reach *reach, struct client **client, struct reach_c
 		client_close(TAKE(*client));
 		if (!quiet && clock_mono_ms() - began_ms > NOTICE_MS) {
 			terminal_say("No server has answered yet; retrying until -timeout expires: %s",
-				     printable(failures.best.text));
+				     printable(plain_error(failures.best.text)));
 			quiet = true;
 		}
 		reach->at = (reach->at + 1) % reach->n;

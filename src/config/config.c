@@ -450,6 +450,13 @@ static void note_unknown(struct check *c, struct finding *const *sorted, size_t 
 	     KV("keys", arena_strdup(c->arena, buf_text(&keys))));
 }
 
+static bool locates_unknown_keys;
+
+void config_locate_unknown_keys(void)
+{
+	locates_unknown_keys = true;
+}
+
 enum code check_unknown(struct check *c, struct err *err)
 {
 	struct finding **sorted;
@@ -467,6 +474,10 @@ enum code check_unknown(struct check *c, struct err *err)
 	for (i = 0; i < n;)
 		note_unknown(c, sorted, n, &i);
 	note_remedies(c);
+	if (locates_unknown_keys)
+		return err_set(err, CODE_INVALID_ARGUMENT, "unknown configuration detected: the key %s (line %d)%s",
+			       go_quoted(c->arena, sorted[0]->key), sorted[0]->pos.line,
+			       n > 1 ? arena_printf(c->arena, " and %zu more", n - 1) : "");
 	return err_set(err, CODE_INVALID_ARGUMENT, "unknown configuration detected");
 }
 

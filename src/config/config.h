@@ -266,6 +266,9 @@ void config_notes_log(const struct config_notes *notes);
 enum code config_load(const struct config_flags *flags, struct arena *arena, struct config *out,
 		      struct config_notes *notes, struct err *err);
 
+/* From now on, that error also names the first unknown key and its line, which SPIRE's text does not. */
+void config_locate_unknown_keys(void);
+
 /* The second half, for `run`, after its "Configured" line: the type constraints of plugins and their data, with SPIRE's
  * texts
  * (`plugin type "KeyManager" constraint not satisfied: expected exactly 1 but got 2`). Opens plugin_data_file where one

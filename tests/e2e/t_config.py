@@ -39,7 +39,7 @@ def with_line(w, name, line=None, plugin="", top="", replace=None):
 @test("config-unknown-key")
 def unknown_key(w):
     refused(w, with_line(w, "a", "  bogus_key = 1"), r'level=error msg="Unknown configuration detected" keys=bogus_key section=server',
-            r"(?m)(^|: )unknown configuration detected$")
+            r'(?m)(^|: )unknown configuration detected: the key "server.bogus_key" \(line \d+\)$')
     refused(w, with_line(w, "b", "  bogus_b = 1\n  bogus_a = 2"), r'keys="bogus_a,bogus_b" section=server')
     refused(w, with_line(w, "c", top="nonsense {}"), r"keys=nonsense section=top-level")
 

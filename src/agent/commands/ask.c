@@ -2,6 +2,7 @@
 #include "agent/commands/ask.h"
 
 #include "base/blocking.h"
+#include "base/foreign_text.h"
 #include "cli/client.h"
 #include "cli/terminal.h"
 
@@ -20,8 +21,8 @@ const char ask_default_socket[] = CONFIG_AGENT_SOCKET;
 
 static struct {
 	const char *named; /* by the flag or the variable; "": by neither; NULL: not determined yet */
-	bool warned, advised;
-	char advice[PATH_MAX + 256]; /* for the last connection attempt; empty: none */
+	bool warned;
+	char advice[PATH_MAX + 256]; /* for the last call; empty: none */
 } discovery;
 
 /* --- finding the socket, in the same order as cli/reach.c --- */
@@ -104,9 +105,11 @@ static void note_advice(const char *path, bool is_early, const struct err *err)
 
 void ask_print_advice(void)
 {
-	if (discovery.advice[0] == '\0' || discovery.advised || flags_are_spires())
+	static char printed[sizeof discovery.advice];
+
+	if (discovery.advice[0] == '\0' || strcmp(discovery.advice, printed) == 0 || flags_are_spires())
 		return;
-	discovery.advised = true;
+	memcpy(printed, discovery.advice, sizeof printed);
 	terminal_say("%s", discovery.advice);
 }
 
@@ -157,6 +160,8 @@ enum code ask_next(struct cli *cli, struct rpc rpc, struct err *err)
 	void *message;
 	enum code rc = client_recv(cli->client, rpc.reply_type, cli_replies(cli), &message, err);
 
+	if (rc == CODE_PERMISSION_DENIED && foreign_reason(FOREIGN_SPIRE, err->text) == REASON_NO_IDENTITY)
+		snprintf(discovery.advice, sizeof discovery.advice, "%s", ASK_REFUSAL_ADVICE);
 	if (rc != CODE_OK)
 		return cli_refusal(rc, err);
 	if (message == NULL)

@@ -11,6 +11,7 @@
 
 #define ASK_SERVICE_DIRECTORY "/run/" NAME "-agent"
 #define ASK_SERVICE_SOCKET ASK_SERVICE_DIRECTORY "/public/api.sock" /* of deploy/agent.conf */
+#define ASK_REFUSAL_ADVICE "To see why, run `" NAME " agent refusals` on a server, or with a login"
 #define ASK_SOCKET_VARIABLE "SPIFFE_ENDPOINT_SOCKET"
 
 /* CONFIG_AGENT_SOCKET as the default of -socketPath. Its address distinguishes it from a typed path. */

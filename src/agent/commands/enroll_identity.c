@@ -12,7 +12,6 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/file_access.h"
-#include "base/foreign_text.h"
 #include "base/limits.h"
 #include "base/path.h"
 #include "base/string_list.h"
@@ -108,7 +107,7 @@ static enum code await_verified_server(const struct enrollment *e, struct err *e
 				       "no server has a valid certificate from a CA that the token pins; check this "
 				       "machine's clock, or " ENROLL_NEW_TOKEN ": %s",
 				       printable(why.text));
-		TRY(waiter_pause(&waiter, printable(foreign_dial_message(why.text, e->setup.arena)), err));
+		TRY(waiter_pause(&waiter, printable(plain_error(why.text)), err));
 	}
 	return CODE_OK;
 }
@@ -158,7 +157,7 @@ static enum code attest(const struct enrollment *e, struct err *err)
 		if (agent_error_is_final(&why))
 			return err_set(err, why.code, "the agent could not attest: %s%s", printable(why.text),
 				       remedy_for(e, why.reason));
-		TRY(waiter_pause(&waiter, printable(foreign_dial_message(why.text, e->setup.arena)), err));
+		TRY(waiter_pause(&waiter, printable(plain_error(why.text)), err));
 	}
 	return CODE_OK;
 }

@@ -287,6 +287,8 @@ static void x509_task(void *arg)
 		bool is_denied = rc == CODE_PERMISSION_DENIED || rc == CODE_NOT_FOUND;
 		const char *message = "The agent is unavailable; keeping the files and retrying";
 
+		if (rc == CODE_PERMISSION_DENIED)
+			(void)err_set(&err, rc, "%s. " ASK_REFUSAL_ADVICE, err.text);
 		if (files->spiffe_id.len == 0) {
 			message =
 				is_denied ? "Waiting for an entry that matches this process" : "Waiting for the agent";

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `agent refusals`: prints the list of cmd/explain/refusals.h. */
-#include "backup/summary.h"
+#include "base/duration_text.h"
 #include "cli/terminal.h"
 #include "cmd/agent_names.h"
 #include "cmd/commands.h"
@@ -19,7 +19,7 @@ static void print_refusal(const struct refused_workload *w, struct arena *arena)
 	const Pb__Refusal *report = w->report;
 
 	printf("\nAgent         : %s\n", printable(w->agent_name[0] != '\0' ? w->agent_name : w->agent_id));
-	printf("Refused       : %s ago (%u %s)\n", backup_duration_text(report->age_s, arena), report->count,
+	printf("Refused       : %s ago (%u %s)\n", duration_rounded(report->age_s, arena), report->count,
 	       cli_plural(report->count, "call", "calls"));
 	for (size_t i = 0; i < report->n_selectors; i++)
 		printf("Selector      : %s\n", printable(report->selectors[i]));

@@ -160,7 +160,7 @@ static enum code restore_whole(struct cli *cli, const struct snapshot_file *file
 	close(fd);
 	if (rc != CODE_OK) {
 		cli->exit_code = cli->lost ? EXIT_UNKNOWN_OUTCOME : 0;
-		return err_set(err, rc, "rpc error: code = %s desc = %s%s", code_name((int)rc), err->text,
+		return err_set(err, rc, "%s%s", err->text,
 			       cli->lost ? "\nThe restore may still have been applied (outcome unknown). You can "
 					   "safely run the command again"
 					 : "");

@@ -78,13 +78,9 @@ static enum code receive_from_any(struct cli *cli, int fd, const char *path, str
 {
 	struct reach_call call = { SAVE, attempt_download, &(struct download){ fd, path }, .transfer = true };
 	struct reach *reach;
-	enum code rc;
 
 	TRY(cli_reach(cli, &reach, err));
-	rc = reach_call(reach, &cli->client, &call, err);
-	if (rc != CODE_OK)
-		return err_set(err, rc, "rpc error: code = %s desc = %s", code_name((int)rc), err->text);
-	return CODE_OK;
+	return reach_call(reach, &cli->client, &call, err);
 }
 
 static enum code fetch(struct cli *cli, const struct io_file *to, struct snapshot_file *out, struct err *err)

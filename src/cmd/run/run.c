@@ -34,6 +34,7 @@
 #include "base/systemd.h"
 #include "base/task.h"
 #include "base/text_file.h"
+#include "cli/print.h"
 #include "cmd/run/checks.h"
 #include "cmd/run/initial_entries.h"
 #include "cmd/run/reload.h"
@@ -518,7 +519,7 @@ static int finish(struct run *run, enum code rc)
 	}
 	systemd_say("", run->err.text);
 	log_error("Fatal run error", KV("error", run->err.text));
-	log_error("Server crashed", KV("error", run->err.text));
+	log_error("Server crashed", KV("error", plain_error(run->err.text)));
 	return 1;
 }
 
@@ -632,8 +633,8 @@ int cmd_run(int argc, char **argv)
 	if (run->handover.monitor > 0)
 		run->code = monitor_resume(run->handover.monitor, run->handover.settings, &run->err);
 	if (load(run) != CODE_OK) {
-		systemd_say("", run->err.text);
-		fprintf(stderr, "%s\n", run->err.text);
+		systemd_say("", plain_error(run->err.text));
+		fprintf(stderr, "%s\n", plain_error(run->err.text));
 		return 1;
 	}
 	return run_configured(run);

@@ -68,7 +68,7 @@ void change_warn_of_members(const Pb__Settings *settings, struct arena *arena)
 
 		if (!member->applied)
 			terminal_say("Warning: %s has not applied these settings: %s", name_of(settings, member),
-				     printable(member->reason));
+				     printable(plain_error(member->reason)));
 		if (member->n_overridden > 0)
 			terminal_say("Warning: the configuration file of %s has the last word on %s",
 				     name_of(settings, member),
@@ -107,7 +107,8 @@ static enum code await_members(struct cli *cli, Pb__Settings **out, struct err *
 		} else if ((member = first_pending(*out)) == NULL) {
 			return CODE_OK;
 		} else {
-			detail = arena_printf(cli->arena, "%s: %s", name_of(*out, member), printable(member->reason));
+			detail = arena_printf(cli->arena, "%s: %s", name_of(*out, member),
+					      printable(plain_error(member->reason)));
 			if (member->failed)
 				return err_set(err, CODE_ABORTED, "%s", detail);
 		}
