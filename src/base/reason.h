@@ -23,6 +23,7 @@ enum {
 	REASON_CALLER_QUOTA,     /* a caller of the agent uses more than its share */
 	REASON_WRONG_PROTOCOL,   /* the TLS server does not speak our application protocol */
 	REASON_NO_HANDSHAKE,     /* the server accepted the connection, and did not answer in time */
+	REASON_LOGIN_UNCHECKED,  /* the server has answered that it cannot check a login now */
 	REASON_NO_BUNDLE,        /* for the trust domain of a JWT */
 	REASON_FILE_ACCESS,      /* a file cannot be read or written */
 	REASON_JSON_TRUNCATED,

@@ -4,6 +4,7 @@
 #include "base/gotime.h"
 #include "base/id.h"
 #include "base/rand.h"
+#include "base/reason.h"
 #include "cli/print.h"
 #include "proto/pb.h"
 
@@ -18,10 +19,14 @@ static enum code ask(const struct client_options *options, const Pb__LoginHelloR
 	const struct client_options unverified = { .tcp = options->tcp,
 						   .connect_timeout_ms = options->connect_timeout_ms };
 	OWN_STRUCT(client) client = NULL;
+	enum code rc;
 
 	TRY(client_open(&unverified, &client, err));
 	client_timeout(client, options->connect_timeout_ms);
-	return client_rpc(client, RPC(LoginHello, request, out), arena, err);
+	rc = client_rpc(client, RPC(LoginHello, request, out), arena, err);
+	if (rc == CODE_UNAVAILABLE && client_trailer(client, "grpc-status") != NULL)
+		err_reason(err, REASON_LOGIN_UNCHECKED);
+	return rc;
 }
 
 /* The cluster forgets a login some time after it has expired. */

@@ -18,10 +18,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
 
 enum { SERVERS_MAX = 64, CONNECT_MS = 5000, ATTEMPT_MIN_MS = 2000, PAUSE_MS = 100, PAUSE_MAX_MS = 1000 };
+enum { CONNECT_MIN_MS = 1000 };
 enum { SOCKET_CONNECT_MS = 20 * 1000 }; /* as in SPIRE's CLI */
 enum { KEEP_MAX_MS = 12 * 3600 * 1000 };
 enum { NOTICE_MS = 2000, EXPIRY_WARNING_S = 3 * 24 * 3600 };
@@ -42,6 +44,7 @@ struct reach {
 	bool hung;             /* in that try, the server accepted the connection and did not answer */
 	bool restores;         /* see reach_advise_restore */
 	size_t n, at;
+	size_t attempts; /* of the current call, including the current one */
 	int64_t timeout_ms;
 	char request_keep[24]; /* for how many seconds a write may be sent again */
 	char change[17];       /* makes all calls of the command one change in the history */
@@ -474,6 +477,15 @@ static int64_t attempt_ms(const struct reach *reach, int64_t end_ms)
 	return left_ms > 1 ? left_ms : 1;
 }
 
+/* Servers that hang must leave time for each server that the call has not tried yet. */
+static int64_t connect_ms(const struct reach *reach, int64_t end_ms)
+{
+	int64_t waiting = (int64_t)reach->n - (int64_t)reach->attempts;
+	int64_t share_ms = (end_ms - clock_mono_ms()) / (MAX(waiting, 0) + 1), limit_ms = attempt_ms(reach, end_ms);
+
+	return MIN(MAX(share_ms, CONNECT_MIN_MS), limit_ms);
+}
+
 static enum code attempt(struct reach *reach, struct client **client, struct reach_call *call, const char *request_id,
 			 int64_t end_ms, struct err *err)
 {
@@ -482,7 +494,7 @@ static enum code attempt(struct reach *reach, struct client **client, struct rea
 	enum code rc;
 
 	if (*client == NULL)
-		TRY(open_client(reach, timeout_ms, client, err));
+		TRY(open_client(reach, connect_ms(reach, end_ms), client, err));
 	client_metadata(*client, METADATA_REQUEST_ID, request_id);
 	/* With this the server holds few request IDs at a time, even for a script with many writes. */
 	client_metadata(*client, METADATA_REQUEST_KEEP, limits_keep ? reach->request_keep : NULL);
@@ -498,7 +510,7 @@ static enum code attempt(struct reach *reach, struct client **client, struct rea
 
 /* Of the failed attempts of a call, the one that got furthest explains the most. */
 struct failures {
-	enum progress { NOT_CONNECTED, REFUSED, NOT_ANSWERED, ANSWERED } progress;
+	enum progress { NOT_CONNECTED, LOGIN_UNCHECKED, REFUSED, NOT_ANSWERED, ANSWERED } progress;
 	struct err best;
 	bool any_was_lost, best_was_lost;
 };
@@ -508,6 +520,8 @@ static void note_failure(struct failures *failures, const struct client *client,
 	enum progress progress = rc == CODE_PERMISSION_DENIED ? REFUSED : NOT_CONNECTED;
 	bool was_lost = client != NULL && reach_was_lost(client);
 
+	if (err->reason == REASON_LOGIN_UNCHECKED)
+		progress = LOGIN_UNCHECKED;
 	if (client != NULL)
 		progress = rc == CODE_UNAVAILABLE && client_trailer(client, "grpc-status") != NULL ? ANSWERED
 												   : NOT_ANSWERED;
@@ -541,7 +555,7 @@ enum code reach_call(struct reach *reach, struct client **client, struct reach_c
 	reach->unanswered = false;
 	if (has_id)
 		rand_uuid4(request_id);
-	for (size_t attempts = 1;; attempts++) {
+	for (reach->attempts = 1;; reach->attempts++) {
 		enum code rc = attempt(reach, client, call, has_id ? request_id : NULL, end_ms, err);
 		bool refused = rc == CODE_PERMISSION_DENIED && *client == NULL;
 		bool retryable = refused || rc == CODE_UNAVAILABLE || (rc == CODE_DEADLINE_EXCEEDED && !call->transfer);
@@ -558,7 +572,7 @@ enum code reach_call(struct reach *reach, struct client **client, struct reach_c
 			quiet = true;
 		}
 		reach->at = (reach->at + 1) % reach->n;
-		pause_ms = attempts % reach->n == 0 ? backoff_ms : 0;
+		pause_ms = reach->attempts % reach->n == 0 ? backoff_ms : 0;
 		if (clock_mono_ms() + pause_ms >= end_ms)
 			return give_up(reach, &failures, has_id, err);
 		if (pause_ms == 0)
