@@ -608,6 +608,10 @@ static const struct command commands[] = {
 			 "effect. Run it on the server's machine and as the server's user, because it also checks "
 			 "the files that the configuration refers to.",
 	  .examples = "validate -config /etc/trefoil/server.conf" },
+	{ "whoami", "Shows your identity and your rights", &cmd_whoami, .ours = true,
+	  .description = "Asks the server who you are. The command prints the name under which the history lists your "
+			 "changes, and your roles with their permissions and paths.",
+	  .examples = "whoami" },
 	{ "x509 mint", "Mints an X509-SVID", &cmd_x509_mint,
 	  .description = "Signs an X509-SVID for a SPIFFE ID in the trust domain, without an agent or a registration "
 			 "entry. Without -write, the command prints the SVID, its private key and the trust bundle.",
@@ -623,7 +627,7 @@ static const struct term tasks[] = {
 	{ "Monitor and troubleshoot", "bench console debug doctor explain healthcheck logger status" },
 	{ "Operate and back up the cluster", "cluster drill settings snapshot" },
 	{ "Manage CAs and trust", "bundle ca federation localauthority upstreamauthority" },
-	{ "Control access", "context login logout role" },
+	{ "Control access", "context login logout role whoami" },
 	{ "Migrate", "export import" },
 	{ 0 },
 };
@@ -732,6 +736,28 @@ static const struct term files[] = {
 	{ 0 },
 };
 
+static const struct term guesses[] = {
+	{ "agent enroll", "|enroll|agent join|" },
+	{ "agent token", "|enroll|agent join|agent add|agent create|" },
+	{ "ca rotate", "|rotate|" },
+	{ "cluster leave", "|leave|" },
+	{ "cluster status", "|members|nodes|cluster members|" },
+	{ "drill failover", "|failover|cluster failover|" },
+	{ "entry create", "|register|" },
+	{ "entry show", "|entries|workloads|" },
+	{ "history undo", "|undo|revert|rollback|entry undo|entry restore|" },
+	{ "init", "|bootstrap|setup|cluster init|cluster create|cluster bootstrap|" },
+	{ "init -restore", "|restore|recover|cluster restore|" },
+	{ "join", "|cluster join|cluster add|" },
+	{ "settings show", "|config|" },
+	{ "snapshot backup", "|backup|cluster backup|" },
+	{ "snapshot list", "|backups|" },
+	{ "snapshot restore", "|restore|recover|cluster restore|" },
+	{ "snapshot schedule", "|backup|cluster backup|" },
+	{ "whoami", "|who|me|id|context current|" },
+	{ 0 },
+};
+
 static const struct program program = {
 	.name = NAME,
 	.summary = "highly available SPIFFE identity server",
@@ -748,6 +774,7 @@ static const struct program program = {
 		"snapshot schedule /var/backups/trefoil -identity backup.key",
 	.commands = commands,
 	.groups = groups,
+	.guesses = guesses,
 	.tasks = tasks,
 	.exit_codes = exit_codes,
 	.environment = environment,

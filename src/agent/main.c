@@ -124,6 +124,13 @@ static const struct term files[] = {
 	{ 0 },
 };
 
+static const struct term guesses[] = {
+	{ "api fetch", "|fetch|whoami|" },
+	{ "api watch", "|watch|" },
+	{ "enroll", "|join|init|login|register|" },
+	{ 0 },
+};
+
 static const struct program program = {
 	.name = NAME "-agent",
 	.summary = "delivers SPIFFE identities to the workloads of a machine",
@@ -134,6 +141,7 @@ static const struct program program = {
 		    "api fetch x509",
 	.commands = commands,
 	.groups = groups,
+	.guesses = guesses,
 	.exit_codes = exit_codes,
 	.environment = environment,
 	.files = files,

@@ -260,6 +260,21 @@ static void group_help(const struct line *line, const char *group)
 	point_to_help(line);
 }
 
+/* For wrong commands that are not typing errors. Returns whether the program's table has a suggestion. */
+static bool suggest_from_table(const struct line *line, const char *typed)
+{
+	OWN_BUF key = { 0 };
+	size_t n = 0;
+
+	buf_printf(&key, "|%s%s%s|", line->words, line->words[0] != '\0' ? " " : "", typed);
+	for (const struct term *row = line->about->guesses; row != NULL && row->name != NULL; row++)
+		if (strstr(row->text, buf_text(&key)) != NULL)
+			fprintf(stderr, "%s `%s %s`", n++ == 0 ? "Did you mean" : " or", line->program, row->name);
+	if (n > 0)
+		fputs("?\n", stderr);
+	return n > 0;
+}
+
 /* Behind the list: the word that is not in it. */
 static void name_unknown(const struct line *line)
 {
@@ -270,6 +285,8 @@ static void name_unknown(const struct line *line)
 	if (line->spire || guess.typed[0] == '-')
 		return;
 	fprintf(stderr, "Unknown command: %s%s%s\n", line->words, blank, printable(guess.typed));
+	if (suggest_from_table(line, guess.typed))
+		return;
 	for (const struct command *command = line->commands; command->words != NULL; command++)
 		if (child_of(line, command, line->words, child))
 			guess_offer(&guess, child);

@@ -55,7 +55,8 @@ struct program {
 	const struct term *groups;      /* the summary of each group of commands */
 	const struct term *exit_codes, *environment, *files;
 	const char *see_also;
-	const struct term *tasks; /* optional: the headings in -h, each with the first words of its commands */
+	const struct term *tasks;   /* optional: the headings in -h, each with the first words of its commands */
+	const struct term *guesses; /* commands, each with the wrong commands that lead to it: "|undo|revert|" */
 };
 
 /* Runs what argv asks for. The exit code: 127 for what is no command. */

@@ -34,7 +34,7 @@ extern const struct cli_command cmd_x509_activate, cmd_x509_prepare, cmd_x509_re
 extern const struct cli_command cmd_context_list, cmd_context_use, cmd_logout;
 extern const struct cli_command cmd_login, cmd_login_list, cmd_login_revoke, cmd_login_token;
 extern const struct cli_command cmd_logger_get, cmd_logger_reset, cmd_logger_set, cmd_logger_verify;
-extern const struct cli_command cmd_role_check, cmd_role_delete, cmd_role_set, cmd_role_show;
+extern const struct cli_command cmd_role_check, cmd_role_delete, cmd_role_set, cmd_role_show, cmd_whoami;
 extern const struct cli_command cmd_settings_import, cmd_settings_set, cmd_settings_show, cmd_settings_unset;
 extern const struct cli_command cmd_snapshot_schedule, cmd_upstreamauthority_use;
 extern const struct cli_command cmd_snapshot_inspect, cmd_snapshot_restore, cmd_snapshot_save;

@@ -12,7 +12,7 @@
 #include <openssl/sha.h>
 #include <string.h>
 
-static const char *name_of(struct call *call)
+const char *call_author_name(struct call *call)
 {
 	const struct config *config = call->server->config;
 	const struct caller *caller = call->caller;
@@ -41,7 +41,7 @@ enum code call_author(struct call *call, size_t n, Pb__Author **out)
 	if ((call->caller->as & ~(unsigned)(WHO_ANY | WHO_AGENT | WHO_DOWNSTREAM)) == 0)
 		return CODE_OK;
 	author = pb_new(&pb__author__descriptor, call->arena);
-	author->by = name_of(call);
+	author->by = call_author_name(call);
 	author->named = change != NULL;
 	if (note != NULL)
 		author->note = frame_percent_decode(note, call->arena);

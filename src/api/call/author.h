@@ -8,5 +8,6 @@
  * servers and anonymous callers. INVALID_ARGUMENT: the note in the metadata is not valid. call_propose sets the author
  * itself. */
 enum code call_author(struct call *call, size_t n, Pb__Author **out);
+const char *call_author_name(struct call *call); /* of an authorized caller */
 
 #endif

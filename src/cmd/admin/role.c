@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `role set`, `role show`, `role delete` and `role check`. The server validates a role; this file only adds suggestions
- * for common mistakes. */
+/* `role set`, `role show`, `role delete`, `role check` and `whoami`. The server validates a role; this file only adds
+ * suggestions for common mistakes. */
 #include "store/role.h"
 #include "base/gotext.h"
 #include "base/id.h"
@@ -248,12 +248,16 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	Pb__RoleListRequest request = PB__ROLE_LIST_REQUEST__INIT;
 	const Pb__RoleList *all;
 	size_t n = 0;
+	enum code rc;
 
 	TRY(read_name(cli, o->name, false, &request.name, err));
 	if (o->member[0] != '\0')
 		TRY(check_member(o->member, cli->arena, err));
 	request.member = o->member;
-	TRY(explain_error(listing_read(cli, RPC(RoleList, &request, &all), err), err));
+	rc = listing_read(cli, RPC(RoleList, &request, &all), err);
+	if (rc == CODE_PERMISSION_DENIED && cli->sent)
+		return err_set(err, rc, "%s\nTo see your own roles and their paths, run `" NAME " whoami`", err->text);
+	TRY(explain_error(rc, err));
 	for (size_t i = 0; i < all->n_roles; i++)
 		if (all->roles[i]->role != NULL)
 			all->roles[n++] = all->roles[i];
@@ -351,3 +355,24 @@ static const struct flag check_flags[] = {
 const struct cli_command cmd_role_check = {
 	{ "role check", check_flags, "[NAME]" }, sizeof(struct check_options), run_check, .words = true
 };
+
+/* --- whoami --- */
+
+static enum code run_whoami(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	const Pb__CallerRolesRequest request = PB__CALLER_ROLES_REQUEST__INIT;
+	const Pb__CallerRoles *reply;
+	enum code rc = cli_call(cli, RPC(CallerRoles, &request, &reply), err);
+
+	if (rc == CODE_UNIMPLEMENTED || (rc == CODE_OK && reply->caller[0] == '\0'))
+		return err_set(err, CODE_UNIMPLEMENTED,
+			       "the server does not report who calls it; upgrade it to version " VERSION
+			       ", or see your logins with `" NAME " context list`");
+	TRY(rc);
+	role_print_caller(cli, reply);
+	return CODE_OK;
+}
+
+static const struct flag whoami_flags[] = { CLI_FLAGS(struct name_options), FLAG_END };
+
+const struct cli_command cmd_whoami = { { "whoami", whoami_flags }, sizeof(struct name_options), run_whoami };

@@ -2,6 +2,7 @@
 #include "cmd/admin/role_print.h"
 
 #include "base/string_list.h"
+#include "cli/reach.h"
 #include "cli/table.h"
 
 #include <string.h>
@@ -113,6 +114,27 @@ void role_print_list(const struct cli *cli, Pb__ListedRole *const *roles, size_t
 		EACH_LIST(list)
 		print_values("", list->label, values_of(roles[i]->role, list));
 		print_values("", "Login", (struct strings){ roles[i]->logins, roles[i]->n_logins });
+	}
+}
+
+void role_print_caller(const struct cli *cli, const Pb__CallerRoles *caller)
+{
+	OWN_BUF roles = { 0 };
+
+	if (cli_json(cli)) {
+		for (size_t i = 0; i < caller->n_roles; i++)
+			json_write_object(&roles, J_RAW(NULL, role_json(caller->roles[i], cli->arena)));
+		print_object(stdout, J_STR("caller", caller->caller), J_STR("access", caller->access),
+			     J_ARRAY("roles", J_FROM(&roles)));
+		return;
+	}
+	printf("Caller           : %s\n", printable(caller->caller));
+	printf("Access           : %s\n", printable(caller->access));
+	printf("Connection       : %s\n", printable(reach_place(cli->reach)));
+	for (size_t i = 0; i < caller->n_roles; i++) {
+		printf("\nRole             : %s\n", printable(caller->roles[i]->name));
+		EACH_LIST(list)
+		print_values("", list->label, values_of(caller->roles[i], list));
 	}
 }
 
