@@ -164,6 +164,7 @@ static const struct {
 	[PB__OBJECT_KIND__MEMBER] = { "member", "members", "added", "removed" },
 	[PB__OBJECT_KIND__LOGIN] = { "login", "logins", "created", "revoked" },
 	[PB__OBJECT_KIND__SETTING] = { "setting", "settings", "added", "removed" },
+	[PB__OBJECT_KIND__ROTATION] = { "CA rotation", "CA rotations", "started", "deleted" },
 };
 
 static bool is_known(Pb__ObjectKind kind)

@@ -9,6 +9,7 @@
 #define METADATA_MIN_REVISION NAME "-min-revision"
 #define METADATA_NODE NAME "-node"
 #define METADATA_CHANGE NAME "-change" /* a caller's calls with the same value are one change in the history */
+#define METADATA_LOAD NAME "-load"     /* the same for test load, which must not displace the CLI's changes */
 #define METADATA_NOTE NAME "-note"     /* for the history: UTF-8, percent-encoded */
 #define METADATA_SERVERS NAME "-servers" /* from an agent: all addresses that it can dial, separated by commas */
 

@@ -49,7 +49,8 @@ unsigned signer_needs(const struct signer *signer, const Pb__Command *command)
 	case PB__COMMAND__KIND_BUNDLE_APPEND:
 		return unless(strcmp(command->bundle_append->trust_domain, signer->trust_domain) == 0, SIGNER_NEVER);
 	case PB__COMMAND__KIND_JOURNAL_SET:
-		return unless(strcmp(command->journal_set->node, signer->node_id) == 0, SIGNER_NEVER);
+		return unless(strcmp(command->journal_set->node, signer->node_id) == 0 && command->rotation[0] == '\0',
+			      SIGNER_NEVER);
 	case PB__COMMAND__KIND_AUTHORITY_WITHDRAW:
 		return unless(strcmp(command->authority_withdraw->node, signer->node_id) == 0, SIGNER_NEVER);
 	case PB__COMMAND__KIND_AUTHORITY_TAINT:

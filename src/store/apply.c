@@ -90,7 +90,7 @@ static uint64_t written_features(const Pb__CompareAndSet *command)
 uint64_t store_features(void)
 {
 	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | FEATURE_SETTINGS |
-	       field_features(NULL);
+	       FEATURE_ROTATION_HISTORY | field_features(NULL);
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
@@ -130,6 +130,8 @@ uint64_t command_needs(const Pb__Command *command)
 	if (command->right == PB__COMMAND__RIGHT__ROLE ||
 	    (command->kind_case == PB__COMMAND__KIND_LOGIN_CREATE && command->login_create->role[0] != '\0'))
 		features |= FEATURE_HISTORY;
+	if (command->kind_case == PB__COMMAND__KIND_JOURNAL_SET && command->rotation[0] != '\0')
+		features |= FEATURE_ROTATION_HISTORY;
 	if (command->kind_case == PB__COMMAND__KIND_ENTRY_CREATE)
 		entry = command->entry_create->entry;
 	else if (command->kind_case == PB__COMMAND__KIND_ENTRY_UPDATE)

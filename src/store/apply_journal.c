@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The CA journals of the nodes: each is written whole by its node, but for what the leader says of its authorities
  * (availability.md V8): that stays with an authority until it is gone from the journal. */
-#include "store/state.h"
+#include "store/history.h"
 
 #include <string.h>
 
@@ -77,6 +77,9 @@ enum code apply_journal_set(struct apply *a, struct err *err)
 	}
 	TRY(journal_get(a, in->node, &before, err));
 	keep_the_leaders_word(before == NULL ? &none : before, &journal);
+	if (a->command->rotation[0] != '\0')
+		TRY(history_event(a->store, PB__OBJECT_KIND__ROTATION, PB__HISTORY_ACTION__CREATED,
+				  a->command->rotation, err));
 	return journal_put(a, in->node, &journal, err);
 }
 

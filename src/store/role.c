@@ -193,6 +193,7 @@ bool roles_restrict_record(const struct roles *roles, Pb__HistoryRecord *record,
 	case PB__OBJECT_KIND__AGENT:
 		return roles_see(roles, PERMIT_AGENTS_READ, record->name);
 	case PB__OBJECT_KIND__MEMBER:
+	case PB__OBJECT_KIND__ROTATION:
 		return roles_have(roles, PERMIT_CLUSTER_READ);
 	default: /* roles, logins and settings */
 		return false;

@@ -86,6 +86,7 @@ enum {
 	FEATURE_LOGINS = 1 << 3,
 	FEATURE_HISTORY = 1 << 4, /* also CompareAndSet and roles */
 	FEATURE_SETTINGS = 1 << 5,
+	FEATURE_ROTATION_HISTORY = 1 << 6,
 };
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);

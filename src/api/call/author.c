@@ -43,6 +43,8 @@ enum code call_author(struct call *call, size_t n, Pb__Author **out)
 	author = pb_new(&pb__author__descriptor, call->arena);
 	author->by = call_author_name(call);
 	author->named = change != NULL;
+	if (change == NULL)
+		change = call_metadata(call, METADATA_LOAD);
 	if (note != NULL)
 		author->note = frame_percent_decode(note, call->arena);
 	if (change_note_check(author->note, call->err) != CODE_OK)

@@ -132,6 +132,7 @@ enum code cluster_begin_rotation(struct call *call, const void *request, void *r
 		record.ids[record.n_ids++] = a->id;
 		expires_at = a->expires_at > expires_at ? a->expires_at : expires_at;
 	}
+	command->rotation = !in->jwt ? "x509" : !in->x509 ? "jwt" : "x509+jwt";
 	command->journal_set = rotation_record_write(&record, expires_at > all.now ? expires_at : all.now, call->arena);
 	TRY(call_propose(call, command, &outcome));
 	CALL_LOG(call, LOG_INFO, "CA rotation began", KV_NUM("authorities", (int64_t)record.n_ids));

@@ -158,7 +158,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 }
 
 static const struct flag flags[] = {
-	CLI_FLAGS(struct rotate_options),
+	CLI_CHANGE_FLAGS(struct rotate_options),
 	FLAG_STRING(struct rotate_options, kind, "kind", "all", "What to rotate: x509, jwt or all"),
 	FLAG_BOOL(struct rotate_options, dry_run, "dry-run",
 		  "Print the plan and its estimated time, and change nothing"),

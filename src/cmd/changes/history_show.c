@@ -55,7 +55,7 @@ static void put_steps(struct buf *out, const struct plan *plan)
 
 /* --- history show --- */
 
-/* Agents, members and logins have no values. */
+/* Agents, members, logins and CA rotations have no values. */
 static bool is_event(const Pb__HistoryRecord *record)
 {
 	return record->before == NULL && record->after == NULL;

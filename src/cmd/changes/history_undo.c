@@ -145,6 +145,8 @@ static const char *advice_for(Pb__ObjectKind kind, Pb__HistoryAction action)
 	case PB__OBJECT_KIND__SETTING:
 		return created ? "Remove the setting with `" NAME " settings unset`."
 			       : "`" NAME " history show` has the earlier value. Set it with `" NAME " settings set`.";
+	case PB__OBJECT_KIND__ROTATION:
+		return "Replaced keys never sign again. `" NAME " ca list` shows whether the rotation is finished.";
 	default:
 		return "Upgrade this program, which does not know this kind of object.";
 	}

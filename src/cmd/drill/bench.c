@@ -10,8 +10,8 @@
 #include "cli/terminal.h"
 #include "cmd/admin/csr.h"
 #include "cmd/commands.h"
+#include "cmd/drill/drill_load.h"
 #include "cmd/drill/probe_agent.h"
-#include "grpc/metadata.h"
 
 #include "agent.pb-c.h"
 #include "entry.pb-c.h"
@@ -160,8 +160,7 @@ static enum code open_admin(struct worker *worker, struct err *err)
 
 	TRY(reach_connect(bench->reach, address, CALL_MS, &worker->client, err));
 	client_timeout(worker->client, CALL_MS);
-	/* Without METADATA_CHANGE, the load does not displace people's changes in the history. */
-	client_metadata(worker->client, METADATA_NOTE, NAME " bench");
+	drill_label_writes(worker->client, NAME " bench");
 	if (!bench->load->by_agent)
 		return CODE_OK;
 	return probe_agent_join(worker->client, address != NULL ? address : bench->options->agent_address, bench->td,

@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/rand.h"
 #include "cli/reach.h"
 #include "cmd/admin/csr.h"
 #include "config/config.h"
@@ -93,6 +94,22 @@ static void note_rejection(struct drill_load *load, enum code code, const char *
 	pthread_mutex_unlock(&load->lock);
 }
 
+static char load_id[37];
+
+static void choose_load_id(void)
+{
+	rand_uuid4(load_id);
+}
+
+void drill_label_writes(struct client *client, const char *note)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	pthread_once(&once, choose_load_id);
+	client_metadata(client, METADATA_LOAD, load_id);
+	client_metadata(client, METADATA_NOTE, note);
+}
+
 enum code drill_target_connect(const struct drill_target *target, int64_t timeout_ms, struct client **out,
 			       struct err *err)
 {
@@ -102,8 +119,7 @@ enum code drill_target_connect(const struct drill_target *target, int64_t timeou
 		TRY(reach_connect(target->reach, target->address, timeout_ms, out, err));
 	else
 		TRY(client_open(&options, out, err));
-	/* Without METADATA_CHANGE, the load does not displace people's changes in the history. */
-	client_metadata(*out, METADATA_NOTE, NAME " drill");
+	drill_label_writes(*out, NAME " drill");
 	return CODE_OK;
 }
 

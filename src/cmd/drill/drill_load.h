@@ -24,6 +24,8 @@ struct drill_target {
 	struct probe_agent *agent;
 };
 
+/* The writes of all clients that this process labels form one change in the history. */
+void drill_label_writes(struct client *client, const char *note);
 enum code drill_target_connect(const struct drill_target *target, int64_t timeout_ms, struct client **out,
 			       struct err *err);
 
