@@ -263,7 +263,7 @@ static int run_configured(struct run *run)
 		log_info("Agent stopped gracefully");
 		return 0;
 	}
-	systemd_say("", run->err.text);
+	systemd_say("", plain_error(run->err.text));
 	log_error("Agent crashed", KV("error", plain_error(run->err.text)));
 	restart_delay(run->err.text);
 	return 1;

@@ -37,7 +37,7 @@ enum code ask_next(struct cli *cli, struct rpc rpc, struct err *err);
  * trust bundle there. So that path counts only if root or the current user owns it. */
 const char *ask_trusted_socket(struct cli *cli);
 
-/* After an error has been printed: if the last connection attempt failed, prints the remedy, once. */
+/* After an error has been printed: prints the remedy for a failed connection or a refusal, without repeating it. */
 void ask_print_advice(void);
 
 /* By trust domain: an agent sends them in any order. */

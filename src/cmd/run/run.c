@@ -517,8 +517,8 @@ static int finish(struct run *run, enum code rc)
 		log_info("Server stopped gracefully");
 		return 0;
 	}
-	systemd_say("", run->err.text);
-	log_error("Fatal run error", KV("error", run->err.text));
+	systemd_say("", plain_error(run->err.text));
+	log_error("Fatal run error", KV("error", plain_error(run->err.text)));
 	log_error("Server crashed", KV("error", plain_error(run->err.text)));
 	return 1;
 }
