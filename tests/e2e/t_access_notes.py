@@ -22,7 +22,7 @@ def expired_entry(w):
     caller = RoleCaller(w, s, "pruned")
     create_entry(s, "callers/pruned", agent_id, "unix:uid:1", more=["-admin", "-entryExpiry", "1"])
     until("the entry is pruned", lambda: not stored(s), 30)
-    has("after pruning", caller.error("entry", "count"), "PermissionDenied")
+    has("after pruning", caller.error("entry", "count"), "authorization denied")
 
 
 @test("audit-unused-token")

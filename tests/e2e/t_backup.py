@@ -49,7 +49,7 @@ def snapshot_save(w):
         same("by TCP as %s: %s" % (name, done), done[0], code)
         return done[1] + done[2]
     by_tcp("operator", 0)
-    has("who may", by_tcp("nobody", 1), "PermissionDenied")
+    has("who may", by_tcp("nobody", 1), "authorization denied")
 
     with open(path + ".printed", "wb") as f:
         done = subprocess.run([SERVER, "snapshot", "save", "-", "-socketPath", c.nodes[0].sock], stdout=f,
@@ -351,7 +351,7 @@ def restore_running(w):
     cert, key = w.mint(c.nodes[0], "nobody", "spiffe://example.org/nobody")
     done = run([SERVER, "snapshot", "restore", path, "-server", "127.0.0.1:%d" % c.nodes[0].port, "-svid", cert, "-key", key, "-bundle", bundle])
     same("who may not", done[0], 1)
-    has("who may not", done[2], "PermissionDenied")
+    has("who may not", done[2], "authorization denied")
     cert, key = w.mint(c.nodes[0], "operator", "spiffe://example.org/operator")
     done = run([SERVER, "snapshot", "restore", path, "-server", "127.0.0.1:%d" % c.nodes[0].port, "-svid", cert, "-key", key, "-bundle", bundle])
     same("an operator: %s" % (done,), done[0], 0)

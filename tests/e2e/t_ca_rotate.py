@@ -7,6 +7,7 @@ import signal
 import time
 
 from cluster import Cluster, Node
+from history import changes
 from lib import (OUR_AGENT, SERVER, STOCK_AGENT, TD, answer, check, claims, free_port, has, peer_tool, run, same, test,
                  until)
 from logins import Laptop, login_token
@@ -113,6 +114,8 @@ def resume(world):
     last.kill()
     same("the prepared keys were kept", ids(server, state="active"), prepared)
     same("the finished kind does not begin again", plan(server)["steps"]["x509"], [])
+    same("the history has the start and the restart, but not the continuation",
+         [change["what"] for change in changes(server)], ["started CA rotation x509+jwt"] * 2)
 
     server.cli("agent", "evict", "-spiffeID", silent)
     before |= bundle_keys(server)

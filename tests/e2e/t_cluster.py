@@ -272,10 +272,10 @@ def over_tcp(w):
 
     has("status", command(operator, "cluster", "status"), "Voters           : 3")
     has("status", command(admin, "cluster", "status", "-output", "json"), '"voters":3')
-    has("token", command(admin, "cluster", "token", code=1), "PermissionDenied")
+    has("token", command(admin, "cluster", "token", code=1), "authorization denied")
     has("token", command(operator, "cluster", "token"), "Token: join1.")
-    has("an operator is no admin", command(operator, "entry", "show", code=1), "PermissionDenied")
-    has("nobody", command(nobody, "cluster", "status", code=1), "PermissionDenied")
+    has("an operator is no admin", command(operator, "entry", "show", code=1), "authorization denied")
+    has("nobody", command(nobody, "cluster", "status", code=1), "authorization denied")
 
     victim = c.leader()
     victim.kill()
@@ -288,7 +288,7 @@ def over_tcp(w):
         same("entries", [p for p in entries(n) if p in ("/e0", "/e1")], ["/e0", "/e1"])
     for n in rest:
         n.kill()
-    has("all dead", command(admin, "entry", "count", "-timeout", "2s", code=1), "Unavailable")
+    has("all dead", command(admin, "entry", "count", "-timeout", "2s", code=1), "connection refused")
     has("half of it", run([SERVER, "entry", "count", "-server", servers])[2], "-svid, -key and -bundle")
     has("no port", command(admin, "entry", "count", also=("-server", "localhost"), code=1), "expected HOST:PORT, got 'localhost'")
     w.note = "a write with the leader dead: %.2f s" % took

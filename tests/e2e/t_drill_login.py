@@ -4,6 +4,7 @@ import json
 import signal
 
 from cluster import Cluster, entries
+from history import changes, recording
 from lib import check, has, same, test, until
 from logins import Laptop
 
@@ -24,7 +25,7 @@ def drill_login(w):
     """The drill finds all members, also if the context lists one, and signals only the local server."""
     cluster = Cluster(w, steady=True, log="INFO")
     until("all members know of three voters", lambda: all(n.status()["survives"] == 1 for n in cluster.nodes), 60)
-    first = cluster.nodes[0]
+    first = recording(cluster.nodes[0])
     laptop = Laptop(w).login(first)
     out = laptop.cli("drill", "failover", seconds=120)
     has("the drill", out, "Result           : passed", "n1, n2, n3 (every voter)")
@@ -46,6 +47,8 @@ def drill_login(w):
     same("exit status", drill.exit_code(90), 0)
     check_covers_all(json.loads(next(line for line in drill.log().splitlines() if line.startswith("{"))))
     check_clean(first)
+    same("the history", [c["note"] for c in changes(first, "-limit", "0") if c["note"].startswith("trefoil ")],
+         ["trefoil drill", "trefoil bench", "trefoil drill"])
 
     cluster.nodes[2].stop()
     laptop.edit_context(addresses=["%s:%d" % (n.host, n.port) for n in cluster.nodes])

@@ -279,7 +279,7 @@ def activate(w):
         status, _, err = n1.cli("localauthority", "x509", "activate", "-authorityID", ids["prepared"], code=None)
         check(time.monotonic() - began >= 9, "it has waited %.1f s" % (time.monotonic() - began))
         same("exit status", status, 1)
-        has("its words", err, "Unavailable", "n3")
+        has("its words", err, "n3")
         same("nothing has changed", authority(n1), ids)
     finally:
         os.kill(n3.pid, 18)

@@ -40,13 +40,20 @@ TEST(texts_have_their_reason_only_from_their_source)
 
 TEST(the_wrappers_of_grpc_go_are_removed)
 {
-	OWN_STRUCT(arena) arena = arena_new();
+	char cases[][2][120] = {
+		{ "a: connection error: desc = \"transport: Error while dialing: b\" (c)", "a: b (c)" },
+		{ "connection error: desc = \"the \\\"b\\\"\"; see \"c\"", "the \"b\"; see \"c\"" },
+		{ "connection error: desc = \"cut \\", "cut \\" },
+		{ "rpc error: code = Internal desc = a: rpc error: code = Code(17) desc = b", "a: b" },
+		{ "rpc error: code = Internal desc =", "rpc error: code = Internal desc =" },
+	};
 
 	CHECK_STR(foreign_rpc_message("rpc error: code = NotFound desc = no entry"), "no entry");
 	CHECK_STR(foreign_rpc_message("no entry"), "no entry");
-	CHECK_STR(foreign_dial_message("a: connection error: desc = \"transport: Error while dialing: b\"", arena),
-		  "a: b");
-	CHECK_STR(foreign_dial_message("connection error: desc = \"b\"", arena), "connection error: desc = \"b\"");
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		foreign_unwrap(cases[i][0]);
+		CHECK_STR(cases[i][0], cases[i][1]);
+	}
 }
 
 /* Other releases read these numbers. */
