@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goes up from an entry through its parents, to an agent that can issue the identity. */
-#include "backup/summary.h"
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/gotime.h"
 #include "base/string_list.h"
 #include "cmd/agent_contacts.h"
@@ -27,7 +27,7 @@ static void check_connection(struct chain *chain, const char *name, const Pb__Ag
 	else
 		SAY(chain, contact->facts != NULL || age_s > POLL_GAP_S ? LINK_BROKEN : LINK_NOTE,
 		    "agent %s is not connected; it last called %s ago, from %s", name,
-		    backup_duration_text(age_s, chain->cli->arena), contact->address);
+		    duration_rounded(age_s, chain->cli->arena), contact->address);
 	LABEL(chain, "agent not connected");
 	ADVISE(chain, "Check that the agent is running, and can reach the servers");
 }

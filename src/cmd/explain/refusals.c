@@ -4,7 +4,7 @@
  * process an identity which it never had. */
 #include "cmd/explain/refusals.h"
 
-#include "backup/summary.h"
+#include "base/duration_text.h"
 #include "cli/guess.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
@@ -395,7 +395,7 @@ const char *refusals_near_entry(struct lookups *lookups, const Pb__Entry *entry)
 		return NULL;
 	similarity(nearest, entry, &differences);
 	return arena_printf(nearest->arena, "%s ago, agent %s refused a workload that %s",
-			    backup_duration_text(nearest->workload->report->age_s, nearest->arena), agent_text(nearest),
+			    duration_rounded(nearest->workload->report->age_s, nearest->arena), agent_text(nearest),
 			    buf_text(&differences));
 }
 
