@@ -197,7 +197,7 @@ static void check_usage(const char *ours)
 			     "Usage of entry create:\n"
 			     "  -admin\n    \tIs it\n    \tan admin\n"
 			     "  -colour value\n    \tRed\n"
-			     "  -keep duration\n    \tHow long (default 720h)\n"
+			     "  -keep duration\n    \tHow long (default 720h0m0s)\n"
 			     "%s"
 			     "  -selector value\n    \tOne more\n"
 			     "  -spiffeID string\n    \tThe \"id\" (default \"spiffe://a\")\n"
