@@ -197,13 +197,13 @@ static void check_usage(const char *ours)
 			     "Usage of entry create:\n"
 			     "  -admin\n    \tIs it\n    \tan admin\n"
 			     "  -colour value\n    \tRed\n"
-			     "  -keep duration\n    \tHow long (default 720h0m0s)\n"
+			     "  -keep duration\n    \tHow long (default %s)\n"
 			     "%s"
 			     "  -selector value\n    \tOne more\n"
 			     "  -spiffeID string\n    \tThe \"id\" (default \"spiffe://a\")\n"
 			     "  -ttl int\n    \tSeconds (default 600)\n"
 			     "  -v\tShort\n",
-			     ours) > 0);
+			     flags_are_spires() ? "720h0m0s" : "720h", ours) > 0);
 	CHECK_STR(text, wanted);
 	free(text);
 	free(wanted);
