@@ -4,6 +4,7 @@
 #include "cli/command.h"
 #include "cmd/commands.h"
 #include "cmd/run/run_flags.h"
+#include "cmd/short_forms.h"
 
 #include <string.h>
 
@@ -15,7 +16,7 @@ static const struct command commands[] = {
 	{ "agent ban", "Bans an agent and prevents it from attesting again", &cmd_agent_ban,
 	  .description = "Bans an agent: the servers stop serving it, and it cannot attest again. SVIDs that were "
 			 "already issued stay valid until they expire. To lift the ban, run `trefoil agent evict`.",
-	  .examples = "agent ban -spiffeID spiffe://example.org/spire/agent/k8s_psat/prod/node-1" },
+	  .examples = "agent ban -name web1" },
 	{ "agent count", "Counts attested agents", &cmd_agent_count,
 	  .description = "Prints the number of attested agents that match the filters.",
 	  .examples = "agent count -attestationType join_token" },
@@ -26,7 +27,7 @@ static const struct command commands[] = {
 	{ "agent evict", "Removes an agent; it may attest again", &cmd_agent_evict,
 	  .description = "Deletes an agent's record, so that the agent must attest again. An agent that attested "
 			 "with a join token needs a new token.",
-	  .examples = "agent evict -spiffeID spiffe://example.org/spire/agent/k8s_psat/prod/node-1" },
+	  .examples = "agent evict -name web1" },
 	{ "agent files", "Keeps an SVID of the local agent current in files", .of_agent = true, .ours = true,
 	  .description = "Keeps an SVID and its bundles current in a directory. The same as `trefoil-agent files`.",
 	  .examples = "agent files -dir /run/app -- ./server" },
@@ -54,7 +55,7 @@ static const struct command commands[] = {
 	  .examples = "agent run -config /etc/trefoil/agent.conf" },
 	{ "agent show", "Shows the details of an agent", &cmd_agent_show,
 	  .description = "Shows an attested agent's attestation type, expiration time and selectors.",
-	  .examples = "agent show -spiffeID spiffe://example.org/spire/agent/k8s_psat/prod/node-1" },
+	  .examples = "agent show -name web1" },
 	{ "agent status", "Shows the state of the local agent", .of_agent = true, .ours = true,
 	  .description = "Shows the state of the agent on this machine. The same as `trefoil-agent status`.",
 	  .examples = "agent status" },
@@ -222,40 +223,45 @@ static const struct command commands[] = {
 		      "drill restore /backup/state.snap -keys /backup/keys.json" },
 	{ "entry count", "Counts registration entries", &cmd_entry_count,
 	  .description = "Prints the number of registration entries that match the filters.",
-	  .examples = "entry count -parentID spiffe://example.org/host" },
+	  .examples = "entry count -parentID /host" },
 	{ "entry create", "Creates registration entries", &cmd_entry_create,
 	  .description = "Creates a registration entry, or all entries in a JSON file. An entry gives a SPIFFE ID to "
 			 "the workloads that match all its selectors, on the agents that its parent ID identifies.",
 	  .examples = "# Give an identity to the processes of user 1000 on one host\n"
-		      "entry create -parentID spiffe://example.org/host -spiffeID spiffe://example.org/web -selector "
-		      "unix:uid:1000\n"
+		      "entry create -parentID web1 -spiffeID /web -selector unix:uid:1000\n"
 		      "# Create the entries in a file\n"
 		      "entry create -data entries.json" },
 	{ "entry delete", "Deletes registration entries", &cmd_entry_delete,
 	  .description = "Deletes a registration entry, or all entries listed in a JSON file. SVIDs that were "
 			 "already issued stay valid until they expire.",
-	  .examples = "entry delete -entryID 4f1c2a9e-7b3d-4e58-9a60-2d8c5b7e1f03" },
+	  .examples = "entry delete /web\n"
+		      "entry delete -entryID 4f1c2a9e-7b3d-4e58-9a60-2d8c5b7e1f03" },
+	{ "entry edit", "Changes single fields of a registration entry", &cmd_entry_edit, .ours = true,
+	  .description = "Changes only the given fields of the entry with this SPIFFE ID or -entryID. A repeatable "
+			 "flag replaces its whole list. To clear a field, pass an empty value, 0 or =false.",
+	  .examples = "entry edit /web -parentID web2 -x509SVIDTTL 30m\n"
+		      "entry edit -entryID web -dns ''" },
 	{ "entry show", "Lists registration entries", &cmd_entry_show,
 	  .description = "Lists the registration entries that match the filters, or all entries if you give no "
 			 "filter.",
-	  .examples = "entry show -spiffeID spiffe://example.org/web\n"
+	  .examples = "entry show -spiffeID /web\n"
 		      "entry show -output table" },
 	{ "entry update", "Replaces registration entries", &cmd_entry_update,
 	  .description = "Replaces a registration entry, or all entries in a JSON file. Give every field, including "
 			 "those that do not change: a field that you omit is reset to its default.",
 	  .examples = "entry update -entryID 4f1c2a9e-7b3d-4e58-9a60-2d8c5b7e1f03 -parentID "
-		      "spiffe://example.org/host -spiffeID spiffe://example.org/web -selector unix:uid:1001" },
+		      "web1 -spiffeID /web -selector unix:uid:1001" },
 	{ "explain", "Explains why a SPIFFE ID is or is not issued", &cmd_explain, .ours = true,
 	  .description = "Explains why a SPIFFE ID is or is not issued. The command follows each matching entry "
 			 "through its parents to an agent, and reports the first check that fails. It exits with 1 "
 			 "if the SPIFFE ID is not issued.",
-	  .examples = "explain -spiffeID spiffe://example.org/web -selector unix:uid:1000" },
+	  .examples = "explain /web -selector unix:uid:1000" },
 	{ "export entries", "Prints entries as a file that apply reads", &cmd_export_entries, .ours = true,
-	  .description = "Prints registration entries as JSON, in a stable order, for `trefoil apply`. It leaves out "
-			 "the entries of the built-in registrar and the aliases of join tokens.",
+	  .description = "Prints registration entries as JSON or YAML, in a stable order, for `trefoil apply`. It "
+			 "leaves out the entries of the built-in registrar and the aliases of join tokens.",
 	  .examples = "export entries -set payments > payments.json\n"
 		      "# To start from entries that were created by hand\n"
-		      "export entries -unmanaged -path /ns/payments > payments.json" },
+		      "export entries -unmanaged -path /ns/payments -output yaml > payments.yaml" },
 	{ "export spire", "Exports a stopped node's state as a SPIRE datastore", &cmd_export_spire, .ours = true,
 	  .description = "Exports a node's state as a SPIRE datastore, to roll back a migration. Run it on the node, "
 			 "with its server stopped. The SQL that -sql prints replaces all rows in SPIRE's database.",
@@ -297,7 +303,7 @@ static const struct command commands[] = {
 			 "number to `trefoil history undo`.",
 	  .examples = "history\n"
 		      "# Who deleted this identity?\n"
-		      "history -deleted -spiffeID spiffe://example.org/web\n"
+		      "history -deleted -spiffeID /web\n"
 		      "history -since 2h -path /ns/payments/ -follow" },
 	{ "history diff", "Shows the net difference between two times", &cmd_history_diff, .ours = true,
 	  .description = "Shows how entries, federation and roles differ between two times. A change number includes "
@@ -313,7 +319,7 @@ static const struct command commands[] = {
 			 "is a new change, which you can undo too.",
 	  .examples = "history undo 12\n"
 		      "# Preview the undo of what one caller has done since 17:00\n"
-		      "history undo -since 17:00 -caller spiffe://example.org/ci -dry-run" },
+		      "history undo -since 17:00 -caller /ci -dry-run" },
 	{ "import spire", "Imports the datastore and keys of a SPIRE server", &cmd_import_spire, .ours = true,
 	  .description = "Imports the datastore and keys of a SPIRE server, so that Trefoil can replace it. Run it "
 			 "on SPIRE's machine with SPIRE's configuration file. Stop SPIRE first, unless you pass "
@@ -339,7 +345,7 @@ static const struct command commands[] = {
 	{ "jwt mint", "Mints a JWT-SVID", &cmd_jwt_mint,
 	  .description = "Signs a JWT-SVID for a SPIFFE ID in the trust domain, without an agent or a registration "
 			 "entry.",
-	  .examples = "jwt mint -spiffeID spiffe://example.org/ci -audience vault -ttl 5m" },
+	  .examples = "jwt mint -spiffeID /ci -audience vault -ttl 5m" },
 	{ "localauthority jwt activate", "Starts signing with the prepared JWT key", &cmd_jwt_activate,
 	  .description = "Makes the prepared JWT key the active one, and the active one the old one. Wait until the "
 			 "time that `prepare` printed, so that all agents have received the new JWT key.",
@@ -460,7 +466,7 @@ static const struct command commands[] = {
 	{ "role check", "Says whether a role allows a request", &cmd_role_check, .ours = true,
 	  .description = "Makes the decision that the server would make for a member or a role, and names the rule. "
 			 "The command changes nothing, and exits with 1 if the request would be denied.",
-	  .examples = "role check -member spiffe://example.org/ci -allow mint -spiffeID spiffe://example.org/ns/a/web\n"
+	  .examples = "role check -member /ci -allow mint -spiffeID /ns/a/web\n"
 		      "role check -name viewers -allow cluster:read" },
 	{ "role delete", "Deletes a role and revokes its logins", &cmd_role_delete, .ours = true,
 	  .description = "Deletes a role, and revokes the logins and unused login tokens that have it. The command "
@@ -471,14 +477,14 @@ static const struct command commands[] = {
 			 "Whatever the role does not list is denied. The command returns when every reachable member "
 			 "enforces the role.",
 	  .examples = "# Read-only access\n"
-		      "role set -name viewers -member spiffe://example.org/dashboard -allow read\n"
+		      "role set -name viewers -member /dashboard -allow read\n"
 		      "# The entries of one team\n"
-		      "role set -name payments -member spiffe://example.org/ci/payments -allow entries:write -path "
+		      "role set -name payments -member /ci/payments -allow entries:write -path "
 		      "/ns/payments/ -parent /spire/agent/k8s_psat/prod/" },
 	{ "role show", "Lists the roles", &cmd_role_show, .ours = true,
 	  .description = "Lists the roles with their members, permissions, scopes and logins.",
 	  .examples = "role show -output table\n"
-		      "role show -member spiffe://example.org/ci/payments" },
+		      "role show -member /ci/payments" },
 	{ "run", "Runs the server", .run = cmd_run, .flags = &run_flags,
 	  .description = "Runs the server in the foreground until it receives SIGTERM or SIGINT. Flags override the "
 			 "configuration file. On its first start, a cluster node needs either -bootstrap or a "
@@ -573,7 +579,7 @@ static const struct command commands[] = {
 	  .description = "Creates a join token, with which one agent can attest once. For trefoil-agent, "
 			 "`trefoil agent token` is simpler, because the agent then needs no bundle file. To add a "
 			 "server node, use `trefoil cluster token` instead.",
-	  .examples = "token generate -spiffeID spiffe://example.org/host" },
+	  .examples = "token generate -spiffeID /host" },
 	{ "upstreamauthority init", "Creates an offline root CA and an intermediate CA", &cmd_upstreamauthority_init,
 	  .ours = true,
 	  .description = "Creates a root CA that you keep offline, an intermediate CA for UpstreamAuthority \"disk\" "
@@ -616,7 +622,7 @@ static const struct command commands[] = {
 	  .description = "Signs an X509-SVID for a SPIFFE ID in the trust domain, without an agent or a registration "
 			 "entry. Without -write, the command prints the SVID, its private key and the trust bundle.",
 	  .examples = "# Write credentials for remote administration into an existing directory\n"
-		      "x509 mint -spiffeID spiffe://example.org/admin -ttl 1h -write ./admin" },
+		      "x509 mint -spiffeID /admin -ttl 1h -write ./admin" },
 	{ 0 },
 };
 
@@ -764,14 +770,12 @@ static const struct program program = {
 	.description = "Trefoil is a highly available, drop-in replacement for SPIRE Server that needs no external "
 		       "database. `trefoil init` sets up a cluster, and `trefoil run` starts a server. Most other "
 		       "commands call a running server.",
-	.examples =
-		"init -trustDomain example.org\n"
-		"status\n"
-		"agent token -name web1\n"
-		"entry create -parentID spiffe://example.org/host/web1 -spiffeID spiffe://example.org/web -selector "
-		"unix:uid:1000\n"
-		"# Turn on backups, which are off by default\n"
-		"snapshot schedule /var/backups/trefoil -identity backup.key",
+	.examples = "init -trustDomain example.org\n"
+		    "status\n"
+		    "agent token -name web1\n"
+		    "entry create -parentID web1 -spiffeID /web -selector unix:uid:1000\n"
+		    "# Turn on backups, which are off by default\n"
+		    "snapshot schedule /var/backups/trefoil -identity backup.key",
 	.commands = commands,
 	.groups = groups,
 	.guesses = guesses,
@@ -793,6 +797,7 @@ int main(int argc, char **argv)
 		      stderr);
 		return 127;
 	}
+	cli_expand_ids = short_forms_expand;
 	output_filter_install();
 	return command_main(&program, argc, argv);
 }

@@ -30,6 +30,7 @@
 
 const char cli_default_socket[] = CLI_SOCKET_PATH;
 const char cli_no_context[] = "";
+enum code (*cli_expand_ids)(struct cli *cli, const struct flag_set *set, void *options, struct err *err);
 
 static enum code flush(struct err *err)
 {
@@ -70,6 +71,7 @@ static bool parse(const struct cli_command *command, struct cli *cli, void *opti
 		if (rest.argc > 0 && !flags_are_spires())
 			terminal_say("Warning: ignoring the unexpected argument %s and everything after it",
 				     go_quoted(cli->arena, rest.argv[0]));
+		cli->rest.given = rest.given;
 		return good;
 	}
 	while (before < argc && (argv[before][0] != '-' || argv[before][1] == '\0')) /* "-": a standard stream */
@@ -89,8 +91,15 @@ static bool parse(const struct cli_command *command, struct cli *cli, void *opti
 	words = arena_alloc(cli->arena, (size_t)(before + cli->rest.argc + 1) * sizeof *words);
 	memcpy(words, argv, (size_t)before * sizeof *words);
 	memcpy(words + before, cli->rest.argv, (size_t)cli->rest.argc * sizeof *words);
-	cli->rest = (struct flag_rest){ before + cli->rest.argc, words };
+	cli->rest = (struct flag_rest){ before + cli->rest.argc, words, cli->rest.given };
 	return true;
+}
+
+static enum code expand_and_run(const struct cli_command *command, struct cli *cli, void *options, struct err *err)
+{
+	if (cli_expand_ids != NULL && !flags_are_spires())
+		TRY(cli_expand_ids(cli, &command->flags, options, err));
+	return command->run(cli, options, err);
 }
 
 int cli_main(const struct cli_command *command, int argc, char **argv)
@@ -109,7 +118,7 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 		((struct cli_flags *)options)->scope = command->scope;
 	suspect_flags(&command->flags, options, arena);
 	log_to_standard_error();
-	rc = command->run(&cli, options, &err);
+	rc = expand_and_run(command, &cli, options, &err);
 	client_close(cli.client);
 	advice = cli.reach == NULL || flags_are_spires() ? NULL : reach_advice(cli.reach, arena);
 	reach_free(cli.reach);

@@ -158,6 +158,9 @@ struct cli_command {
 	bool program; /* takes a command line after "--"; cli->rest then ends with NULL */
 };
 
+/* Runs before each command, if the program has set it (cmd/short_forms.h). */
+extern enum code (*cli_expand_ids)(struct cli *cli, const struct flag_set *set, void *options, struct err *err);
+
 /* Reads the flags argv[0..argc), runs, prints the error. The exit code. */
 int cli_main(const struct cli_command *command, int argc, char **argv);
 

@@ -3,6 +3,7 @@
  * ends the flags; a bool takes a value only behind '='. */
 #include "cli/flags.h"
 
+#include "base/clock.h"
 #include "base/duration_text.h"
 #include "base/gotext.h"
 #include "cli/guess.h"
@@ -68,7 +69,18 @@ static void add_string(struct strings *list, const char *text, struct arena *are
 	list->items = items;
 }
 
-static enum code set_int(int64_t *field, const char *text, struct err *err)
+bool flag_parse_seconds(const char *text, int64_t *out)
+{
+	int64_t ns;
+
+	if (go_parse_duration(text, &ns, NULL) != CODE_OK || ns < 0 || ns % GO_SECOND != 0 ||
+	    ns / GO_SECOND > INT32_MAX)
+		return false;
+	*out = ns / GO_SECOND;
+	return true;
+}
+
+static enum code set_int(enum flag_form form, int64_t *field, const char *text, struct err *err)
 {
 	switch (go_parse_int(text, field)) {
 	case GO_INT_OK:
@@ -76,7 +88,13 @@ static enum code set_int(int64_t *field, const char *text, struct err *err)
 	case GO_INT_RANGE:
 		return err_set(err, CODE_INVALID_ARGUMENT, "value out of range");
 	default:
-		return err_set(err, CODE_INVALID_ARGUMENT, "parse error");
+		if (form == FORM_NONE || as_spire)
+			return err_set(err, CODE_INVALID_ARGUMENT, "parse error");
+		if (!flag_parse_seconds(text, field))
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "give whole seconds, or a duration such as 90s, 30m or 48h");
+		*field += form == FORM_UNIX_TIME ? clock_wall_s() : 0;
+		return CODE_OK;
 	}
 }
 
@@ -96,7 +114,7 @@ static enum code set_value(const struct flag *flag, void *options, const char *t
 			return err_set(err, CODE_INVALID_ARGUMENT, "parse error");
 		return CODE_OK;
 	case FLAG_TYPE_INT:
-		return set_int(field, text, err);
+		return set_int(flag->form, field, text, err);
 	case FLAG_TYPE_DURATION:
 		if (go_parse_duration(text, field, NULL) != CODE_OK)
 			return err_set(err, CODE_INVALID_ARGUMENT, "parse error");
@@ -143,6 +161,22 @@ static const char *take_secret(char *text, struct arena *arena)
 	return copy;
 }
 
+/* After the argument, a further word is an error, because the flags behind that word would be ignored. */
+static enum code read_argument(const struct flag_set *set, void *options, const char *word, int *used, struct err *err)
+{
+	for (const struct flag *flag = set->flags; flag->type != FLAG_TYPE_END && !as_spire; flag++) {
+		const char **field = flag->is_argument ? field_of(flag, options) : NULL;
+
+		if (field != NULL && (*field)[0] != '\0')
+			return err_set(err, CODE_INVALID_ARGUMENT, "too many arguments; give one SPIFFE ID");
+		if (field != NULL && (word[0] == '/' || strstr(word, "://") != NULL)) {
+			*field = word;
+			*used = 1;
+		}
+	}
+	return CODE_OK;
+}
+
 /* One flag at argv[0]; *used counts the words that it took, 0 when there is no flag. */
 static enum code read_one(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,
 			  int *used, struct err *err)
@@ -153,7 +187,7 @@ static enum code read_one(const struct flag_set *set, void *options, struct aren
 
 	*used = 0;
 	if (argv[0][0] != '-' || argv[0][1] == '\0')
-		return CODE_OK;
+		return read_argument(set, options, argv[0], used, err);
 	*used = 1;
 	if (*name == '-')
 		name++;
@@ -187,6 +221,7 @@ enum code flags_read(const struct flag_set *set, void *options, struct arena *ar
 		     struct flag_rest *rest, struct err *err)
 {
 	struct err own = { 0 }; /* err_wrap needs the inner text */
+	struct strings given = { 0 };
 	int used;
 
 	if (err == NULL)
@@ -195,15 +230,18 @@ enum code flags_read(const struct flag_set *set, void *options, struct arena *ar
 		set_defaults(flag, options);
 	while (argc > 0) {
 		bool end = strcmp(argv[0], "--") == 0;
+		const char *name = argv[0] + strspn(argv[0], "-");
 
 		TRY(read_one(set, options, arena, argc, argv, &used, err));
+		if (name != argv[0])
+			add_string(&given, arena_strndup(arena, name, strcspn(name, "=")), arena);
 		argc -= used;
 		argv += used;
 		if (end || used == 0)
 			break;
 	}
 	if (rest != NULL)
-		*rest = (struct flag_rest){ argc, argv };
+		*rest = (struct flag_rest){ argc, argv, given };
 	return CODE_OK;
 }
 
@@ -288,6 +326,7 @@ size_t flags_sorted(const struct flag_set *set, const struct flag *out[FLAGS_MAX
 void flags_usage(const struct flag_set *set, FILE *out)
 {
 	const struct flag *sorted[FLAGS_MAX];
+	bool has_words = set->words != NULL && !as_spire;
 	OWN_BUF text = { 0 };
 	size_t n;
 
@@ -296,7 +335,7 @@ void flags_usage(const struct flag_set *set, FILE *out)
 		return;
 	}
 	n = flags_sorted(set, sorted);
-	buf_printf(&text, "Usage of %s%s%s:\n", set->name, set->words != NULL ? " " : "", set->words != NULL ? set->words : "");
+	buf_printf(&text, "Usage of %s%s%s:\n", set->name, has_words ? " " : "", has_words ? set->words : "");
 	for (size_t i = 0; i < n; i++)
 		put_flag(&text, sorted[i]);
 	fputs(buf_text(&text), out);

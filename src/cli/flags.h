@@ -37,6 +37,17 @@ enum flag_type {
 	FLAG_TYPE_VALUE,    /* whatever `set` writes; called once for each use */
 };
 
+/* The short forms that a flag also takes, except under SPIRE's names. The order matters. */
+enum flag_form {
+	FORM_NONE,
+	FORM_SECONDS,    /* of an int: a duration */
+	FORM_UNIX_TIME,  /* of an int: a duration from now */
+	FORM_ID_OR_TEXT, /* a path becomes a SPIFFE ID (cli_expand_ids); the command checks any other text */
+	FORM_ID,         /* the same, but any other text must be a SPIFFE ID */
+	FORM_PARENT,     /* also an agent's name, which becomes the parent ID for that agent's entries */
+	FORM_AGENT,      /* a name or an alias becomes the ID of the only agent that has it */
+};
+
 /* Reads `text` into `field`. Its text of error becomes that of the flag: `invalid value "x" for flag -y: <text>`. */
 typedef enum code flag_set_fn(void *field, const char *text, struct arena *arena, struct err *err);
 
@@ -52,8 +63,23 @@ struct flag {
 	bool ours;   /* SPIRE 1.13 has no such flag: it works under the name spire-server, too, but is not in the list */
 	bool only_ours; /* under that name it is refused, as SPIRE does */
 	bool secret; /* every user of the machine can read our arguments: the text is taken out of them at once */
+	enum flag_form form;
+	bool is_argument; /* a SPIFFE ID or a path among the flags sets this flag, except under SPIRE's names */
 };
 
+#define FORM_ID_HELP ". Also takes a path, such as /web"
+#define FORM_ID_OR_TEXT_HELP FORM_ID_HELP
+#define FORM_PARENT_HELP ". Also takes a path, or an agent's name"
+#define FORM_AGENT_HELP FORM_PARENT_HELP
+#define FLAG_ID(type_, field, name_, form_, help_, ...)                                                                \
+	{ .name = (name_),                                                                                             \
+	  .type = FLAG_TYPE_STRING,                                                                                    \
+	  .offset = offsetof(type_, field),                                                                            \
+	  .text = "",                                                                                                  \
+	  .help = help_ form_##_HELP,                                                                                  \
+	  .spire_help = (help_),                                                                                       \
+	  .form = (form_),                                                                                             \
+	  __VA_ARGS__ }
 #define FLAG_STRING(type_, field, name_, default_, help_)                                                              \
 	{                                                                                                              \
 		.name = (name_), .type = FLAG_TYPE_STRING, .offset = offsetof(type_, field), .text = (default_),       \
@@ -97,7 +123,11 @@ struct flag_set {
 struct flag_rest {
 	int argc;
 	char **argv;
+	struct strings given; /* the names of the flags that were read */
 };
+
+/* Reads a duration of whole seconds that is not negative. */
+bool flag_parse_seconds(const char *text, int64_t *out);
 
 /* Writes every default into `options`, then what argv[0..argc) says (flags only, the words of the command are gone).
  * Strings are argv's own, lists come from the arena. FLAG_TYPE_VALUE fields are left as the caller set them until used.

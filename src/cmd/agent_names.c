@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/agent_names.h"
 
+#include "api/handlers/convert.h"
 #include "base/id.h"
 #include "cli/listing.h"
 #include "cmd/caller_roles.h"
 #include "store/codec.h"
 
 #include "agent.pb-c.h"
-#include "entry.pb-c.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -129,6 +129,15 @@ const char *agent_name(struct cli *cli, Pb__Agent *agent)
 
 /* --- from a name to the agents --- */
 
+enum code entries_with_spiffe_id(struct cli *cli, const char *id, Pb__ListEntriesResponse **out, struct err *err)
+{
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+
+	request.filter = &(Pb__ListEntriesRequest__Filter)PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	request.filter->by_spiffe_id = id_to_proto(cli_replies(cli), id);
+	return listing_read(cli, RPC(ListEntries, &request, out), err);
+}
+
 /* Whether the entry is the alias of the agent's join token, or a node entry that selects the agent. */
 static bool is_alias_of(const Pb__Entry *entry, const Pb__Agent *agent, const char *id)
 {
@@ -147,26 +156,22 @@ static bool is_alias_of(const Pb__Entry *entry, const Pb__Agent *agent, const ch
 /* Lists the agents, because GetAgent for each alias would put unused tokens into the server's log. */
 enum code agents_named(struct cli *cli, const char *name, struct named_agents *out, struct err *err)
 {
-	Pb__ListEntriesRequest by_alias = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__ListAgentsRequest all = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__ListEntriesResponse *aliases = &(Pb__ListEntriesResponse)PB__LIST_ENTRIES_RESPONSE__INIT;
 	Pb__ListAgentsResponse *page;
 	struct list_reader list = { cli, RPC(ListAgents, &all, &page) };
 	struct arena *arena = cli_replies(cli);
-	Pb__SPIFFEID alias = PB__SPIFFEID__INIT;
+	const char *td, *path = name[0] == '/' ? name : arena_printf(arena, AGENT_NAME_PREFIX "%s", name);
 	bool is_path, hidden, incomplete = false;
 	const struct roles *roles;
 	struct spiffe_id id;
 
-	TRY(cli_trust_domain(cli, &alias.trust_domain, err));
+	TRY(cli_trust_domain(cli, &td, err));
 	TRY(caller_roles_fetch(cli, &roles, err));
-	alias.path = name[0] == '/' ? name : arena_printf(arena, AGENT_NAME_PREFIX "%s", name);
-	is_path = id_from_parts(alias.trust_domain, alias.path, arena, &id, NULL) == CODE_OK; /* a CN can have spaces */
+	is_path = id_from_parts(td, path, arena, &id, NULL) == CODE_OK; /* a CN can have spaces */
 	hidden = is_path && !roles_see(roles, PERMIT_ENTRIES_READ, id.text);
-	by_alias.filter = &(Pb__ListEntriesRequest__Filter)PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
-	by_alias.filter->by_spiffe_id = &alias;
 	if (is_path && !hidden)
-		TRY(listing_read(cli, RPC(ListEntries, &by_alias, &aliases), err));
+		TRY(entries_with_spiffe_id(cli, id.text, &aliases, err));
 	for (size_t i = 0; i < aliases->n_entries; i++)
 		incomplete |= agent_name_in_alias(aliases->entries[i]) != NULL &&
 			      !roles_see(roles, PERMIT_AGENTS_READ, aliases->entries[i]->selectors[0]->value);
@@ -205,6 +210,26 @@ enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, s
 		buf_printf(&list, "\n  %s", printable(spiffe_id_text(found.items[i]->id, cli_replies(cli))));
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "%zu agents have this name, so pass an ID; `" NAME
-		       " agent list -output table` shows their addresses:%s",
+		       " agent list -output table` shows their states and addresses:%s",
 		       found.n, buf_text(&list));
+}
+
+enum code agent_parent_of_name(struct cli *cli, const char *name, const char **id, struct err *err)
+{
+	Pb__ListEntriesResponse *aliases = NULL;
+	struct named_agents found = { 0 };
+	const struct roles *roles;
+	const char *td, *alias;
+
+	TRY(cli_trust_domain(cli, &td, err));
+	TRY(caller_roles_fetch(cli, &roles, err));
+	alias = arena_printf(cli_replies(cli), "spiffe://%s" AGENT_NAME_PREFIX "%s", td, name);
+	if (id_check_segment(name, NULL) == CODE_OK && roles_see(roles, PERMIT_ENTRIES_READ, alias))
+		TRY(entries_with_spiffe_id(cli, alias, &aliases, err));
+	if ((aliases == NULL || aliases->n_entries == 0) && caller_may(roles, PERMIT_AGENTS_READ))
+		TRY(agents_named(cli, name, &found, err));
+	if (found.n > 0)
+		return agent_id_of_name(cli, name, id, err);
+	*id = alias;
+	return id_check_segment(name, err);
 }

@@ -3,13 +3,20 @@
 #define CMD_AGENT_NAMES_H
 
 #include "cli/cli.h"
-#include "types.pb-c.h"
+#include "entry.pb-c.h"
+
+#include <string.h>
 
 /* An agent's name comes from its attestor's selectors, or from the oldest alias of its join token: "web1" for
  * /host/web1, and otherwise the alias's path. Names are not unique, and "" means no name. Print them with `printable`.
  * These functions use only SPIRE's API, and their results are in cli_replies. */
 
 #define AGENT_NAME_PREFIX "/host/"
+
+static inline bool agent_is_name(const char *text)
+{
+	return text[0] != '\0' && strpbrk(text, ":/") == NULL;
+}
 
 const char *agent_name_in_selectors(const Pb__Agent *agent);
 /* The name that the entry gives to the agent whose ID is the value of its only selector; NULL for other entries. */
@@ -29,5 +36,10 @@ struct named_agents {
 enum code agents_named(struct cli *cli, const char *name, struct named_agents *out, struct err *err);
 /* The ID of the only such agent. NOT_FOUND: there is none. FAILED_PRECONDITION: there are or may be several. */
 enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, struct err *err);
+/* The parent ID for the entries of the agent with this name. That is the alias /host/NAME, even before it exists,
+ * unless only an attestor gives this name. */
+enum code agent_parent_of_name(struct cli *cli, const char *name, const char **id, struct err *err);
+
+enum code entries_with_spiffe_id(struct cli *cli, const char *id, Pb__ListEntriesResponse **out, struct err *err);
 
 #endif

@@ -81,7 +81,7 @@ def enroll_cluster(w):
     first, host = cluster.nodes[0], Host(w)
     printed = first.cli("agent", "token", "-name", "web1")
     token = printed.split()[1]
-    has("the output", printed, "trefoil-agent enroll " + token, "-parentID " + WEB1,
+    has("the output", printed, "trefoil-agent enroll " + token, "-parentID /host/web1",
         *("127.0.0.1:%d" % node.port for node in cluster.nodes))
     first.cli("localauthority", "x509", "prepare")
     create_entry(first, "web", WEB1, OWN_UID)
@@ -258,3 +258,12 @@ def restart_delay(w):
         check("keeps failing" not in host.agent.log(), "the first failure waits")
         same("the exit status", host.spawn(NOTIFY_SOCKET=w.dir + "/notify").exit_code(), 1)
         has("the log", host.agent.log(), "Agent keeps failing", "seconds=2")
+
+
+@test("enroll-names-the-old-agent")
+def enroll_names_the_old_agent(w):
+    server, host = w.server(server=NO_LIMIT).start(), Host(w)
+    check("evict" not in host.enroll(new_token(server)), "the first enrollment names an old agent")
+    said = host.enroll(new_token(server), "-replace")
+    server.cli("agent", "evict", "-spiffeID", said.split("agent evict -spiffeID ")[1].split()[0])
+    has("the remaining agent", server.cli("agent", "show", "-name", "web1"), said.split("Agent ID  : ")[1].split()[0])

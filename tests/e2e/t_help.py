@@ -60,7 +60,7 @@ def check_parses(name, *words):
     """The real parser reads the example and then fails at an unknown flag, so the command never runs."""
     words = list(itertools.takewhile(lambda word: word != "--", words))  # without a wrapped program
     text = help_of(name, *words, "-help-all")
-    usage = re.search(r"(?m)^Usage: \S+ ([a-z0-9 -]+?)((?: \[?[A-Z.=]+\]?)*) \[flags\]( \[-- .*)?$", text)
+    usage = re.search(r"(?m)^Usage: \S+ ([a-z0-9 -]+?)((?: \[?[A-Z_.=]+\]?)*) \[flags\]( \[-- .*)?$", text)
     command, arguments = usage[1].split(), usage[2].split()
     same("the command of the example", list(words[:len(command)]), command)
     given = list(itertools.takewhile(lambda word: word[0] != "-", words[len(command):]))

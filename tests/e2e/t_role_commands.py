@@ -55,7 +55,7 @@ def commands(w):
         (["-allow", "entries:write", "-path", "/a/"], "needs at least one parent (-parent)"),
         (["-allow", "read", "-path", "/a/"], "-path does not restrict"),
         (["-allow", "read", "-member", "spiffe://other.org/ci"], "must be in the trust domain 'example.org'"),
-        (["-allow", "read", "-member", "alice"], "whole SPIFFE ID", "login token -role"),
+        (["-allow", "read", "-member", "alice"], "SPIFFE ID or its path", "login token -role"),
     ]:
         has(" ".join(flags), refusal(s, "role", "set", "-name", "a", *flags), *phrases)
     has("no name", refusal(s, "role", "set", "-allow", "read"), "-name is required")

@@ -64,7 +64,7 @@ static enum code read_all(const char *path, enum entry_file_kind kind, struct ga
 {
 	OWN_STRUCT(entry_file) in = NULL;
 
-	TRY(entry_file_open(path, kind, &in, err));
+	TRY(entry_file_open(NULL, path, kind, &in, err));
 	all->entries = arena_alloc(all->arena, (entry_file_size(in) + 1) * sizeof *all->entries);
 	all->ids = arena_alloc(all->arena, (entry_file_size(in) + 1) * sizeof *all->ids);
 	TRY(entry_file_parts(in, gather, all, err));
@@ -251,7 +251,7 @@ TEST(a_mistake_at_the_end_is_found_before_anything_is_done)
 		OWN_BUF text = { 0 };
 
 		put_entries(&text, 2500, ends[i]);
-		CHECK_CODE(entry_file_open(file(buf_text(&text), text.len), ENTRY_FILE_DATA, &in, &err),
+		CHECK_CODE(entry_file_open(NULL, file(buf_text(&text), text.len), ENTRY_FILE_DATA, &in, &err),
 			   CODE_INVALID_ARGUMENT);
 		if (in != NULL)
 			entry_file_parts(in, must_not_run, NULL, &err);

@@ -265,7 +265,7 @@ TEST(every_input_field_is_read_from_a_data_file)
 	}
 	fputs("}]}", out);
 	fclose(out);
-	CHECK_CODE(entry_file_open(path, ENTRY_FILE_DATA, &file, &err), CODE_OK);
+	CHECK_CODE(entry_file_open(NULL, path, ENTRY_FILE_DATA, &file, &err), CODE_OK);
 	CHECK_CODE(entry_file_parts(file, check_part, entry, &err), CODE_OK);
 }
 

@@ -86,7 +86,7 @@ static enum code check_service_flags(const struct enrollment *e, struct err *err
 }
 
 /* A token that is pasted on the wrong machine must not take the SVIDs away from that machine's workloads. */
-static enum code check_replaceable(const struct enrollment *e, const struct unit *unit, struct err *err)
+static enum code check_replaceable(struct enrollment *e, const struct unit *unit, struct err *err)
 {
 	struct stored_identity old = agent_stored_identity(e->old_data_dir, e->old_keys_path, e->setup.arena);
 	struct unit_state state = { 0 };
@@ -96,7 +96,8 @@ static enum code check_replaceable(const struct enrollment *e, const struct unit
 	if (state.pid == 0 && !state.busy && (listens(e->old_socket) || listens(e->config.socket_path)))
 		return err_set(err, CODE_FAILED_PRECONDITION, "an agent is running at %s; stop it, and " ENROLL_AGAIN,
 			       listens(e->old_socket) ? e->old_socket : e->config.socket_path);
-	if (!state.active || old.spiffe_id == NULL || old.expires_s <= clock_wall_s() || e->options->replace)
+	e->replaced_id = old.expires_s > clock_wall_s() ? old.spiffe_id : NULL;
+	if (!state.active || e->replaced_id == NULL || e->options->replace)
 		return CODE_OK;
 	return err_set(err, CODE_ALREADY_EXISTS,
 		       "this machine already runs an enrolled agent, %s; pass -replace to give it the identity of this "
@@ -162,7 +163,8 @@ static void report(struct cli *cli, const struct enrollment *e)
 		print_object(stdout, J_OPT("agent_id", o->dry_run ? NULL : e->agent_id),
 			     J_OPT("parent_id", o->dry_run && parent_id != alias ? NULL : parent_id),
 			     J_STR("config", e->config_path), J_STR("socket_path", e->config.socket_path),
-			     J_BOOL("started", !o->no_start && !o->dry_run), J_BOOL("dry_run", o->dry_run));
+			     J_BOOL("started", !o->no_start && !o->dry_run), J_BOOL("dry_run", o->dry_run),
+			     J_OPT("replaced_agent_id", e->replaced_id));
 		return;
 	}
 	if (o->dry_run) { /* the agent's ID contains the join token, which is still a secret */
@@ -180,10 +182,14 @@ static void report(struct cli *cli, const struct enrollment *e)
 		printf("Start the agent before its SVID expires at %s:\n\n    " NAME "-agent run -config %s\n\n",
 		       go_time_rfc3339(own.expires_s, when), setup_shell_word(cli->arena, e->config_path));
 	}
+	if (e->replaced_id != NULL)
+		printf("The previous agent stays valid until its SVID expires, and delays a CA rotation.\n"
+		       "Unless another machine uses that identity, run this on a server:\n\n"
+		       "    " NAME " agent evict -spiffeID %s\n\n",
+		       printable(e->replaced_id));
 	printf("To register a workload, run a command such as this on a server:\n\n"
-	       "    " NAME " entry create -parentID %s \\\n"
-	       "        -spiffeID spiffe://%s/web -selector unix:user:web\n",
-	       parent_id, token->trust_domain);
+	       "    " NAME " entry create -parentID %s -spiffeID /web -selector unix:user:web\n",
+	       parent_id == alias ? token->alias_path : parent_id);
 }
 
 static enum code enroll(struct enrollment *e, struct unit *unit, struct err *err)

@@ -27,6 +27,7 @@ struct enrollment {
 	const char *token_text;
 	struct enrollment_token token;
 	const char *agent_id;
+	const char *replaced_id; /* of the unexpired identity that the machine had before; NULL: none */
 
 	/* Set by enroll_plan_config: */
 	const char *config_path;

@@ -49,6 +49,7 @@ static void print_tokens(const Pb__WorkloadJwtResponse *tokens, const Pb__Worklo
 static enum code fetch(struct cli *cli, const void *options, struct err *err)
 {
 	const struct fetch_options *o = options;
+	bool is_path = o->choice.spiffe_id[0] == '/' && !flags_are_spires();
 	const Pb__Empty nothing = PB__EMPTY__INIT;
 	Pb__WorkloadJwtRequest request = PB__WORKLOAD_JWT_REQUEST__INIT;
 	Pb__WorkloadJwtResponse *tokens;
@@ -66,9 +67,9 @@ static enum code fetch(struct cli *cli, const void *options, struct err *err)
 	sort_bundles(bundles->bundles, bundles->n_bundles);
 	request.audience = o->audience.items;
 	request.n_audience = o->audience.n;
-	request.spiffe_id = o->choice.spiffe_id;
+	request.spiffe_id = is_path ? "" : o->choice.spiffe_id;
 	TRY(ask(cli, RPC(FetchJWTSVID, &request, &tokens), err));
-	if (o->raw || o->choice.hint[0] != '\0') {
+	if (is_path || o->raw || o->choice.hint[0] != '\0') {
 		TRY(svid_choose_jwt(&o->choice, tokens, err));
 		tokens->n_svids = 1;
 	}
@@ -94,8 +95,8 @@ static const struct flag fetch_flags[] = {
 	CLI_OURS(struct fetch_options, raw, "raw", FLAG_TYPE_BOOL, NULL, 0,
 		 "Print only the token. Fails if several SVIDs match"),
 	SVID_HINT_FLAG(struct fetch_options),
-	FLAG_STRING(struct fetch_options, choice.spiffe_id, "spiffeID", "",
-		    "Fetch only the JWT-SVID of this SPIFFE ID"),
+	FLAG_ID(struct fetch_options, choice.spiffe_id, "spiffeID", FORM_ID,
+		"Fetch only the JWT-SVID of this SPIFFE ID"),
 	FLAG_END,
 };
 const struct cli_command cmd_fetch_jwt = { { "fetch jwt", fetch_flags }, sizeof(struct fetch_options), fetch, .bare = true };

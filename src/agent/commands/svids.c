@@ -18,10 +18,13 @@ struct search {
 static void consider(struct search *search, const struct svid_choice *choice, size_t index, const char *id,
 		     const char *hint)
 {
+	const char *td = strstr(id, "://");
+	const char *compared = choice->spiffe_id[0] == '/' && td != NULL ? strchrnul(td + 3, '/') : id;
+
 	buf_printf(&search->seen, "%s%s", index > 0 ? ", " : "", printable(id));
 	if (hint[0] != '\0')
 		buf_printf(&search->seen, " (hint \"%s\")", printable(hint));
-	if ((choice->spiffe_id[0] != '\0' && strcmp(choice->spiffe_id, id) != 0) ||
+	if ((choice->spiffe_id[0] != '\0' && strcmp(choice->spiffe_id, compared) != 0) ||
 	    (choice->hint[0] != '\0' && strcmp(choice->hint, hint) != 0))
 		return;
 	if (search->found.spiffe_id == NULL) {

@@ -9,14 +9,14 @@
 /* What `api fetch` and `files` share: the choice among a caller's SVIDs, and their PEM files. */
 
 struct svid_choice {
-	const char *spiffe_id, *hint; /* "": any */
+	const char *spiffe_id, *hint; /* "": any. A path matches the SPIFFE ID with that path. */
 };
 
 #define SVID_HINT_FLAG(options)                                                                                        \
 	CLI_OURS(options, choice.hint, "hint", FLAG_TYPE_STRING, "", 0, "Use only the SVID whose entry has this hint")
 #define SVID_CHOICE_FLAGS(options)                                                                                     \
 	SVID_HINT_FLAG(options), CLI_OURS(options, choice.spiffe_id, "spiffeID", FLAG_TYPE_STRING, "", 0,              \
-					  "Use only the SVID with this SPIFFE ID")
+					  "Use only the SVID with this SPIFFE ID" FORM_ID_HELP)
 
 /* Both move the one matching SVID to the front of the reply. NOT_FOUND: none matches. FAILED_PRECONDITION: several do.
  * SVIDs with the same SPIFFE ID and hint count as one, because no flag could tell them apart. */

@@ -214,7 +214,7 @@ static enum code read_flags(struct files *files, struct err *err)
 			       "omit -once: with a program, the command exits when that does");
 	if (options->cli.timeout_ns < 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-timeout must not be negative");
-	if (options->choice.spiffe_id[0] != '\0' &&
+	if (options->choice.spiffe_id[0] != '\0' && options->choice.spiffe_id[0] != '/' &&
 	    id_parse(options->choice.spiffe_id, cli->arena, &id, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "-spiffeID");
 	if (options->group[0] != '\0')

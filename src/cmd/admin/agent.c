@@ -6,6 +6,7 @@
 #include "cli/print.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
+#include "cmd/agent_names.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
 #include "proto/mask.h"
@@ -82,6 +83,7 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__ListAgentsResponse *all;
 	Pb__ListAgentsRequest__Filter filter;
+	const char **names = NULL;
 
 	TRY(make_filter(options, cli->arena, &filter, err));
 	request.filter = &filter;
@@ -94,9 +96,12 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 		printf("No attested agents found\n");
 		return CODE_OK;
 	}
+	if (!flags_are_spires() && agent_names_fetch(cli, all->agents, all->n_agents, &names, err) != CODE_OK &&
+	    err->code != CODE_PERMISSION_DENIED)
+		fprintf(stderr, "Warning: the agents' names are unknown: %s\n", cli_reason(err));
 	printf("Found %zu attested %s:\n\n", all->n_agents, cli_plural(all->n_agents, "agent", "agents"));
 	for (size_t i = 0; i < all->n_agents; i++)
-		print_agent(stdout, all->agents[i]);
+		print_agent(stdout, all->agents[i], names != NULL ? names[i] : "");
 	return CODE_OK;
 }
 
@@ -119,13 +124,18 @@ static enum code run_count(struct cli *cli, const void *options, struct err *err
 
 struct id_options {
 	struct cli_flags cli;
-	const char *spiffe_id;
+	const char *spiffe_id, *named_id;
 };
 
 static enum code get_id(const struct id_options *o, struct arena *arena, Pb__SPIFFEID **out, struct err *err)
 {
+	if (o->named_id[0] != '\0' && o->spiffe_id[0] != '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "pass either -name or -spiffeID, not both");
+	if (o->named_id[0] != '\0')
+		return convert_id(o->named_id, arena, out, err);
 	if (o->spiffe_id[0] == '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT, "a SPIFFE ID is required");
+		return err_set(err, CODE_INVALID_ARGUMENT, "a SPIFFE ID is required%s",
+			       flags_are_spires() ? "" : "; pass -spiffeID or -name");
 	return convert_id(o->spiffe_id, arena, out, err);
 }
 
@@ -139,7 +149,7 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	if (cli_json(cli))
 		return cli_print_json(agent, err);
 	printf("Found an attested agent given its SPIFFE ID\n\n");
-	print_agent(stdout, agent);
+	print_agent(stdout, agent, flags_are_spires() ? "" : agent_name(cli, agent));
 	for (size_t i = 0; i < agent->n_selectors; i++)
 		printf("Selectors         : %s:%s\n", printable(agent->selectors[i]->type),
 		       printable(agent->selectors[i]->value));
@@ -189,9 +199,12 @@ static enum code run_evict(struct cli *cli, const void *options, struct err *err
 
 static const struct flag list_flags[] = { CLI_TABLE_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };
 static const struct flag count_flags[] = { CLI_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };
-#define ID_FLAG FLAG_STRING(struct id_options, spiffe_id, "spiffeID", "", "SPIFFE ID of the agent")
-static const struct flag show_flags[] = { CLI_FLAGS(struct id_options), ID_FLAG, FLAG_END };
-static const struct flag id_flags[] = { CLI_CHANGE_FLAGS(struct id_options), ID_FLAG, FLAG_END };
+#define ID_FLAGS                                                                                                       \
+	FLAG_ID(struct id_options, spiffe_id, "spiffeID", FORM_AGENT, "SPIFFE ID of the agent"),                       \
+		FLAG_ID(struct id_options, named_id, "name", FORM_AGENT, "The same as -spiffeID", .ours = true,        \
+			.only_ours = true)
+static const struct flag show_flags[] = { CLI_FLAGS(struct id_options), ID_FLAGS, FLAG_END };
+static const struct flag id_flags[] = { CLI_CHANGE_FLAGS(struct id_options), ID_FLAGS, FLAG_END };
 
 const struct cli_command cmd_agent_list = { { "agent list", list_flags }, sizeof(struct filter_options), run_list };
 const struct cli_command cmd_agent_count = { { "agent count", count_flags }, sizeof(struct filter_options), run_count };

@@ -139,7 +139,7 @@ static void print_token(struct cli *cli, const struct enrollment_token *token, c
 	       go_time_rfc3339(token->expires_at, when));
 	printf("    " NAME "-agent enroll %s\n\n", text);
 	printf("The agent will connect to %s\n", strings_join(cli->arena, token->addresses, token->n_addresses, ", "));
-	printf("Create the agent's entries with -parentID %s\n", parent_id);
+	printf("Create the agent's entries with -parentID %s\n", parent_id == alias ? token->alias_path : agent_id);
 	if (parent_id == agent_id)
 		terminal_say(
 			"Warning: this parent ID changes with each new token; -name gives the agent a lasting one");
@@ -197,8 +197,7 @@ static const struct flag flags[] = {
 	FLAG_STRING(struct options, name, "name", "",
 		    "Name of the agent's machine. The agent gets the alias spiffe://TRUST_DOMAIN/host/NAME, which "
 		    "entries use as their parent ID"),
-	FLAG_STRING(struct options, spiffe_id, "spiffeID", "",
-		    "Alias of the agent as a whole SPIFFE ID; replaces -name"),
+	FLAG_ID(struct options, spiffe_id, "spiffeID", FORM_ID, "Alias of the agent as a SPIFFE ID; replaces -name"),
 	FLAG_DURATION(struct options, ttl_ns, "ttl", DEFAULT_TTL_S *GO_SECOND, "How long the token is valid"),
 	TOKEN_ADDRESS_FLAG(struct options, address),
 	FLAG_END,

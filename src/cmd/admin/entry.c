@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* entry create, update, delete: what writes. entry_show.c has what reads. */
+/* entry create, update, edit, delete: what writes. entry_show.c has what reads. */
 #include "cli/cli.h"
 #include "cli/print.h"
 #include "cli/print_json.h"
 #include "cli/terminal.h"
 #include "cmd/admin/entry_data.h"
+#include "cmd/admin/entry_edit.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
 #include "cmd/input/entry_input.h"
+#include "cmd/short_forms.h"
 #include "proto/pb.h"
 
 #include "entry.pb-c.h"
@@ -25,17 +27,25 @@ struct write_options {
 
 #define FLAG_TYPE_INT32 FLAG_TYPE_INT
 #define FLAG_TYPE_INT64 FLAG_TYPE_INT
+#define INPUT_FORM_STRING(text) .help = (text)
+#define INPUT_FORM_STRINGS INPUT_FORM_STRING
+#define INPUT_FORM_BOOL INPUT_FORM_STRING
+#define INPUT_FORM_INT32(text) .help = text ", or as a duration", .spire_help = (text), .form = FORM_SECONDS
+#define INPUT_FORM_INT64(text) .help = text ", or as a duration from now", .spire_help = (text), .form = FORM_UNIX_TIME
 #define INPUT_FLAG(field, type, key, flag, label, is_ours, text)                                                       \
-	{ flag, FLAG_TYPE_##type, offsetof(struct write_options, in.field), "", .help = text, .ours = is_ours },
+	{                                                                                                              \
+		flag, FLAG_TYPE_##type,        offsetof(struct write_options, in.field),                               \
+		"",   INPUT_FORM_##type(text), .ours = is_ours                                                         \
+	},
 
+#define DATA_FLAG                                                                                                      \
+	FLAG_STRING(struct write_options, data, "data", "", "JSON file with the entries, or - for standard input")
 #define WRITE_FLAGS                                                                                                    \
 	ENTRY_INPUT_FIELDS(INPUT_FLAG)                                                                                 \
 	CLI_CHANGE_FLAGS(struct write_options),                                                                        \
-		FLAG_STRING(struct write_options, data, "data", "",                                                    \
-			    "JSON file with the entries, or - for standard input"),                                    \
-		FLAG_STRING(struct write_options, parent_id, "parentID", "", "SPIFFE ID of the entry's parent"),       \
-		FLAG_STRING(struct write_options, spiffe_id, "spiffeID", "",                                           \
-			    "SPIFFE ID to issue to matching workloads"),                                               \
+		FLAG_ID(struct write_options, parent_id, "parentID", FORM_PARENT, "SPIFFE ID of the entry's parent"),  \
+		FLAG_ID(struct write_options, spiffe_id, "spiffeID", FORM_ID,                                          \
+			"SPIFFE ID to issue to matching workloads"),                                                   \
 		FLAG_STRINGS(struct write_options, selectors, "selector", "Selector, as type:value (repeatable)"),     \
 		CLI_OURS(struct write_options, no_prefetch, "disableX509SVIDPrefetch", FLAG_TYPE_BOOL, NULL, 0,        \
 			 "Make agents fetch the X509-SVID only when a workload requests it"),                          \
@@ -299,7 +309,7 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 	if (o->data[0] != '\0') {
 		if (has_entry_flags(o) && !flags_are_spires())
 			terminal_say("Warning: -data is set, so the flags that describe an entry are ignored");
-		TRY(entry_file_open(o->data, ENTRY_FILE_DATA, &file, err));
+		TRY(entry_file_open(cli, o->data, ENTRY_FILE_DATA, &file, err));
 		w.total = entry_file_size(file);
 		rc = entry_file_parts(file, run, &w, err);
 	} else {
@@ -326,9 +336,58 @@ static enum code run_update(struct cli *cli, const void *options, struct err *er
 	return run_write(cli, options, true, err);
 }
 
+/* --- entry edit --- */
+
+#define GIVEN(flag) strings_have(&cli->rest.given, flag)
+#define MASK_INPUT(field, type, key, flag, ...) mask->field = GIVEN(flag);
+
+static enum code read_edits(struct cli *cli, const struct write_options *o, Pb__Entry *values, Pb__EntryMask *mask,
+			    struct err *err)
+{
+	ENTRY_INPUT_FIELDS(MASK_INPUT)
+	mask->spiffe_id = GIVEN("spiffeID");
+	mask->parent_id = GIVEN("parentID");
+	mask->selectors = GIVEN("selector");
+	mask->additional_attributes = GIVEN("disableX509SVIDPrefetch") || GIVEN("jwtSVIDIncludeJTI");
+	if (protobuf_c_message_get_packed_size(&mask->base) == 0)
+		return invalid("nothing to change; pass the flag of a field, such as -parentID or -selector", err);
+	if (o->in.x509_svid_ttl < 0 || o->in.jwt_svid_ttl < 0 || entry_input_copy(&o->in, values, NULL) != CODE_OK)
+		return invalid("-x509SVIDTTL and -jwtSVIDTTL must be between 0 and 68 years", err);
+	if ((mask->spiffe_id && convert_id(o->spiffe_id, cli->arena, &values->spiffe_id, NULL) != CODE_OK) ||
+	    (mask->parent_id && convert_id(o->parent_id, cli->arena, &values->parent_id, NULL) != CODE_OK))
+		return invalid("-spiffeID and -parentID cannot be empty", err);
+	if (values->n_dns_names == 1 && values->dns_names[0][0] == '\0')
+		values->n_dns_names = 0;
+	if (values->n_federates_with == 1 && values->federates_with[0][0] == '\0')
+		values->n_federates_with = 0;
+	return convert_selectors(&o->selectors, cli->arena, &values->selectors, &values->n_selectors, err);
+}
+
+static enum code run_edit(struct cli *cli, const void *options, struct err *err)
+{
+	struct write_options o = *(const struct write_options *)options;
+	const char *spiffe_id = cli->rest.argc > 0 ? cli->rest.argv[0] : "";
+	Pb__Entry values = PB__ENTRY__INIT, *entry;
+	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
+
+	if (cli->rest.argc > 1)
+		return invalid("too many arguments; give one SPIFFE ID, and turn a flag off as in -admin=false", err);
+	TRY(read_edits(cli, &o, &values, &mask, err));
+	TRY(short_form_expand(cli, FORM_ID, "argument", &spiffe_id, err));
+	TRY(entry_choose(cli, o.entry_id, spiffe_id, &entry, err));
+	if (entry->additional_attributes != NULL && !GIVEN("disableX509SVIDPrefetch"))
+		o.no_prefetch = entry->additional_attributes->disable_x509_svid_prefetch;
+	if (entry->additional_attributes != NULL && !GIVEN("jwtSVIDIncludeJTI"))
+		o.include_jti = entry->additional_attributes->jwt_svid_include_jti;
+	set_attributes(&o, &values, cli->arena);
+	return entry_edit(cli, &entry, &values, &mask, err);
+}
+
+/* --- entry delete --- */
+
 struct delete_options {
 	struct cli_flags cli;
-	const char *entry_id, *file;
+	const char *entry_id, *spiffe_id, *file;
 };
 
 static enum code delete_part(void *ctx, const struct entry_part *part, struct err *err)
@@ -361,16 +420,19 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 
 static enum code end_delete(const struct writing *w, struct err *err)
 {
+	const char *end = flags_are_spires() ? "" : "\n";
+
 	if (w->deleted > 0)
 		printf("\n\n");
 	if (w->failed == 0) {
-		printf("Deleted %zu entries successfully", w->deleted);
+		printf("Deleted %zu entries successfully%s", w->deleted, end);
 		return CODE_OK;
 	}
 	if (w->deleted == 0)
-		printf("\n\nFailed to delete %zu entries", w->failed);
+		printf("\n\nFailed to delete %zu entries%s", w->failed, end);
 	else
-		printf("\n\nDeleted %zu entries successfully, but failed to delete %zu entries", w->deleted, w->failed);
+		printf("\n\nDeleted %zu entries successfully, but failed to delete %zu entries%s", w->deleted,
+		       w->failed, end);
 	return err_set(err, CODE_UNKNOWN, "failed to delete one or more entries");
 }
 
@@ -380,17 +442,25 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 	struct writing w = { .cli = cli, .verb = "delete", .total = 1 };
 	OWN_STRUCT(entry_file) file = NULL;
 	const char *id = o->entry_id;
+	Pb__Entry *entry;
 	enum code rc;
 
+	if (o->spiffe_id[0] != '\0') {
+		if (o->file[0] != '\0')
+			return invalid("pass either a SPIFFE ID or -file, not both", err);
+		TRY(entry_choose(cli, id, o->spiffe_id, &entry, err));
+		id = entry->id;
+	}
 	if (o->file[0] != '\0') {
 		if (id[0] != '\0' && !flags_are_spires())
 			terminal_say("Warning: -file is set, so -entryID is ignored");
-		TRY(entry_file_open(o->file, ENTRY_FILE_IDS, &file, err));
+		TRY(entry_file_open(cli, o->file, ENTRY_FILE_IDS, &file, err));
 		w.total = entry_file_size(file);
 		rc = entry_file_parts(file, delete_part, &w, err);
 	} else {
 		if (id[0] == '\0')
-			return invalid("an entry ID is required", err);
+			return err_set(err, CODE_INVALID_ARGUMENT, "an entry ID is required%s",
+				       flags_are_spires() ? "" : "; pass -entryID, or a SPIFFE ID such as /web");
 		rc = delete_part(&w, &(struct entry_part){ .ids = &id, .n = 1, .arena = cli->arena }, err);
 	}
 	end_results(&w);
@@ -399,6 +469,7 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 
 static const struct flag create_flags[] = {
 	WRITE_FLAGS,
+	DATA_FLAG,
 	FLAG_STRING(struct write_options, entry_id, "entryID", "",
 		    "ID for the new entry; the server generates one if omitted"),
 	FLAG_BOOL(struct write_options, node, "node",
@@ -407,12 +478,20 @@ static const struct flag create_flags[] = {
 };
 static const struct flag update_flags[] = {
 	WRITE_FLAGS,
+	DATA_FLAG,
 	FLAG_STRING(struct write_options, entry_id, "entryID", "", "ID of the entry to update"),
+	FLAG_END,
+};
+static const struct flag edit_flags[] = {
+	WRITE_FLAGS,
+	FLAG_STRING(struct write_options, entry_id, "entryID", "", "ID of the entry to change"),
 	FLAG_END,
 };
 static const struct flag delete_flags[] = {
 	CLI_CHANGE_FLAGS(struct delete_options),
 	FLAG_STRING(struct delete_options, entry_id, "entryID", "", "ID of the entry to delete"),
+	FLAG_ID(struct delete_options, spiffe_id, "spiffeID", FORM_ID, "Delete the only entry with this SPIFFE ID",
+		.ours = true, .only_ours = true, .is_argument = true),
 	FLAG_STRING(struct delete_options, file, "file", "", "JSON file with the entry IDs, or - for standard input"),
 	FLAG_END,
 };
@@ -423,6 +502,9 @@ const struct cli_command cmd_entry_create = { { "entry create", create_flags },
 const struct cli_command cmd_entry_update = { { "entry update", update_flags },
 					      sizeof(struct write_options),
 					      run_update };
-const struct cli_command cmd_entry_delete = { { "entry delete", delete_flags },
+const struct cli_command cmd_entry_edit = {
+	{ "entry edit", edit_flags, "[SPIFFE_ID]" }, sizeof(struct write_options), run_edit, .words = true
+};
+const struct cli_command cmd_entry_delete = { { "entry delete", delete_flags, "[SPIFFE_ID]" },
 					      sizeof(struct delete_options),
 					      run_delete };

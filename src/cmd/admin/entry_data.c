@@ -8,6 +8,7 @@
 #include "cli/flags.h"
 #include "cli/input.h"
 #include "cmd/admin/entry_notes.h"
+#include "cmd/agent_names.h"
 #include "cmd/input/convert.h"
 #include "cmd/input/entry_json.h"
 #include "proto/pb.h"
@@ -96,6 +97,8 @@ struct entry_file {
 	enum entry_file_kind kind;
 	const struct json_shape *shape;
 	const char *name;
+	struct cli *cli;
+	const char *td; /* NULL until a short form needs it */
 	struct input *input;
 	size_t n;
 	size_t list; /* which of its lists of that name counts, from 1; 0: none has anything in it */
@@ -118,12 +121,27 @@ struct walk {
 	size_t n, bytes, before;
 };
 
+static enum code expand_ids(const struct walk *walk, struct entry_data *data, struct err *err)
+{
+	struct entry_file *file = walk->file;
+
+	if (data == NULL || file->cli == NULL || flags_are_spires())
+		return CODE_OK;
+	if (file->td == NULL &&
+	    (data->spiffe_id[0] == '/' || data->parent_id[0] == '/' || agent_is_name(data->parent_id)))
+		TRY(cli_trust_domain(file->cli, &file->td, err));
+	data->spiffe_id = convert_short_id(data->spiffe_id, false, file->td, walk->arena);
+	data->parent_id = convert_short_id(data->parent_id, true, file->td, walk->arena);
+	return CODE_OK;
+}
+
 static enum code convert_item(const struct walk *walk, const void **item, struct err *err)
 {
 	Pb__Entry *entry;
 
 	if (walk->file->kind == ENTRY_FILE_IDS)
 		return CODE_OK;
+	TRY(expand_ids(walk, (struct entry_data *)*item, err));
 	TRY(to_proto(*item, walk->arena, &entry, err));
 	*item = entry;
 	return CODE_OK;
@@ -230,7 +248,8 @@ static enum code judge(struct walk *walk, struct arena *arena, struct err *err)
 	return CODE_OK;
 }
 
-enum code entry_file_open(const char *path, enum entry_file_kind kind, struct entry_file **out, struct err *err)
+enum code entry_file_open(struct cli *cli, const char *path, enum entry_file_kind kind, struct entry_file **out,
+			  struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(entry_file) file = xcalloc(1, sizeof *file);
@@ -238,6 +257,7 @@ enum code entry_file_open(const char *path, enum entry_file_kind kind, struct en
 	struct walk *walk = arena_zalloc(arena, sizeof *walk);
 	enum code rc;
 
+	file->cli = cli;
 	file->kind = kind;
 	file->name = input_name(path);
 	file->shape = kind == ENTRY_FILE_DATA ? &entries_json_shape : &ids_shape;

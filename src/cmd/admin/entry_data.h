@@ -5,6 +5,7 @@
 #include "base/arena.h"
 #include "base/err.h"
 #include "base/own.h"
+#include "cli/cli.h"
 
 #include "types.pb-c.h"
 
@@ -26,8 +27,9 @@ struct entry_part {
 typedef enum code entry_part_fn(void *ctx, const struct entry_part *part, struct err *err);
 
 /* Reads the whole file (cli/input.h), so that nothing is done by one that has a mistake, and says on standard error
- * what in it has no effect. */
-enum code entry_file_open(const char *path, enum entry_file_kind kind, struct entry_file **out, struct err *err);
+ * what in it has no effect. `cli` provides the trust domain for short forms; with NULL, they are errors. */
+enum code entry_file_open(struct cli *cli, const char *path, enum entry_file_kind kind, struct entry_file **out,
+			  struct err *err);
 void entry_file_close(struct entry_file *file);
 size_t entry_file_size(const struct entry_file *file); /* entries, or ids */
 

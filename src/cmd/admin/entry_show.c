@@ -29,8 +29,8 @@ struct filter_options {
 };
 
 #define FILTER_FLAGS                                                                                                   \
-		FLAG_STRING(struct filter_options, parent_id, "parentID", "", "Filter by parent ID"),                  \
-		FLAG_STRING(struct filter_options, spiffe_id, "spiffeID", "", "Filter by SPIFFE ID"),                  \
+	FLAG_ID(struct filter_options, parent_id, "parentID", FORM_PARENT, "Filter by parent ID"),                     \
+		FLAG_ID(struct filter_options, spiffe_id, "spiffeID", FORM_ID, "Filter by SPIFFE ID"),                 \
 		FLAG_STRINGS(struct filter_options, selectors, "selector",                                             \
 			     "Filter by selector, as type:value (repeatable)"),                                        \
 		FLAG_STRING(struct filter_options, match_selectors, "matchSelectorsOn", "superset",                    \

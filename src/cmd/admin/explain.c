@@ -218,11 +218,14 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 
 static const struct flag explain_flags[] = {
 	CLI_FLAGS(struct explain_options),
-	FLAG_STRING(struct explain_options, question.spiffe_id, "spiffeID", "", "SPIFFE ID to explain"),
-	FLAG_STRING(struct explain_options, question.agent, "agent", "",
-		    "SPIFFE ID of the agent that should issue the identity; any agent if omitted"),
+	FLAG_ID(struct explain_options, question.spiffe_id, "spiffeID", FORM_ID, "SPIFFE ID to explain",
+		.is_argument = true),
+	FLAG_ID(struct explain_options, question.agent, "agent", FORM_PARENT,
+		"SPIFFE ID of the agent that should issue the identity; any agent if omitted"),
 	FLAG_STRINGS(struct explain_options, question.selectors, "selector",
 		     "Selector of the workload, as type:value (repeatable)"),
 	FLAG_END,
 };
-const struct cli_command cmd_explain = { { "explain", explain_flags }, sizeof(struct explain_options), run_explain };
+const struct cli_command cmd_explain = { { "explain", explain_flags, "[SPIFFE_ID]" },
+					 sizeof(struct explain_options),
+					 run_explain };

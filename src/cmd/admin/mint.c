@@ -246,7 +246,7 @@ static enum code run_jwt(struct cli *cli, const void *options, struct err *err)
 
 static const struct flag x509_flags[] = {
 	CLI_FLAGS(struct mint_options),
-	FLAG_STRING(struct mint_options, spiffe_id, "spiffeID", "", "SPIFFE ID of the X509-SVID"),
+	FLAG_ID(struct mint_options, spiffe_id, "spiffeID", FORM_ID, "SPIFFE ID of the X509-SVID"),
 	FLAG_DURATION(struct mint_options, ttl_ns, "ttl", 0,
 		      "Lifetime of the X509-SVID; the server's default if omitted"),
 	FLAG_STRINGS(struct mint_options, dns_names, "dns", "DNS name to include in the X509-SVID (repeatable)"),
@@ -255,7 +255,7 @@ static const struct flag x509_flags[] = {
 };
 static const struct flag jwt_flags[] = {
 	CLI_FLAGS(struct mint_options),
-	FLAG_STRING(struct mint_options, spiffe_id, "spiffeID", "", "SPIFFE ID of the JWT-SVID"),
+	FLAG_ID(struct mint_options, spiffe_id, "spiffeID", FORM_ID, "SPIFFE ID of the JWT-SVID"),
 	FLAG_DURATION(struct mint_options, ttl_ns, "ttl", 0,
 		      "Lifetime of the JWT-SVID; the server's default if omitted"),
 	FLAG_STRINGS(struct mint_options, audience, "audience", "Audience of the JWT-SVID (repeatable)"),

@@ -75,7 +75,7 @@ void print_entry(FILE *out, const Pb__Entry *entry)
 	fputc('\n', out);
 }
 
-void print_agent(FILE *out, const Pb__Agent *agent)
+void print_agent(FILE *out, const Pb__Agent *agent, const char *name)
 {
 	char when[GO_TIME_MAX];
 
@@ -89,6 +89,8 @@ void print_agent(FILE *out, const Pb__Agent *agent)
 	fprintf(out, "Can re-attest     : %s\n", agent->can_reattest ? "true" : "false");
 	if (agent->agent_version[0] != '\0')
 		fprintf(out, "Agent version     : %s\n", printable(agent->agent_version));
+	if (name[0] != '\0')
+		fprintf(out, "Name              : %s\n", printable(name));
 	fputc('\n', out);
 }
 

@@ -9,7 +9,7 @@
 /* Prints the API's records in SPIRE's text format (spire-operation.md 2.4 to 2.7). */
 
 void print_entry(FILE *out, const Pb__Entry *entry);
-void print_agent(FILE *out, const Pb__Agent *agent);
+void print_agent(FILE *out, const Pb__Agent *agent, const char *name);
 void print_relationship(FILE *out, const Pb__FederationRelationship *relationship);
 
 /* `Failed to <what> (code: NotFound, msg: "entry not found")` and `end`, on standard error. */

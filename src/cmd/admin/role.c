@@ -10,6 +10,7 @@
 #include "cli/terminal.h"
 #include "cmd/admin/role_print.h"
 #include "cmd/commands.h"
+#include "cmd/short_forms.h"
 
 #include <string.h>
 
@@ -118,7 +119,7 @@ static enum code check_member(const char *member, struct arena *arena, struct er
 	if (strncmp(member, "spiffe://", strlen("spiffe://")) == 0)
 		return CODE_OK;
 	return err_set(err, CODE_INVALID_ARGUMENT,
-		       "-member takes a whole SPIFFE ID, such as spiffe://example.org/ci, not %s; a person gets a role "
+		       "-member takes a SPIFFE ID or its path, such as /ci, not %s; a person gets a role "
 		       "with `" NAME " login token -role`",
 		       go_quoted(arena, member));
 }
@@ -212,7 +213,8 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 static const struct flag set_flags[] = {
 	CLI_CHANGE_FLAGS(struct set_options),
 	FLAG_STRING(struct set_options, name, "name", "", "Name of the role"),
-	FLAG_STRINGS(struct set_options, members, "member", "SPIFFE ID that has the role. Can be repeated"),
+	{ "member", FLAG_TYPE_STRINGS, offsetof(struct set_options, members), .form = FORM_ID_OR_TEXT,
+	  .help = "SPIFFE ID that has the role" FORM_ID_HELP ". Can be repeated" },
 	FLAG_STRINGS(struct set_options, permissions, "allow",
 		     "Permission: read, entries:read, entries:write, agents:read, agents:write, tokens, mint, "
 		     "federation:read, federation:write or cluster:read. Can be repeated"),
@@ -268,7 +270,7 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 static const struct flag show_flags[] = {
 	CLI_TABLE_FLAGS(struct name_options),
 	FLAG_STRING(struct name_options, name, "name", "", "Show only the role with this name"),
-	FLAG_STRING(struct name_options, member, "member", "", "Show only the roles of this SPIFFE ID"),
+	FLAG_ID(struct name_options, member, "member", FORM_ID_OR_TEXT, "Show only the roles of this SPIFFE ID"),
 	FLAG_END,
 };
 
@@ -326,6 +328,8 @@ static enum code run_check(struct cli *cli, const void *options, struct err *err
 	request.member = o->member;
 	request.permission = permissions.items[0];
 	request.spiffe_id = o->spiffe_id;
+	if (permission_by_name(request.permission) & (PERMIT_AGENTS_READ | PERMIT_AGENTS_WRITE))
+		TRY(short_form_expand(cli, FORM_AGENT, "-spiffeID", &request.spiffe_id, err));
 	request.parent_id = o->parent_id;
 	request.admin = o->admin;
 	request.downstream = o->downstream;
@@ -338,12 +342,12 @@ static enum code run_check(struct cli *cli, const void *options, struct err *err
 
 static const struct flag check_flags[] = {
 	CLI_FLAGS(struct check_options),
-	FLAG_STRING(struct check_options, member, "member", "", "SPIFFE ID of the caller"),
+	FLAG_ID(struct check_options, member, "member", FORM_ID_OR_TEXT, "SPIFFE ID of the caller"),
 	FLAG_STRING(struct check_options, name, "name", "", "Check this role instead of a member, as for a login"),
 	FLAG_STRINGS(struct check_options, permissions, "allow", "Permission to check, such as entries:write"),
-	FLAG_STRING(struct check_options, spiffe_id, "spiffeID", "",
-		    "SPIFFE ID of the entry, the agent, the minted SVID or the join token's alias"),
-	FLAG_STRING(struct check_options, parent_id, "parentID", "", "Parent ID of the entry"),
+	FLAG_ID(struct check_options, spiffe_id, "spiffeID", FORM_ID_OR_TEXT,
+		"SPIFFE ID of the entry, the agent, the minted SVID or the join token's alias"),
+	FLAG_ID(struct check_options, parent_id, "parentID", FORM_PARENT, "Parent ID of the entry"),
 	FLAG_STRINGS(struct check_options, dns_names, "dns", "DNS name of the entry or the SVID. Can be repeated"),
 	FLAG_STRINGS(struct check_options, federates_with, "federatesWith",
 		     "Trust domain with which the entry federates, or for a federation permission. Can be repeated"),

@@ -6,6 +6,7 @@
 #include "cli/listing.h"
 #include "cli/reach.h"
 #include "cli/terminal.h"
+#include "cmd/agent_names.h"
 #include "cmd/caller_roles.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
@@ -24,7 +25,6 @@ struct token_options {
 void token_note_holders(struct cli *cli, Pb__SPIFFEID *alias)
 {
 	enum { NOTED_AGENTS = 10 };
-	Pb__ListEntriesRequest by_alias = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__ListAgentsRequest all = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__ListEntriesResponse *found;
 	Pb__ListAgentsResponse *page;
@@ -37,9 +37,8 @@ void token_note_holders(struct cli *cli, Pb__SPIFFEID *alias)
 	if (alias == NULL || caller_roles_fetch(cli, &roles, &ignored) != CODE_OK ||
 	    !caller_may(roles, PERMIT_AGENTS_READ))
 		return;
-	by_alias.filter = &(Pb__ListEntriesRequest__Filter)PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
-	by_alias.filter->by_spiffe_id = alias;
-	if (listing_read(cli, RPC(ListEntries, &by_alias, &found), &ignored) != CODE_OK || found->n_entries < 2)
+	if (entries_with_spiffe_id(cli, spiffe_id_text(alias, cli->arena), &found, &ignored) != CODE_OK ||
+	    found->n_entries < 2)
 		return; /* one entry is that of the new token */
 	parents = arena_alloc(cli->arena, found->n_entries * sizeof *parents);
 	for (size_t i = 0; i < found->n_entries; i++)
@@ -53,7 +52,7 @@ void token_note_holders(struct cli *cli, Pb__SPIFFEID *alias)
 		    !strings_sorted_have(parents, found->n_entries, id))
 			continue;
 		if (noted++ == 0)
-			terminal_say("Note: this name is in use, and all agents with it get the same entries.");
+			terminal_say("Warning: this name is in use, and all agents with it get the same entries.");
 		terminal_say("If you are replacing an earlier agent, run `" NAME " agent evict -spiffeID %s`", id);
 	}
 	listing_end(&agents);
@@ -112,9 +111,11 @@ static enum code run_generate(struct cli *cli, const void *options, struct err *
 
 static const struct flag generate_flags[] = {
 	CLI_CHANGE_FLAGS(struct token_options),
-	FLAG_INT(struct token_options, ttl, "ttl", 600, "How long the join token is valid, in seconds"),
-	FLAG_STRING(struct token_options, spiffe_id, "spiffeID", "",
-		    "Additional SPIFFE ID to assign to the agent that uses the token"),
+	{ "ttl", FLAG_TYPE_INT, offsetof(struct token_options, ttl), .number = 600, .form = FORM_SECONDS,
+	  .help = "How long the join token is valid, in seconds or as a duration",
+	  .spire_help = "How long the join token is valid, in seconds" },
+	FLAG_ID(struct token_options, spiffe_id, "spiffeID", FORM_ID,
+		"Additional SPIFFE ID to assign to the agent that uses the token"),
 	FLAG_END,
 };
 

@@ -143,7 +143,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	begin = plan_beginning(o, &plan, all);
 	TRY(check_credentials(cli, &plan, err));
 	plan.n_problems = authorities_member_problems(cli, &plan.problems);
-	TRY(rotation_agents_fetch(cli, all->now, &plan.agents, err));
+	TRY(rotation_agents_fetch(cli, all->now, NULL, &plan.agents, err));
 	if (plan.kinds[true] && !o->emergency)
 		TRY(rotation_longest_jwt_ttl(cli, &policy.jwt_ttl_s, err));
 	rotation_policy_update(&policy, all, cli->arena);

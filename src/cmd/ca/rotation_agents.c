@@ -3,9 +3,12 @@
 
 #include "cli/listing.h"
 #include "cmd/agent_contacts.h"
+#include "cmd/agent_names.h"
 
 #include "agent.pb-c.h"
 #include "entry.pb-c.h"
+
+#include <stdlib.h>
 
 bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s)
 {
@@ -13,8 +16,8 @@ bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s)
 	return agent->expires_at_s > now_s || agent->connected;
 }
 
-static void add(struct rotation_agents *agents, const Pb__Agent *agent, const Pb__AgentContacts *contacts,
-		int64_t now_s, struct arena *arena)
+static void add(struct rotation_agents *agents, const Pb__Agent *agent, const char *name,
+		const Pb__AgentContacts *contacts, int64_t now_s, struct arena *arena)
 {
 	const char *id = arena_printf(arena, "spiffe://%s%s", agent->id->trust_domain, agent->id->path);
 	const Pb__AgentContact *contact = agent_contacts_find(contacts, id);
@@ -23,7 +26,8 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const Pb
 					     agent->x509svid_expires_at,
 					     contact != NULL ? contact->bundle_sequence : 0,
 					     contact != NULL && contact->connected,
-					     contact };
+					     contact,
+					     name[0] != '\0' ? name : NULL };
 
 	if (agent->banned || !rotation_agent_counts(&item, now_s))
 		return;
@@ -31,21 +35,39 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const Pb
 	agents->items[agents->n++] = item;
 }
 
-enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, struct rotation_agents *out, struct err *err)
+static int by_id(const void *a, const void *b)
+{
+	return strcmp(((const struct rotation_agent *)a)->id, ((const struct rotation_agent *)b)->id);
+}
+
+enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rotation_agents *earlier,
+				struct rotation_agents *out, struct err *err)
 {
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__AgentMask mask = PB__AGENT_MASK__INIT;
 	struct rotation_agents agents = { 0 };
 	Pb__AgentContacts *contacts;
 	Pb__ListAgentsResponse *all;
+	const char **names = NULL;
 
 	TRY(agent_contacts_fetch(cli, &contacts, err));
 	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
+	mask.selectors = mask.attestation_type = earlier == NULL;
 	request.output_mask = &mask;
 	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
+	if (earlier == NULL) /* after a failure, the IDs are shown */
+		agent_names_fetch(cli, all->agents, all->n_agents, &names, &(struct err){ 0 });
 	for (size_t i = 0; i < all->n_agents; i++)
 		if (all->agents[i]->id != NULL)
-			add(&agents, all->agents[i], contacts, now_s, cli->replies);
+			add(&agents, all->agents[i], names != NULL ? names[i] : "", contacts, now_s, cli->replies);
+	if (agents.n > 0)
+		qsort(agents.items, agents.n, sizeof *agents.items, by_id);
+	for (size_t i = 0; earlier != NULL && earlier->n > 0 && i < agents.n; i++) {
+		const struct rotation_agent *known =
+			bsearch(&agents.items[i], earlier->items, earlier->n, sizeof *known, by_id);
+
+		agents.items[i].name = known != NULL ? known->name : NULL;
+	}
 	*out = agents;
 	return CODE_OK;
 }

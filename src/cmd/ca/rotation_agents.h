@@ -13,6 +13,7 @@ struct rotation_agent {
 	uint64_t bundle_sequence; /* of the trust bundle that it has; 0: unknown */
 	bool connected;
 	const Pb__AgentContact *contact; /* NULL: it has not called any member that answers */
+	const char *name;                /* NULL: none is known */
 };
 
 struct rotation_agents {
@@ -23,8 +24,10 @@ struct rotation_agents {
 /* Whether the agent can still call a server with its SVID. */
 bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s);
 
-/* The agents that count, and are not banned. */
-enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, struct rotation_agents *out, struct err *err);
+/* The agents that count, and are not banned, sorted by ID. Names are expensive, so they are copied from `earlier`
+ * unless that is NULL. */
+enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rotation_agents *earlier,
+				struct rotation_agents *out, struct err *err);
 
 /* The longest jwt_svid_ttl of any entry; 0: no entry sets one. */
 enum code rotation_longest_jwt_ttl(struct cli *cli, int64_t *out_s, struct err *err);

@@ -210,7 +210,7 @@ static void warn_of_delays(struct lines *warnings, const struct rotation_plan *p
 	for (size_t i = 0; i < plan->agents.n && !rotation_has_older_members(plan->all); i++) {
 		if (plan->agents.items[i].connected)
 			continue;
-		name_list_add(&offline, plan->agents.items[i].id, warnings->arena);
+		name_list_add(&offline, plan->agents.items[i].name ?: plan->agents.items[i].id, warnings->arena);
 		until_s = MAX(until_s, plan->agents.items[i].expires_at_s);
 	}
 	if (down.n > 0)

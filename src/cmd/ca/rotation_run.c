@@ -90,7 +90,7 @@ static void announce(struct run *run, struct announcement *last, const char *lab
 	if (agents_stuck && !advised)
 		say(run, label,
 		    "Start these agents, evict them with `" NAME " agent evict`, or run again with -agentWait. "
-		    "`" NAME " agent list -output table` shows their names");
+		    "`" NAME " agent list -output table` shows their IDs and addresses");
 	run->is_held_up |= agents_stuck || wait->reason == WAIT_MEMBERS || wait->reason == WAIT_RETRY;
 	*last = (struct announcement){ wait->reason, clock_mono_ms(), advised || agents_stuck, wait->n_agents };
 }
@@ -228,7 +228,7 @@ static enum code advance(struct run *run, struct round *round, bool jwt, struct 
 	round->finished = false;
 	rotation_progress_update(progress, &step, round->all, run->cli->arena);
 	if (!round->has_agents && rotation_needs_agents(policy, progress, &step, round->all)) {
-		TRY(rotation_agents_fetch(run->cli, round->all->now, &round->agents, err));
+		TRY(rotation_agents_fetch(run->cli, round->all->now, &run->plan->agents, &round->agents, err));
 		round->has_agents = true;
 	}
 	wait = rotation_check(policy, progress, &step, round->all, &round->agents, arena);

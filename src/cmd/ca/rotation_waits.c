@@ -214,14 +214,13 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 		assume_at_s = activates(step) ? newest_issue_s(step) + policy->spread_s : 0;
 	for (size_t i = 0; i < agents->n; i++) {
 		const struct rotation_agent *agent = &agents->items[i];
+		const char *name = agent->name ?: agent->id;
 		bool lacks_bundle = agent->bundle_sequence < progress->bundle_sequence && all->now < assume_at_s;
 		bool lacks_svid = renews && has_tainted_svid(agent, all);
 
 		if (!lacks_bundle && !lacks_svid)
 			continue;
-		name_list_add(&late,
-			      agent->connected ? agent->id : arena_printf(arena, "%s (not connected)", agent->id),
-			      arena);
+		name_list_add(&late, agent->connected ? name : arena_printf(arena, "%s (not connected)", name), arena);
 		until_s = MAX(until_s, lacks_svid ? agent->expires_at_s : MIN(agent->expires_at_s, assume_at_s));
 	}
 	progress->has_agents = agents->n > 0;

@@ -12,12 +12,12 @@ struct history_selection {
 
 /* `options` has a struct history_selection named `selection`. */
 #define HISTORY_CALLER_FLAG(options)                                                                                   \
-	FLAG_STRING(options, selection.caller, "caller", "",                                                           \
-		    "Only the changes of this caller, exactly as the column BY of `" NAME " history` shows it")
+	FLAG_ID(options, selection.caller, "caller", FORM_ID_OR_TEXT,                                                  \
+		"Only the changes of this caller, exactly as the column BY of `" NAME " history` shows it")
 #define HISTORY_OBJECT_FLAGS(options)                                                                                  \
 	FLAG_STRING(options, selection.path, "path", "",                                                               \
 		    "Only the SPIFFE ID with this path, or with a final / all SPIFFE IDs below the path"),             \
-		FLAG_STRING(options, selection.spiffe_id, "spiffeID", "", "Only objects with this SPIFFE ID"),         \
+		FLAG_ID(options, selection.spiffe_id, "spiffeID", FORM_ID, "Only objects with this SPIFFE ID"),        \
 		FLAG_STRING(options, selection.entry_id, "entryID", "", "Only the entry with this ID")
 
 /* Validates the flags, and initializes *out with them. */

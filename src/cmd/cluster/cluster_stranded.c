@@ -62,8 +62,8 @@ static void print_group(const struct agent_group *group, const char *text)
 	for (size_t i = 0; i < group->n && i < NAMED_MAX; i++) {
 		const Pb__AgentContact *contact = group->named[i]->contact;
 
-		terminal_say("  %s%s%s", printable(group->named[i]->id), contact != NULL ? " at " : "",
-			     contact != NULL ? printable(contact->address) : "");
+		terminal_say("  %s%s%s", printable(group->named[i]->name ?: group->named[i]->id),
+			     contact != NULL ? " at " : "", contact != NULL ? printable(contact->address) : "");
 	}
 	if (group->n > NAMED_MAX)
 		terminal_say("  and %zu more", group->n - NAMED_MAX);
@@ -77,7 +77,7 @@ static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__Clu
 	struct err why = { 0 };
 
 	cli->replies = cli->replies ?: cli->arena;
-	if (rotation_agents_fetch(cli, clock_wall_s(), &agents, &why) != CODE_OK) {
+	if (rotation_agents_fetch(cli, clock_wall_s(), NULL, &agents, &why) != CODE_OK) {
 		terminal_say("Note: cannot check whether agents depend on %s: %s", printable(leaving->name),
 			     printable(cli_reason(&why)));
 		return false;

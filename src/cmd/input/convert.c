@@ -7,6 +7,7 @@
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
 #include "cli/flags.h"
+#include "cmd/agent_names.h"
 #include "proto/pb.h"
 
 #include <stdio.h>
@@ -23,6 +24,13 @@ enum code convert_id(const char *text, struct arena *arena, Pb__SPIFFEID **out, 
 	(*out)->trust_domain = id.td;
 	(*out)->path = id.path;
 	return CODE_OK;
+}
+
+const char *convert_short_id(const char *text, bool is_parent, const char *td, struct arena *arena)
+{
+	if (td != NULL && is_parent && agent_is_name(text))
+		text = arena_printf(arena, AGENT_NAME_PREFIX "%s", text);
+	return td != NULL && text[0] == '/' ? id_join(td, text, arena) : text;
 }
 
 enum code convert_selector(const char *text, struct arena *arena, Pb__Selector **out, struct err *err)

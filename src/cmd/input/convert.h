@@ -12,6 +12,9 @@
 /* Flags into messages. Everything comes from the arena or is the flags' own. */
 
 enum code convert_id(const char *text, struct arena *arena, Pb__SPIFFEID **out, struct err *err);
+/* Expands a path in a file, and returns other texts unchanged. A parent's name always means /host/NAME, because a file
+ * must not depend on the current agents. `td` may be NULL. */
+const char *convert_short_id(const char *text, bool is_parent, const char *td, struct arena *arena);
 
 /* "type:value", split at the first ':'. */
 enum code convert_selector(const char *text, struct arena *arena, Pb__Selector **out, struct err *err);

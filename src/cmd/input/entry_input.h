@@ -8,7 +8,7 @@
 /* The fields of Entry that the CLI takes from a flag or a -data file without conversion. The columns are:
  *
  *   field  its name in types.proto
- *   type   STRING, STRINGS, BOOL, INT32 or INT64
+ *   type   STRING, STRINGS, BOOL, INT32 (seconds) or INT64 (a Unix time)
  *   key    its key in a -data file
  *   flag   its flag of `entry create` and `entry update`
  *   label  its key in the text output, which follows the order of the rows; NULL if print_entry formats the field

@@ -2,6 +2,7 @@
 /* Tables of fields walked along the document. Nesting is that of the shapes: three. */
 #include "cmd/input/json_read.h"
 
+#include "cli/flags.h"
 #include "cli/guess.h"
 
 #include <assert.h>
@@ -120,6 +121,8 @@ static enum code read_int(const struct json *value, const struct where *where, v
 	const char *type = wide ? "int64" : "int32";
 	int64_t number;
 
+	if (!wide && value->kind == JSON_STRING && !flags_are_spires() && flag_parse_seconds(value->text, member))
+		return CODE_OK;
 	if (value->kind != JSON_NUMBER)
 		return wrong_type(value, false, where, type, err);
 	if (!json_int64(value, &number) || (!wide && (number < INT32_MIN || number > INT32_MAX)))

@@ -24,7 +24,7 @@ enum json_type {
 	JSON_READ_END,
 	JSON_READ_STRING,  /* const char *; "" when absent */
 	JSON_READ_BOOL,    /* bool */
-	JSON_READ_INT32,   /* int64_t, in the range of an int32_t */
+	JSON_READ_INT32,   /* int64_t, in the range of an int32_t: seconds, or a duration as a string */
 	JSON_READ_INT64,   /* int64_t */
 	JSON_READ_STRINGS, /* struct strings */
 	JSON_READ_OBJECTS, /* struct json_list */

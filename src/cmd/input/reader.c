@@ -6,6 +6,7 @@
 #include "base/text_hint.h"
 #include "base/utf8.h"
 #include "base/yaml.h"
+#include "cli/flags.h"
 #include "cli/print.h"
 
 #include <assert.h>
@@ -145,6 +146,8 @@ static void read_number(struct reader *r, const struct json *value, const struct
 {
 	bool wide = field->type == JSON_READ_INT64;
 
+	if (!wide && value->kind == JSON_STRING && flag_parse_seconds(value->text, out))
+		return;
 	if (!(wide && value->kind == JSON_STRING) && !has_kind(r, value, JSON_NUMBER, "", field->name))
 		return;
 	struct json number = *value;

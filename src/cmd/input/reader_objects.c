@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks entries and relationships as the server will, so that a mistake has a file and a line, and adds them to the
  * result in the server's normal form. */
+#include "cmd/input/convert.h"
 #include "cmd/input/reader.h"
 
 #include "api/handlers/convert.h"
@@ -45,7 +46,8 @@ static Pb__SPIFFEID *read_id(struct reader *r, const struct entry_draft *draft, 
 		reader_mistake(r, reader_member(draft->fields, key), "the entry has no %s", key);
 		return NULL;
 	}
-	if (id_parse(text, r->scratch, &id, &err) != CODE_OK) {
+	if (id_parse(convert_short_id(text, key == draft->keys->parent_id, td, r->scratch), r->scratch, &id, &err) !=
+	    CODE_OK) {
 		report_invalid(r, reader_member(draft->fields, key), key, text, err.text);
 		return NULL;
 	}
@@ -132,7 +134,8 @@ static const char *hash_name(const struct entry_draft *draft, struct arena *aren
 	const Pb__Entry *entry = draft->entry;
 	OWN_BUF text = { 0 };
 
-	buf_printf(&text, "%s%c%s%c", draft->spiffe_id, 0, draft->parent_id, 0);
+	buf_printf(&text, "%s%c%s%c", spiffe_id_text(entry->spiffe_id, arena), 0,
+		   spiffe_id_text(entry->parent_id, arena), 0);
 	for (size_t i = 0; i < entry->n_selectors; i++)
 		buf_printf(&text, "%s:%s%c", entry->selectors[i]->type, entry->selectors[i]->value, 0);
 	return arena_strndup(arena, digest_hex(DIGEST_SHA256, text.data, text.len, arena), HASH_NAME_LEN);

@@ -3,6 +3,7 @@
 
 #include "base/gotext.h"
 #include "base/id.h"
+#include "cli/flags.h"
 #include "cmd/input/convert.h"
 
 #include <string.h>
@@ -67,6 +68,8 @@ enum code relationship_from_texts(const char *trust_domain, const char *url, con
 	out->trust_domain = *bundle_td = trust_domain;
 	out->bundle_endpoint_url = url;
 	*relationship = out;
+	if (!flags_are_spires() && id_parse_td(trust_domain, arena, &trust_domain, NULL) == CODE_OK)
+		endpoint_id = convert_short_id(endpoint_id, false, trust_domain, arena);
 	return read_profile(profile, endpoint_id, arena, out, bundle_td, err);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `export entries`: prints entries as a -data file, which `apply` reads. The output has one value on each line, a
- * stable order and no defaults, so that it suits version control. It uses only SPIRE's API. */
+/* `export entries`: prints entries as a -data file or as YAML, which `apply` reads. The output has a stable order and
+ * no defaults, so that it suits version control. It uses only SPIRE's API. */
 #include "base/gotext.h"
 #include "base/json_writer.h"
 #include "cli/cli.h"
@@ -9,6 +9,7 @@
 #include "cmd/commands.h"
 #include "cmd/input/entry_json.h"
 #include "cmd/input/entry_set.h"
+#include "cmd/migrate/entry_yaml.h"
 #include "store/codec.h"
 #include "store/snapshot_token.h"
 #include "store/store.h"
@@ -23,13 +24,23 @@
 struct export_options {
 	struct cli_flags cli;
 	const char *set, *path;
-	bool unmanaged;
+	bool unmanaged, yaml;
 };
 
 static const char any_set[] = ""; /* by its address, it differs from an empty -set, such as an unset shell variable */
 
+/* "pretty" means JSON, because scripts pass -output to every command. */
+static enum code set_yaml(void *field, const char *text, struct arena *arena, struct err *err)
+{
+	*(bool *)field = strcasecmp(text, "yaml") == 0;
+	if (*(bool *)field || cli_set_output(&(enum output){ OUTPUT_UNSET }, text, arena, NULL) == CODE_OK)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT, "use json or yaml");
+}
+
 static const struct flag export_flags[] = {
-	CLI_FLAGS(struct export_options), /* the output is always JSON, but scripts pass -output to every command */
+	CLI_SOCKET_FLAG(struct export_options),
+	FLAG_VALUE(struct export_options, yaml, "output", set_yaml, "Output format: json (the default) or yaml"),
 	FLAG_STRING(struct export_options, set, "set", any_set, "Export only the entries of this set"),
 	FLAG_BOOL(struct export_options, unmanaged, "unmanaged", "Export only the entries that belong to no set"),
 	FLAG_STRING(struct export_options, path, "path", "",
@@ -102,13 +113,30 @@ static void print_entry_json(const struct export_options *o, Pb__Entry *entry, b
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF compact = { 0 }, lines = { 0 };
 
-	selectors_sort(entry->selectors, entry->n_selectors);
 	entry_json_write(&compact, entry, exported_name(o, entry->id, arena), arena);
 	json_indent(&lines, buf_span(&compact), "  ");
 	for (const char *line = buf_text(&lines), *end; *line != '\0'; line = end + (*end == '\n')) {
 		end = strchrnul(line, '\n');
 		printf("    %.*s%s\n", (int)(end - line), line, line[0] == '}' && !is_last ? "," : "");
 	}
+}
+
+static void print_json_file(const struct export_options *o, struct selection found, struct arena *arena)
+{
+	printf("{\n  %s: [%s", json_text(arena, J_STR(NULL, entries_json_shape.fields->name)), found.n > 0 ? "\n" : "");
+	for (size_t i = 0; i < found.n; i++)
+		print_entry_json(o, found.entries[i], i + 1 == found.n);
+	printf("%s]\n}\n", found.n > 0 ? "  " : "");
+}
+
+/* A UUID becomes the path's last segment and the UUID's last group, which keeps the name unique and stable. */
+static const char *readable_name(const struct export_options *o, const Pb__Entry *entry, struct arena *arena)
+{
+	const char *id = entry->id, *slash = strrchr(entry->spiffe_id->path, '/');
+
+	if (slash == NULL || strlen(id) != 36 || strspn(id, "0123456789abcdef-") != 36 || id[23] != '-')
+		return exported_name(o, id, arena);
+	return arena_printf(arena, "%.50s%s", arena_strndup(arena, slash + 1, strcspn(slash + 1, ".")), id + 23);
 }
 
 /* A caller with a role gets the hash of an unused join token. */
@@ -147,11 +175,12 @@ static enum code export_entries(struct cli *cli, const void *options, struct err
 	TRY(BUSY("Reading the entries", fetch_entries(cli, o, &found, err)));
 	if (found.n > 0)
 		qsort(found.entries, found.n, sizeof *found.entries, by_spiffe_id);
-	printf("{\n  %s: [%s", json_text(cli->arena, J_STR(NULL, entries_json_shape.fields->name)),
-	       found.n > 0 ? "\n" : "");
 	for (size_t i = 0; i < found.n; i++)
-		print_entry_json(o, found.entries[i], i + 1 == found.n);
-	printf("%s]\n}\n", found.n > 0 ? "  " : "");
+		selectors_sort(found.entries[i]->selectors, found.entries[i]->n_selectors);
+	for (size_t i = 0; o->yaml && i < found.n; i++)
+		TRY(entry_yaml_print(found.entries[i], readable_name(o, found.entries[i], cli->arena), err));
+	if (!o->yaml || found.n == 0) /* JSON is also YAML */
+		print_json_file(o, found, cli->arena);
 	if (fflush(stdout) != 0 || ferror(stdout))
 		return err_errno(err, CODE_INTERNAL, errno, "write", "standard output");
 	if (found.generated > 0)
