@@ -102,7 +102,7 @@ def monitoring(room, page, trouble, server_config, agent_config):
     n1.type("trefoil entry create -parentID spiffe://example.org/host -spiffeID %s -selector unix:uid:1000" % WEB)
     attest(trouble, n1, host)
     trouble.type(host, NO_SVID, 0, fails=True)
-    trouble.type(host, NO_SVID, 1)
+    trouble.type(n1, NO_SVID, 1)
     trouble.type(n1, NO_SVID, 2)
     n1.type("trefoil explain -spiffeID %s -selector unix:uid:1000" % WEB, "the workload has all ... is issued")
     make_mistakes(trouble, host)

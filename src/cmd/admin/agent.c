@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* agent list, count, show, ban, evict. agent_purge.c has the rest. */
 #include "base/gotime.h"
+#include "base/id.h"
 #include "cli/cli.h"
 #include "cli/listing.h"
 #include "cli/print.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
+#include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
@@ -139,20 +141,43 @@ static enum code get_id(const struct id_options *o, struct arena *arena, Pb__SPI
 	return convert_id(o->spiffe_id, arena, out, err);
 }
 
+/* NULL: the agent has reported nothing. */
+static const Pb__AgentFacts *fetch_facts(struct cli *cli, const Pb__Agent *agent)
+{
+	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
+	const Pb__AgentContact *contact = NULL;
+	Pb__AgentContacts *contacts;
+
+	if (flags_are_spires() || agent->id == NULL)
+		return NULL;
+	request.id = id_join(agent->id->trust_domain, agent->id->path, cli->arena);
+	if (agent_contacts_query(cli, &request, &contacts, &(struct err){ 0 }) == CODE_OK)
+		contact = agent_contacts_find(contacts, request.id);
+	return contact != NULL ? contact->facts : NULL;
+}
+
 static enum code run_show(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
+	const Pb__AgentFacts *facts;
 	Pb__Agent *agent;
 
 	TRY(get_id(options, cli->arena, &request.id, err));
 	TRY(cli_call(cli, RPC(GetAgent, &request, &agent), err));
 	if (cli_json(cli))
 		return cli_print_json(agent, err);
+	facts = fetch_facts(cli, agent);
+	if (facts != NULL)
+		agent->agent_version = facts->version;
 	printf("Found an attested agent given its SPIFFE ID\n\n");
 	print_agent(stdout, agent, flags_are_spires() ? "" : agent_name(cli, agent));
 	for (size_t i = 0; i < agent->n_selectors; i++)
 		printf("Selectors         : %s:%s\n", printable(agent->selectors[i]->type),
 		       printable(agent->selectors[i]->value));
+	for (size_t i = 0; facts != NULL && i < facts->n_attestors; i++)
+		printf("Workload attestor : %s\n", printable(facts->attestors[i]));
+	if (facts != NULL && facts->refused > 0)
+		printf("Refused workloads : %u (see `" NAME " agent refusals`)\n", facts->refused);
 	return CODE_OK;
 }
 

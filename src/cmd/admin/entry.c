@@ -8,6 +8,7 @@
 #include "cmd/admin/entry_edit.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
+#include "cmd/explain/entry_warnings.h"
 #include "cmd/input/convert.h"
 #include "cmd/input/entry_input.h"
 #include "cmd/short_forms.h"
@@ -297,6 +298,13 @@ static bool has_entry_flags(const struct write_options *o)
 	       o->include_jti;
 }
 
+static enum code check_part(void *warnings, const struct entry_part *part, struct err *err __attribute__((unused)))
+{
+	for (size_t i = 0; i < part->n; i++)
+		entry_warnings_check(warnings, part->entries[i]);
+	return CODE_OK;
+}
+
 /* -data wins over everything else. */
 static enum code run_write(struct cli *cli, const struct write_options *o, bool update, struct err *err)
 {
@@ -304,6 +312,7 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 	entry_part_fn *run = update ? update_part : create_part;
 	OWN_STRUCT(entry_file) file = NULL;
 	Pb__Entry entry, *entries[] = { &entry };
+	OWN_WARNINGS warnings = { { cli } };
 	enum code rc;
 
 	if (o->data[0] != '\0') {
@@ -323,7 +332,12 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 	end_results(&w);
 	if (rc == CODE_OK && w.failed > 0)
 		return err_set(err, CODE_UNKNOWN, "failed to %s one or more entries", w.verb);
-	return rc;
+	TRY(rc);
+	if (file == NULL)
+		entry_warnings_check(&warnings, &entry);
+	else if (!flags_are_spires()) /* a second pass, because a parent can follow its children */
+		entry_file_parts(file, check_part, &warnings, &(struct err){ 0 });
+	return CODE_OK;
 }
 
 static enum code run_create(struct cli *cli, const void *options, struct err *err)

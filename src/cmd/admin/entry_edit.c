@@ -4,6 +4,7 @@
 #include "cli/terminal.h"
 #include "cmd/agent_names.h"
 #include "cmd/changes/plan.h"
+#include "cmd/explain/entry_warnings.h"
 #include "cmd/input/entry_set.h"
 #include "proto/mask.h"
 #include "store/object.h"
@@ -76,6 +77,7 @@ enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values
 	Pb__Entry wanted = **entry;
 	struct plan plan = { .arena = cli->arena };
 	struct plan_step step = { PB__OBJECT_KIND__ENTRY, wanted.id };
+	OWN_WARNINGS warnings = { { cli } };
 
 	mask_merge(&wanted, values, mask_of_entry(mask));
 	wanted.id = step.name;
@@ -91,9 +93,11 @@ enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values
 	} else {
 		TRY(write_masked(cli, &wanted, mask, entry, err));
 	}
-	if (cli_json(cli))
-		return cli_print_json(*entry, err);
 	step.after = object_value(step.kind, *entry, cli->arena);
-	plan_print_step(stdout, &step, true);
+	if (cli_json(cli))
+		TRY(cli_print_json(*entry, err));
+	else
+		plan_print_step(stdout, &step, true);
+	entry_warnings_check(&warnings, *entry);
 	return CODE_OK;
 }

@@ -160,6 +160,23 @@ static bool is_for_certificates(const struct explain_chain *chain)
 	return chain->n_steps > 1 && chain->steps[1].part == EXPLAIN_WORKLOAD;
 }
 
+/* The label of a doubt, if every chain that may work has one. */
+static const char *doubt_of(const struct explanation *result)
+{
+	const char *doubt = NULL;
+
+	for (const struct explain_chain *chain = result->chains; chain < result->chains + result->n_chains; chain++) {
+		if (explain_verdict(chain) != LINK_OK)
+			continue;
+		doubt = NULL;
+		for (size_t i = 0; i < chain->n_steps; i++)
+			doubt = doubt ?: chain->steps[i].label;
+		if (doubt == NULL)
+			break;
+	}
+	return doubt;
+}
+
 static void print_pretty(struct cli *cli, const struct explain_question *question, const struct explanation *result)
 {
 	for (size_t i = 0; (has_entries(result) || result->issued) && i < result->n_chains; i++)
@@ -171,6 +188,9 @@ static void print_pretty(struct cli *cli, const struct explain_question *questio
 	if (result->issued)
 		printf("%s is issued\n", result->spiffe_id);
 	print_pods(cli, result->pods);
+	fflush(stdout);
+	if (doubt_of(result) != NULL)
+		terminal_say("Warning: this result is uncertain (%s); see the note above", doubt_of(result));
 	if (result->issued && has_entries(result) && question->selectors.n == 0 && result->chains[0].pod == NULL &&
 	    !is_for_certificates(&result->chains[0]))
 		terminal_say("Only workloads with all of the entry's selectors get this SPIFFE ID. To check a "

@@ -6,6 +6,7 @@
 #include "cmd/console/listing.h"
 #include "cmd/console/queries.h"
 #include "cmd/explain/explain_chain.h"
+#include "cmd/short_forms.h"
 
 enum { SELECTORS_MAX = 64, CHAINS_SHOWN = 50 };
 
@@ -108,6 +109,8 @@ enum code query_explain(const struct console *console, struct cli *cli, const ch
 	struct explanation result;
 
 	read_question(query, cli->arena, &question);
+	TRY(short_form_expand(cli, FORM_ID, "SPIFFE ID", &question.spiffe_id, err));
+	TRY(short_form_expand(cli, FORM_PARENT, "agent", &question.agent, err));
 	TRY(explain(cli, &question, &result, err));
 	feed_read(console->agents, &agents);
 	put_explanation(out, &(struct attested){ &result, feed_data(&agents) });

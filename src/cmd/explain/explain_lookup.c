@@ -13,8 +13,7 @@
 
 enum {
 	AGENTS_MAX = 200,
-	PAGE_SIZE = 1000,
-	SUGGESTION_PAGES = 10,  /* of entries that are searched for aliases */
+	SOME_MAX = 5000,
 	GUESSES_MAX = 1000000,  /* comparisons for all suggestions together */
 	CONTACT_CALLS_MAX = 20, /* for single agents, before all contacts are fetched */
 };
@@ -302,20 +301,22 @@ enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias
 	return CODE_OK;
 }
 
-const Pb__ListEntriesResponse *lookup_page(struct lookups *lookups, Pb__ListEntriesRequest__Filter *filter,
-					   const char *token)
+const Pb__ListEntriesResponse *lookup_some(struct lookups *lookups, Pb__ListEntriesRequest__Filter *filter)
 {
-	static const Pb__ListEntriesResponse empty = PB__LIST_ENTRIES_RESPONSE__INIT;
+	Pb__ListEntriesResponse *found = pb_new(&pb__list_entries_response__descriptor, lookups->cli->arena), *page;
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
-	const Pb__ListEntriesResponse *page;
+	struct list_reader list = { lookups->cli, RPC(ListEntries, &request, &page), NULL, fetch_cached, lookups };
 	struct err ignored;
 
-	if (!caller_may(lookups->roles, PERMIT_ENTRIES_READ))
-		return &empty;
 	request.filter = filter;
-	request.page_size = PAGE_SIZE;
-	request.page_token = token;
-	return lookup_call(lookups, RPC(ListEntries, &request, &page), &ignored) == CODE_OK ? page : &empty;
+	while (caller_may(lookups->roles, PERMIT_ENTRIES_READ) && list.n_kept < SOME_MAX &&
+	       listing_next(&list, &ignored))
+		listing_keep(&list, page->entries[list.index]);
+	if (listing_end(&list) == CODE_OK) {
+		found->entries = (Pb__Entry **)list.kept;
+		found->n_entries = list.n_kept;
+	}
+	return found;
 }
 
 const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *agent_id)
@@ -348,16 +349,11 @@ const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *ag
 /* No filter selects the aliases of join tokens, so only the oldest entries are searched. */
 static void fetch_parents(struct lookups *lookups)
 {
-	const char *token = "";
+	const Pb__ListEntriesResponse *oldest = lookup_some(lookups, NULL);
 
-	for (int n = 0; !lookups->has_parents; n++) {
-		const Pb__ListEntriesResponse *page = lookup_page(lookups, NULL, token);
-
-		for (size_t i = 0; i < page->n_entries; i++)
-			note_parent(lookups, page->entries[i]);
-		token = page->next_page_token;
-		lookups->has_parents = token[0] == '\0' || n + 1 == SUGGESTION_PAGES;
-	}
+	for (size_t i = 0; i < oldest->n_entries; i++)
+		note_parent(lookups, oldest->entries[i]);
+	lookups->has_parents = true;
 }
 
 /* Compares the last segments, because all names of agents begin alike. */
@@ -366,7 +362,8 @@ const char *lookup_similar_parent(struct lookups *lookups, const char *path)
 	size_t best_distance = SIZE_MAX;
 	const char *best = NULL;
 
-	fetch_parents(lookups);
+	if (!lookups->has_parents)
+		fetch_parents(lookups);
 	for (size_t i = 0; i < lookups->parents.n; i++) {
 		const char *other = lookups->parents.items[i];
 		struct guess guess = { basename(path) };

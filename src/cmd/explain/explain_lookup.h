@@ -58,9 +58,8 @@ enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb
 enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias, Pb__ListAgentsResponse *out,
 				 struct err *err);
 
-/* One page of entries. It is empty after a failure. */
-const Pb__ListEntriesResponse *lookup_page(struct lookups *lookups, Pb__ListEntriesRequest__Filter *filter,
-					   const char *token);
+/* The first few thousand matches; none after a failure. `filter` may be NULL. */
+const Pb__ListEntriesResponse *lookup_some(struct lookups *lookups, Pb__ListEntriesRequest__Filter *filter);
 
 /* Contacts among which this agent's is, if it has one. NULL: the server does not tell. */
 const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *agent_id);

@@ -49,7 +49,7 @@ static const Pb__ListEntriesResponse *find_entries(const struct search *s, Pb__S
 
 	filter.by_parent_id = parent;
 	filter.by_selectors = within;
-	return lookup_page(s->lookups, &filter, "");
+	return lookup_some(s->lookups, &filter);
 }
 
 static void add_aliases(struct search *s, const Pb__ListEntriesResponse *page)
