@@ -25,6 +25,7 @@ CASES = {
     "export entries": ("", "/team/web"),
     "explain": ("-spiffeID %s/team/web" % ID, "/team/web"),
     "entry create": (ENTRY, "/team/web"),
+    "entry edit": ("-entryID {entry} -hint edited", "/team/web"),
     "entry update": ("-entryID {entry} " + ENTRY, "/team/web"),
     "entry delete": ("-entryID {entry}", ""),
     "diff": ("-set a -f {file}", "create"),
