@@ -302,6 +302,11 @@ const struct context *reach_context(const struct reach *reach)
 	return reach->credentials.context;
 }
 
+const char *reach_spiffe_id(const struct reach *reach)
+{
+	return reach->credentials.spiffe_id;
+}
+
 const char *reach_place(const struct reach *reach)
 {
 	if (reach->n == 0)

@@ -32,6 +32,7 @@ const char *reach_server(const struct reach *reach, size_t n);         /* HOST:P
 const char *reach_socket(const struct reach *reach);                   /* of the local server, even with -server */
 const char *reach_place(const struct reach *reach);                    /* where the last call went, in words */
 const struct context *reach_context(const struct reach *reach);        /* NULL unless the command uses a login */
+const char *reach_spiffe_id(const struct reach *reach);                /* NULL unless it uses an SVID */
 /* A connection of the caller's own to HOST:PORT, or with NULL to the socket. Any thread may call it. After a call on
  * that connection has failed with UNAVAILABLE, close it and connect again, because the CAs may have changed. */
 enum code reach_connect(const struct reach *reach, const char *address, int64_t timeout_ms, struct client **out,

@@ -41,6 +41,7 @@ def measure(world):
         answer(link.call("Entry.BatchCreateEntry", [{"entries": [entry(n) for n in range(first, first + BATCH)]}]))
     console = Console(world, "-socketPath", server.sock)
     report("first listing", console, lambda: console.data("entries", lambda page: page["total"] == ENTRIES), times=1)
+    report("first check", console, lambda: console.data("entries", lambda page: page.get("checked", True)), times=1)
     report("status", console, lambda: console.get("status"))
     for query in {"offset": ENTRIES - 50}, {"q": "service-77777"}, {"q": "team-7 node-7"}, {"q": "absent"}:
         report(query, console, lambda: console.get("entries", **query))

@@ -14,7 +14,7 @@ from logins import Laptop
 from t_status import connect_agent
 
 API = "status", "connected", "authorities", "federation", "entries", "agents", "explain", "history", "changes", \
-    "change", "entry-history"
+    "change", "entry-history", "doctor", "refusals", "agent-refusals", "roles", "logins"
 
 
 @test("console-guards")
@@ -101,7 +101,8 @@ def search(w):
     console.data("entries", lambda page: page["matches"] == 1, q=token)
     same("the agent by its name", console.data("agents", q="host/web1")["rows"][0]["id"], agent_id)
     chain = console.data("explain", id="spiffe://example.org/shop/Web", selector=["unix:uid:7", "unix:gid:8"])
-    same("the chain", [step["part"] for step in chain["chains"][0]], ["entry", "parent", "agent", "workload"])
+    same("the chain", [step["part"] for step in chain["chains"][0] if step["link"] == "ok"],
+         ["entry", "parent", "agent", "workload"])
     same("a bad ID", console.get("explain", id="web")["code"], "InvalidArgument")
     server.cli("agent", "ban", "-spiffeID", agent_id)
     console.data("agents", lambda page: page["matches"] == 1, filter="banned")

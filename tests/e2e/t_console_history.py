@@ -93,7 +93,7 @@ def roles(w):
     status = console.data("status")
     same("the status", ([role["name"] for role in status["roles"]], status["health"]), (["viewers"], "healthy"))
     same("totals", [console.data(name)["total"] for name in ("entries", "agents")], [3, 1])
-    for name in "connected", "authorities", "federation", "history", "changes":
+    for name in "connected", "authorities", "federation", "history", "changes", "doctor", "refusals", "agent-refusals":
         console.data(name)
     same("explain", console.data("explain", id=ID + "/shop/web")["issued"], True)
 
@@ -102,8 +102,11 @@ def roles(w):
     same("the role", (status["roles"][0]["paths"], status["trust_domain"]), (["/shop/"], "example.org"))
     has("the status", status["denied"], "the role 'team' lacks the permission 'cluster:read'")
     same("the entries", [row["id"] for row in console.data("entries")["rows"]], ["web"])
+    row = console.data("entries", lambda page: page["checked"])["rows"][0]
+    same("an entry with a hidden parent", (row.get("problem"), row["complete"]), (None, False))
+    same("the user", status["user"], team.id)
     same("the changes", [row["name"] for row in console.data("changes")["rows"]], ["web"])
-    for name in "agents", "connected", "authorities", "federation":
+    for name in "agents", "connected", "authorities", "federation", "doctor", "refusals", "roles", "logins":
         until(name + " is denied", lambda: console.get(name).get("code") == "PermissionDenied", 30)
     same("explain", console.data("explain", id=ID + "/shop/web")["unknown"], True)
     check("denied" not in server.log(mark), "the console makes calls that are denied:\n" + server.log(mark))
@@ -190,10 +193,10 @@ def page(w):
 
         team = role_caller(w, server, "team", "-allow", "entries:read", "-path", "/shop/")
         browser.open(Console(w, env=team.env, name="team").url)
-        browser.shows("role team", "lacks the permission 'cluster:read'", "/shop/", "Live")
+        browser.shows("· team", "lacks the permission 'cluster:read'", "/shop/", "Live")
         same("the banner", browser.text("#banner"), "")
         for tab, text in (("Agents", "lacks the permission 'agents:read'"), ("Entries", "your roles allow you to see"),
-                          ("History", "deleted entry /shop/web")):
+                          ("Access", "Role team"), ("History", "deleted entry /shop/web")):
             browser.click(tab)
             browser.shows(text)
         browser.click("#3")

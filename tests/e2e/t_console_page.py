@@ -21,14 +21,16 @@ def page(w):
         browser.open(origin)
         browser.shows("no valid token")
         browser.open(console.url)
-        browser.shows("Healthy", "single server", "No backups are scheduled", "No trust domain is federated", "active")
+        browser.shows("Healthy", "no known backup", "A single server cannot survive a failure")
         same("the address", browser.evaluate("location.href"), origin + "#/")
+        browser.click("Cluster")
+        browser.shows("Healthy", "single server", "No backups are scheduled", "No trust domain is federated", "active")
         backgrounds = set()
         for scheme in "dark", "light":
             browser.prefer(scheme)
             backgrounds.add(browser.evaluate("getComputedStyle(document.body).backgroundColor"))
         same("color schemes", len(backgrounds), 2)
-        browser.click("Authorities")
+        browser.click("All authorities")
         browser.shows("JWT keys", "signs now")
         browser.click("Agents")
         browser.shows("No agent has attested yet")
@@ -38,7 +40,7 @@ def page(w):
         token = json.loads(server.cli("token", "generate", "-spiffeID", HOST, "-output", "json"))["value"]
         create_entry(server, "web", HOST, "unix:uid:1")
         create_entry(server, "odd", HOST, "label:" + MARKUP, "label:a\u202eb", more=["-hint", MARKUP])
-        browser.shows("3 entries", MARKUP, "a\\u202eb", "join_token/(hidden)")
+        browser.shows("2 entries", MARKUP, "a\\u202eb", "1 alias of a join token")
         browser.type("q", "ONERROR")
         browser.shows("1 of 3 entries")
         browser.reload()
@@ -79,12 +81,16 @@ def failover(w):
     console = Console(w, env=laptop.env)
     with Browser(w) as browser:
         browser.open(console.url)
+        browser.click("Cluster")
         browser.shows("Healthy", "3 of 3 voters reachable")
         old = cluster.leader()
         browser.shows("Leader\n" + old.name)
         old.kill()
         browser.shows("Degraded", "unreachable", "The leader changed from %s to" % old.name)
         check(browser.text(".remedy"), "the problem has no remedy")
+        browser.click("Entries")
+        browser.shows("The cluster is degraded", within="#banner")
+        browser.click("Overview")
         cluster.leader().kill()
         browser.shows("No quorum", "Changes are not possible", "The cluster has no quorum")
         old.start()
@@ -103,7 +109,8 @@ def layout(w):
     server.cli("entry", "create", "-spiffeID", "spiffe://" + domain + path, "-parentID", "spiffe://%s/host" % domain,
                "-selector", "label:" + path, "-entryID", "long")
     console = Console(w, "-socketPath", server.sock)
-    views = {"": "active", "authorities": "JWT keys", "entries": "1 entry", "entry?id=long": "Entry ID",
+    views = {"": "1 cannot work", "cluster": "active", "authorities": "JWT keys", "access": "no roles",
+             "entries": "1 entry", "entry?id=long": "Entry ID",
              "explain?id=spiffe://" + domain + path: "Not issued"}
     with Browser(w) as browser:
         browser.open(console.url)

@@ -6,7 +6,7 @@
 #include "cli/terminal.h"
 #include "cmd/cluster/status_report.h"
 #include "cmd/commands.h"
-#include "cmd/console/listing.h"
+#include "cmd/console/entry_checks.h"
 #include "cmd/console/queries.h"
 #include "cmd/console/routes.h"
 #include "cmd/console/sources.h"
@@ -24,15 +24,18 @@ struct console_options {
 
 static void start_feeds(struct console *console)
 {
-	console->status = feed_start(&status_source, console->servers);
-	console->better_server = feed_start(&better_server_source, console->servers);
-	console->connected = feed_start(&connected_source, console->servers);
-	console->authorities = feed_start(&authorities_source, console->servers);
-	console->federation = feed_start(&federation_source, console->servers);
-	console->entries = feed_start(&entries_source, console->servers);
-	console->agents = feed_start(&agents_source, console->servers);
-	console->contacts = feed_start(&contacts_source, console->servers);
-	console->history = feed_start(&history_source, console->servers);
+	console->status = feed_start(&status_source, console);
+	console->better_server = feed_start(&better_server_source, console);
+	console->connected = feed_start(&connected_source, console);
+	console->authorities = feed_start(&authorities_source, console);
+	console->federation = feed_start(&federation_source, console);
+	console->entries = feed_start(&entries_source, console);
+	console->agents = feed_start(&agents_source, console);
+	console->contacts = feed_start(&contacts_source, console);
+	console->history = feed_start(&history_source, console);
+	console->entry_checks = feed_start(&entry_checks_source, console);
+	console->refusals = feed_start(&refusals_source, console);
+	console->doctor = feed_start(&doctor_source, console);
 }
 
 static enum code run(struct cli *cli, const void *given, struct err *err)

@@ -29,7 +29,7 @@ static bool is_attested(const void *ctx, const char *path)
 				return true;
 		}
 	}
-	return listing_has_agent(attested->agents, path);
+	return listing_find_agent(attested->agents, path) != NULL;
 }
 
 static void put_text(struct buf *out, const char *key, const char *text, const struct attested *attested)

@@ -4,6 +4,7 @@
 #include "base/cond.h"
 #include "base/json_writer.h"
 #include "base/loop.h"
+#include "cmd/console/queries.h"
 
 #include <stdlib.h>
 
@@ -25,6 +26,7 @@ static void release(struct feed_copy *copy)
 {
 	if (copy == NULL || atomic_fetch_sub(&copy->references, 1) > 1)
 		return;
+	release(copy->base);
 	arena_free(copy->arena);
 	free(copy);
 }
@@ -101,12 +103,13 @@ static void *run(void *arg)
 	return NULL;
 }
 
-struct feed *feed_start(const struct feed_source *source, struct servers *servers)
+struct feed *feed_start(const struct feed_source *source, const struct console *console)
 {
 	struct feed *feed = xcalloc(1, sizeof *feed);
 
 	feed->source = source;
-	session_init(&feed->session, servers, source->timeout_ms);
+	session_init(&feed->session, console->servers, source->timeout_ms);
+	feed->session.console = console;
 	pthread_mutex_init(&feed->lock, NULL);
 	cond_init(&feed->wanted);
 	pthread_detach(xthread(run, feed));
@@ -139,5 +142,5 @@ void feed_put_state(struct buf *out, const struct feed_reading *reading)
 	json_write(out, J_NUM("age_ms", reading->age_ms), J_NUM("busy_ms", reading->busy_ms));
 	if (reading->failure.code != CODE_OK)
 		json_write(out, J_STR("code", code_name((int)reading->failure.code)),
-			   J_STR("error", reading->failure.text));
+			   J_STR("error", plain_error(reading->failure.text)));
 }

@@ -15,7 +15,8 @@ struct feed_copy {
 	atomic_int references;
 	struct arena *arena;
 	const void *data;
-	uint64_t change_count; /* of Cluster.ChangeCounts before `data` was listed */
+	struct feed_copy *base; /* a reference to another feed's copy that `data` points into, or NULL */
+	uint64_t change_count;  /* of Cluster.ChangeCounts before `data` was listed, or a digest of its inputs */
 	int64_t listed_ms;
 	uint64_t roles_version; /* of the caller, whose roles have filtered `data` */
 };
@@ -30,7 +31,7 @@ struct feed_source {
 	unsigned permissions; /* a role needs one of them; 0: none */
 };
 
-struct feed *feed_start(const struct feed_source *source, struct servers *servers);
+struct feed *feed_start(const struct feed_source *source, const struct console *console);
 
 struct feed_reading {
 	struct feed_copy *copy; /* NULL: no fetch has succeeded yet */

@@ -2,6 +2,7 @@
 #include "cmd/console/listing.h"
 
 #include "cli/listing.h"
+#include "cmd/agent_names.h"
 #include "cmd/console/join_tokens.h"
 #include "cmd/console/sources.h"
 
@@ -68,16 +69,6 @@ static struct row *add_row(struct builder *builder, const struct row *fields)
 	return row;
 }
 
-/* The entry that `agent token -name` or `token generate -spiffeID` creates. */
-static bool names_an_agent(const struct row *row)
-{
-	static const char type[] = "spiffe_id:";
-	const char *selector = row_text(row, ROW_FIXED_TEXTS);
-
-	return row->n_selectors == 1 && strncmp(selector, type, strlen(type)) == 0 &&
-	       strcmp(selector + strlen(type), row_text(row, ENTRY_PARENT_ID)) == 0;
-}
-
 static struct row *add_entry(struct builder *builder, const Pb__Entry *entry)
 {
 	struct row *row;
@@ -86,6 +77,7 @@ static struct row *add_entry(struct builder *builder, const Pb__Entry *entry)
 	add_id(builder, entry->parent_id);
 	add_text(builder, entry->id);
 	add_text(builder, entry->hint);
+	add_text(builder, agent_name_in_alias(entry) ?: "");
 	add_selectors(builder, entry->selectors, entry->n_selectors);
 	for (size_t i = 0; i < entry->n_dns_names; i++)
 		add_text(builder, entry->dns_names[i]);
@@ -102,7 +94,9 @@ static struct row *add_entry(struct builder *builder, const Pb__Entry *entry)
 					      .downstream = entry->downstream,
 					      .store_svid = entry->store_svid });
 	row->is_alias = entry->parent_id != NULL && strcmp(entry->parent_id->path, "/spire/server") == 0;
-	row->is_alias |= names_an_agent(row);
+	row->is_token_alias = entry_is_token_alias(entry);
+	row->is_alias |= row->is_token_alias;
+	row->folder_len = (uint16_t)(strrchr(row->texts, '/') + 1 - row->texts);
 	return row;
 }
 
@@ -112,6 +106,7 @@ static struct row *add_agent(struct builder *builder, const Pb__Agent *agent)
 	add_text(builder, agent->attestation_type);
 	add_text(builder, agent->x509svid_serial_number);
 	add_text(builder, agent->agent_version);
+	add_text(builder, agent_name_in_selectors(agent));
 	add_selectors(builder, agent->selectors, agent->n_selectors);
 	return add_row(builder, &(struct row){ .expires_at = agent->x509svid_expires_at,
 					       .n_selectors = (uint32_t)agent->n_selectors,
@@ -126,16 +121,20 @@ static int compare_texts(const void *a, const void *b, size_t index)
 	return strcmp(row_text(*(const struct row *const *)a, index), row_text(*(const struct row *const *)b, index));
 }
 
-static int by_spiffe_id(const void *a, const void *b)
+static int by_folder(const void *a, const void *b)
 {
-	int order = compare_texts(a, b, ENTRY_SPIFFE_ID);
+	const struct row *left = *(const struct row *const *)a, *right = *(const struct row *const *)b;
+	int longer = left->folder_len - right->folder_len;
+	int order = memcmp(left->texts, right->texts, (longer > 0 ? right : left)->folder_len) ?: longer;
 
-	return order != 0 ? order : compare_texts(a, b, ENTRY_ID);
+	return order ?: compare_texts(a, b, ENTRY_SPIFFE_ID) ?: compare_texts(a, b, ENTRY_ID);
 }
 
-static int by_parent_id(const void *a, const void *b)
+static int by_named_agent(const void *a, const void *b)
 {
-	return compare_texts(a, b, ENTRY_PARENT_ID);
+	int64_t left = (*(const struct row *const *)a)->created_at, right = (*(const struct row *const *)b)->created_at;
+
+	return compare_texts(a, b, ROW_FIXED_TEXTS) ?: (left > right) - (left < right);
 }
 
 static enum code fetch_listing(struct session *session, enum source_part part, const struct feed_copy *last,
@@ -161,15 +160,15 @@ static enum code fetch_listing(struct session *session, enum source_part part, c
 	listing->rows = (const struct row **)list.kept;
 	listing->n = list.n_kept;
 	for (size_t i = 0; i < listing->n; i++) {
-		if (!listing->rows[i]->is_alias || !names_an_agent(listing->rows[i]))
+		if (row_text(listing->rows[i], ENTRY_AGENT_NAME)[0] == '\0')
 			continue;
 		listing->names = arena_grow(next->arena, listing->names, listing->n_names, sizeof *listing->names);
 		listing->names[listing->n_names++] = listing->rows[i];
 	}
 	if (listing->n > 0)
-		qsort(listing->rows, listing->n, sizeof *listing->rows, by_spiffe_id);
+		qsort(listing->rows, listing->n, sizeof *listing->rows, by_folder);
 	if (listing->n_names > 0)
-		qsort(listing->names, listing->n_names, sizeof *listing->names, by_parent_id);
+		qsort(listing->names, listing->n_names, sizeof *listing->names, by_named_agent);
 	next->data = listing;
 	return CODE_OK;
 }
@@ -196,26 +195,30 @@ static int has_path(const void *path, const void *element)
 {
 	const struct row *row = *(const struct row *const *)element;
 
-	return strcmp(path, strchrnul(row->texts + strlen("spiffe://"), '/'));
+	return strcmp(path, id_path(row->texts));
 }
 
-bool listing_has_agent(const struct listing *agents, const char *path)
+const struct row *listing_find_agent(const struct listing *agents, const char *path)
 {
-	return agents != NULL && agents->n > 0 &&
-	       bsearch(path, agents->rows, agents->n, sizeof *agents->rows, has_path) != NULL;
+	const struct row **found = NULL;
+
+	if (agents != NULL && agents->n > 0)
+		found = bsearch(path, agents->rows, agents->n, sizeof *agents->rows, has_path);
+	return found != NULL ? *found : NULL;
 }
 
-static int has_parent_id(const void *id, const void *element)
+static int names_agent(const void *id, const void *element)
 {
-	return strcmp(id, row_text(*(const struct row *const *)element, ENTRY_PARENT_ID));
+	return strcmp(id, row_text(*(const struct row *const *)element, ROW_FIXED_TEXTS) + strlen("spiffe_id:"));
 }
 
-const char *listing_agent_name(const struct listing *entries, const char *agent_id)
+const struct row *listing_agent_alias(const struct listing *entries, const char *agent_id)
 {
-	const struct row **found;
+	const struct row **found = NULL;
 
-	if (entries == NULL || entries->n_names == 0)
-		return NULL;
-	found = bsearch(agent_id, entries->names, entries->n_names, sizeof *entries->names, has_parent_id);
-	return found != NULL ? (*found)->texts : NULL;
+	if (entries != NULL && entries->n_names > 0)
+		found = bsearch(agent_id, entries->names, entries->n_names, sizeof *entries->names, names_agent);
+	while (found != NULL && found > entries->names && names_agent(agent_id, found - 1) == 0)
+		found--;
+	return found != NULL ? *found : NULL;
 }

@@ -8,16 +8,19 @@
 	X(index, "html", "text/html; charset=utf-8")                                                                   \
 	X(style, "css", "text/css; charset=utf-8")                                                                     \
 	X(icon, "svg", "image/svg+xml")                                                                                \
+	X(access, "js", SCRIPT)                                                                                        \
 	X(api, "js", SCRIPT)                                                                                           \
 	X(authorities, "js", SCRIPT)                                                                                   \
+	X(cluster, "js", SCRIPT)                                                                                       \
 	X(dom, "js", SCRIPT)                                                                                           \
 	X(explain, "js", SCRIPT)                                                                                       \
 	X(format, "js", SCRIPT)                                                                                        \
+	X(guides, "js", SCRIPT)                                                                                        \
 	X(history, "js", SCRIPT)                                                                                       \
 	X(main, "js", SCRIPT)                                                                                          \
 	X(overview, "js", SCRIPT)                                                                                      \
 	X(records, "js", SCRIPT)                                                                                       \
-	X(roles, "js", SCRIPT)
+	X(refusals, "js", SCRIPT)
 
 /* The assembler reads each file, relative to the directory in which make runs. */
 #define EMBED(name, extension, type)                                                                                   \

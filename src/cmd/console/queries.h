@@ -9,14 +9,14 @@ struct console {
 	const char *token;
 	struct servers *servers;
 	struct feed *status, *better_server, *connected, *authorities, *federation, *entries, *agents, *contacts;
-	struct feed *history;
+	struct feed *history, *entry_checks, *refusals, *doctor;
 };
 
 /* The requests that take time, and therefore run on worker threads. Each appends a JSON object. `query` is the query of
  * the URL. */
 typedef void query_fn(const struct console *console, const char *query, struct buf *out);
 
-/* Parameters: q (words that must all occur), filter, offset, and id (only the record with this ID). */
+/* Parameters: q (words that must all occur), filter, offset, path (of entries), and id (only that record). */
 query_fn query_entries, query_agents;
 
 /* The requests that call a server. Each appends the members of a JSON object. */
@@ -31,6 +31,12 @@ server_query_fn query_changes;
 server_query_fn query_change;
 /* The newest records of an entry. Parameter: id. */
 server_query_fn query_entry_history;
+server_query_fn query_roles, query_logins;
+/* Parameter: id, of the agent. */
+server_query_fn query_agent_refusals;
+
+/* Hides the unused join tokens in a text, which may be JSON. Until the agents are listed, it hides all tokens. */
+void console_hide_tokens(const struct console *console, struct buf *text);
 
 /* Empty if the query lacks the parameter. */
 static inline const char *query_parameter(const char *query, const char *name, struct arena *arena)

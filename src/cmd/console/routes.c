@@ -42,6 +42,7 @@ static void answer_feed(const struct console *console, struct feed *feed, struct
 	json_write(&answer->body, J_BEGIN_OBJECT(NULL));
 	feed_put_state(&answer->body, &reading);
 	json_write(&answer->body, J_RAW("data", json != NULL ? json : "null"), J_END_OBJECT);
+	console_hide_tokens(console, &answer->body);
 }
 
 /* --- answers from a worker thread --- */
@@ -80,7 +81,8 @@ static void call_server(struct offload_job *offload)
 	if (rc == CODE_OK)
 		json_write_object(&job->answer.body, J_OBJECT("data", J_FROM(&members)));
 	else
-		json_write_object(&job->answer.body, J_STR("code", code_name((int)rc)), J_STR("error", err.text));
+		json_write_object(&job->answer.body, J_STR("code", code_name((int)rc)),
+				  J_STR("error", plain_error(err.text)));
 }
 
 static void finish(struct offload_job *offload)
@@ -153,6 +155,16 @@ static void answer_api(const struct console *console, const char *name, const st
 		defer(console, request, (struct job){ .call = query_change });
 	} else if (strcmp(name, "entry-history") == 0) {
 		defer(console, request, (struct job){ .call = query_entry_history });
+	} else if (strcmp(name, "doctor") == 0) {
+		answer_feed(console, console->doctor, answer);
+	} else if (strcmp(name, "refusals") == 0) {
+		answer_feed(console, console->refusals, answer);
+	} else if (strcmp(name, "agent-refusals") == 0) {
+		defer(console, request, (struct job){ .call = query_agent_refusals });
+	} else if (strcmp(name, "roles") == 0) {
+		defer(console, request, (struct job){ .call = query_roles });
+	} else if (strcmp(name, "logins") == 0) {
+		defer(console, request, (struct job){ .call = query_logins });
 	} else {
 		refuse(answer, 404, "Not found.");
 	}

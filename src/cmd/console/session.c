@@ -20,7 +20,7 @@ enum { CALL_WORK_MAX_MS = 250 };
 struct servers {
 	struct cli_flags flags;
 	bool has_login, learns;
-	atomic_bool lacks_quorum;
+	atomic_bool lacks_quorum, has_roles;
 	pthread_mutex_t lock; /* for the following fields */
 	struct arena *arena;
 	const char *addresses[ADDRESSES_MAX];
@@ -137,6 +137,7 @@ void servers_set_roles(struct servers *servers, const struct roles *roles)
 				   cli_plural(roles->n, "lacks", "lack"));
 		}
 		servers->permissions = permissions;
+		servers->has_roles = roles != NULL;
 		servers->roles_version++;
 	}
 	pthread_mutex_unlock(&servers->lock);
@@ -153,6 +154,11 @@ enum code servers_check_permission(struct servers *servers, unsigned permissions
 			     permissions_text(permissions, arena));
 	pthread_mutex_unlock(&servers->lock);
 	return rc;
+}
+
+bool servers_has_roles(struct servers *servers)
+{
+	return servers->has_roles;
 }
 
 uint64_t servers_roles_version(struct servers *servers)

@@ -25,13 +25,15 @@ size_t servers_count(struct servers *servers); /* 0: the console uses the socket
 void servers_set_roles(struct servers *servers, const struct roles *roles);
 /* PERMISSION_DENIED, with a text for the page, unless the roles have one of the permissions. 0 needs none. */
 enum code servers_check_permission(struct servers *servers, unsigned permissions, struct err *err);
+bool servers_has_roles(struct servers *servers);
 uint64_t servers_roles_version(struct servers *servers); /* changes whenever the roles do */
 
-enum { DECLINED_MAX = 2 };
+enum { DECLINED_MAX = 3 };
 
 struct session {
 	struct cli cli; /* for cli_call; the owner sets its arena */
 	struct servers *servers;
+	const struct console *console; /* of a feed, which may read other feeds */
 	int64_t timeout_ms;
 	int64_t work_ms;                    /* the sum of the calls' durations, without long waits */
 	const char *only_address;           /* NULL: calls go to the chosen server */

@@ -3,13 +3,22 @@
 
 #include "base/clock.h"
 #include "base/json_writer.h"
+#include "cli/context.h"
+#include "cli/reach.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/ca/authorities.h"
 #include "cmd/cluster/status_report.h"
+#include "cmd/console/queries.h"
+#include "cmd/doctor/doctor.h"
+#include "cmd/doctor/report.h"
+#include "cmd/explain/refusals.h"
 
 #include "changes.pb-c.h"
 
-enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 6000, RELIST_MS = 30 * 1000 };
+#include <pwd.h>
+#include <unistd.h>
+
+enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 6000, RELIST_MS = 30 * 1000, REFUSALS_SHOWN = 50 };
 
 enum code source_check_changes(struct session *session, enum source_part part, const struct feed_copy *last,
 			       struct feed_copy *next, bool *changed, struct err *err)
@@ -31,19 +40,54 @@ enum code source_check_changes(struct session *session, enum source_part part, c
 	return CODE_OK;
 }
 
+static void add_to_digest(struct feed_copy *copy, uint64_t value)
+{
+	copy->change_count = (copy->change_count + value + 1) * 0x100000001b3; /* the FNV prime */
+}
+
+bool source_inputs_changed(const struct console *console, const struct feed_copy *last, struct feed_copy *next)
+{
+	struct feed *const inputs[] = { console->entries, console->agents, console->contacts, NULL };
+
+	for (size_t i = 0; inputs[i] != NULL; i++) {
+		OWN_READING input = { 0 };
+
+		feed_read(inputs[i], &input);
+		add_to_digest(next, input.failure.code);
+		add_to_digest(next,
+			      input.copy != NULL ? input.copy->change_count + (uint64_t)input.copy->listed_ms : 0);
+	}
+	next->listed_ms = clock_mono_ms();
+	return last == NULL || last->change_count != next->change_count ||
+	       next->listed_ms - last->listed_ms >= RELIST_MS;
+}
+
 /* --- the status --- */
 
 struct overview {
+	const char *user, *credentials;
 	const struct roles *roles;
 	struct status_report report; /* without a status if the roles deny it */
 	struct err denial;
 };
+
+/* After a successful call. Only the status feed calls getpwuid. */
+static void identify_user(const struct session *session, struct overview *out)
+{
+	const struct context *login = reach_context(session->reach);
+	const char *name = login != NULL ? login->login_name : reach_spiffe_id(session->reach);
+	const struct passwd *local = name == NULL ? getpwuid(geteuid()) : NULL;
+
+	out->user = arena_strdup(session->cli.arena, local != NULL ? local->pw_name : name ?: "local user");
+	out->credentials = login != NULL ? "A login" : name != NULL ? "An X509-SVID" : "The server's local socket";
+}
 
 static enum code ask_server(struct session *session, struct overview *out, struct err *err)
 {
 	*out = (struct overview){ 0 };
 	TRY(caller_roles_fetch(&session->cli, &out->roles, err));
 	servers_set_roles(session->servers, out->roles);
+	identify_user(session, out);
 	/* The first call waits for a hung member, so it has its own feed. No role allows the second. */
 	session->declined[0] = "AgentContacts";
 	session->declined[1] = out->roles != NULL ? "Tasks" : NULL;
@@ -106,7 +150,7 @@ static enum code fetch_status(struct session *session, const struct feed_copy *l
 	}
 	json.len--; /* reopens the object */
 	put_roles(&json, overview.roles);
-	json_write(&json, J_END_OBJECT);
+	json_write(&json, J_STR("user", overview.user), J_STR("credentials", overview.credentials), J_END_OBJECT);
 	next->data = arena_strdup(next->arena, buf_text(&json));
 	return CODE_OK;
 }
@@ -154,6 +198,14 @@ static enum code fetch_contacts(struct session *session, const struct feed_copy 
 	Pb__AgentContacts *contacts;
 
 	TRY(agent_contacts_fetch(&session->cli, &contacts, err));
+	add_to_digest(next, contacts->n_silent);
+	for (size_t i = 0; i < contacts->n_contacts; i++) {
+		const Pb__AgentFacts *facts = contacts->contacts[i]->facts;
+
+		add_to_digest(next, contacts->contacts[i]->connected);
+		add_to_digest(next, facts != NULL ? facts->refused : 0);
+		add_to_digest(next, facts != NULL ? facts->n_attestors + facts->discovers_paths : 0);
+	}
 	next->data = contacts;
 	return CODE_OK;
 }
@@ -173,3 +225,54 @@ static enum code fetch_authorities(struct session *session, const struct feed_co
 }
 
 const struct feed_source authorities_source = { fetch_authorities, 2000, TIMEOUT_MS, 2, PERMIT_CLUSTER_READ };
+
+static enum code fetch_doctor(struct session *session, const struct feed_copy *last __attribute__((unused)),
+			      struct feed_copy *next, struct err *err)
+{
+	bool has_roles = servers_has_roles(session->servers);
+	struct evidence evidence;
+	OWN_BUF members = { 0 };
+
+	session->declined[0] = "AgentContacts";
+	session->declined[1] = has_roles ? "Tasks" : NULL;
+	session->declined[2] = has_roles ? "Diagnostics" : NULL;
+	TRY(doctor_collect(&session->cli, &evidence, err));
+	doctor_put_json(&members, checklist_assess(&evidence, (struct strings){ 0 }, next->arena));
+	next->data = json_object_text(next->arena, J_FROM(&members));
+	return CODE_OK;
+}
+
+/* The interval is long, because the audit log records each run. */
+const struct feed_source doctor_source = { fetch_doctor, 30 * 1000, 2 * TIMEOUT_MS, 0, PERMIT_CLUSTER_READ };
+
+static enum code put_refusals(struct cli *cli, const char *agent_id, struct buf *out, struct err *err)
+{
+	struct refusals refusals;
+
+	TRY(refusals_fetch(cli, agent_id, REFUSALS_SHOWN, &refusals, err));
+	refusals_put_json(out, &refusals, cli->arena);
+	return CODE_OK;
+}
+
+static enum code fetch_refusals(struct session *session, const struct feed_copy *last, struct feed_copy *next,
+				struct err *err)
+{
+	OWN_BUF members = { 0 };
+
+	if (!source_inputs_changed(session->console, last, next))
+		return CODE_OK;
+	TRY(put_refusals(&session->cli, NULL, &members, err));
+	next->data = json_object_text(next->arena, J_FROM(&members));
+	return CODE_OK;
+}
+
+const struct feed_source refusals_source = { fetch_refusals, 2000, TIMEOUT_MS, 10, PERMIT_AGENTS_READ };
+
+enum code query_agent_refusals(const struct console *console, struct cli *cli, const char *query, struct buf *out,
+			       struct err *err)
+{
+	TRY(servers_check_permission(console->servers, PERMIT_AGENTS_READ, err));
+	TRY(put_refusals(cli, query_parameter(query, "id", cli->arena), out, err));
+	console_hide_tokens(console, out);
+	return CODE_OK;
+}

@@ -7,6 +7,7 @@
 #include "cli/guess.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/status_report.h"
+#include "cmd/doctor/doctor.h"
 #include "cmd/doctor/report.h"
 #include "cmd/doctor/support_bundle.h"
 #include "kube/pod_remedy.h"
@@ -87,7 +88,7 @@ static void add_silent_member(struct evidence *evidence, const char *name, enum 
 	evidence->members[evidence->n_members++] = member;
 }
 
-static enum code collect(struct cli *cli, struct evidence *out, struct err *err)
+enum code doctor_collect(struct cli *cli, struct evidence *out, struct err *err)
 {
 	Pb__DiagnosticsRequest request = PB__DIAGNOSTICS_REQUEST__INIT;
 	struct status_report report;
@@ -98,6 +99,8 @@ static enum code collect(struct cli *cli, struct evidence *out, struct err *err)
 
 	TRY(status_report_collect(cli, &report, err));
 	*out = (struct evidence){ report.status };
+	if (out->status->kubernetes != NULL)
+		pod_remedies_enable();
 	rc = cli_call(cli, RPC(Diagnostics, &request, &reply), &why);
 	if (rc == CODE_OK) {
 		out->members = reply->members;
@@ -141,10 +144,8 @@ static enum code run(struct cli *cli, const void *flags, struct err *err)
 	TRY(parse_skips(options->skips, cli->arena, &skips, err));
 	if (path[0] != '\0')
 		TRY(support_bundle_check_path(path, err));
-	TRY(collect(cli, &evidence, err));
+	TRY(doctor_collect(cli, &evidence, err));
 	warn_of_unknown_members(skips, &evidence);
-	if (evidence.status->kubernetes != NULL)
-		pod_remedies_enable();
 	all = checklist_assess(&evidence, skips, cli->arena);
 	if (path[0] != '\0')
 		TRY(support_bundle_write(cli, path, all, err));

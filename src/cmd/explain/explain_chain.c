@@ -198,7 +198,9 @@ static void look_at_selectors(struct chain *chain, const Pb__Entry *entry)
 		if (verdict.state == SELECTOR_FINE)
 			continue;
 		add(chain, verdict.state == SELECTOR_IMPOSSIBLE ? LINK_BROKEN : LINK_NOTE, verdict.finding);
-		chain->steps[chain->n - 1].remedy = verdict.remedy;
+		/* A suggestion repeats the value, which must not look like a command that the console offers. */
+		if (strpbrk(entry->selectors[i]->value, "`\n") == NULL)
+			chain->steps[chain->n - 1].remedy = verdict.remedy;
 		if (verdict.state != SELECTOR_CONDITIONAL)
 			LABEL(chain, "invalid selector");
 	}

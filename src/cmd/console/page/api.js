@@ -50,3 +50,22 @@ export async function poll(name, parameters, signal, receive) {
     await sleep(loading ? 150 : 1000);
   }
 }
+
+// Polls each of {name: parameters}. The returned object has the latest reading for each name.
+export function pollAll(requests, {signal, redraw}) {
+  const readings = {};
+  for (const [name, parameters] of Object.entries(requests)) {
+    poll(name, parameters, signal, reading => {
+      readings[name] = reading;
+      redraw();
+    });
+  }
+  return readings;
+}
+
+// Returns a reading that is empty until the answer arrives.
+export function getOnce(name, parameters, {signal, redraw}) {
+  const reading = {};
+  get(name, parameters, signal).then(answer => Object.assign(reading, answer)).then(redraw);
+  return reading;
+}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The timeline of each node's CAs and JWT keys.
-import {poll} from "./api.js";
+import {pollAll} from "./api.js";
 import {card, empty, h, prose, quiet, state, tag, whenLoaded} from "./dom.js";
 import {relative, utc} from "./format.js";
 
@@ -88,11 +88,7 @@ function sections(all) {
   ];
 }
 
-export function authoritiesView({signal, redraw}) {
-  let reading;
-  poll("authorities", {}, signal, received => {
-    reading = received;
-    redraw();
-  });
-  return {title: "Authorities", render: () => whenLoaded(reading, sections)};
+export function authoritiesView(context) {
+  const readings = pollAll({authorities: {}}, context);
+  return {title: "Authorities", render: () => whenLoaded(readings.authorities, sections)};
 }

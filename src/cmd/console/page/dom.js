@@ -4,7 +4,10 @@
 // Control characters and direction overrides could make one name look like another.
 const INVISIBLE = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u061c\u200b-\u200f\u2028-\u202e\u2066-\u2069\ufeff]/g;
 
-const OUTDATED_S = 10;
+const OUTDATED_S = 10, COPIED_MS = 2000;
+// A command has only plain words and single-quoted text, so a shell expands nothing in it and runs nothing else.
+const COMMAND = /(?:trefoil|trefoil-agent|kubectl|systemctl) (?:[\w @%+=:,./-]|'[^'\n\t]*'|\\')+/;
+const CODE = new RegExp(`\`(?:(${COMMAND.source})|([^\`]*))\``);
 
 function visible(text) {
   return String(text).replace(INVISIBLE, c => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
@@ -42,7 +45,7 @@ function patch(old, next) {
     if (old.data !== next.data) old.data = next.data;
   } else if (!old.isEqualNode(next)) {
     for (const name of old.getAttributeNames()) {
-      if (!next.hasAttribute(name)) old.removeAttribute(name);
+      if (!next.hasAttribute(name) && name !== "open") old.removeAttribute(name); // the user opens <details>
     }
     for (const {name, value} of next.attributes) {
       if (old.getAttribute(name) !== value) setAttribute(old, name, value);
@@ -90,30 +93,66 @@ export function facts(pairs) {
 }
 
 // A column is [heading, function of the row, optional class]. `noteOf` gives a text for the full width below a row.
-export function table(columns, rows, noteOf = () => null) {
-  const lines = row => [h("tr", columns.map(([, cell, kind = ""]) => h(`td.${kind}`, cell(row)))),
+// `headingOf` gives one above a row.
+export function table(columns, rows, noteOf = () => null, headingOf = () => null) {
+  const lines = (row, i) => [headingOf(row, i) && h("tr.group", h("td", {colspan: columns.length}, headingOf(row, i))),
+    h("tr", columns.map(([, cell, kind = ""]) => h(`td.${kind}`, cell(row)))),
     noteOf(row) && h("tr", h("td.reason", {colspan: columns.length}, noteOf(row)))];
   return h("div.scroll", h("table",
     h("thead", h("tr", columns.map(([heading, , kind = ""]) => h(`th.${kind}`, heading)))),
     h("tbody", rows.map(lines))));
 }
 
-// The server's messages put commands between backticks.
+export function tile(label, value, detail, target) {
+  const parts = [h("span.label", label), h("strong", value), h("span.detail", detail)];
+  return target ? h("a.tile", {href: href(target)}, parts) : h("div.tile", parts);
+}
+
+let copied = {};
+
+// Elements are replaced on each refresh, so the document handles the click.
+document.addEventListener("click", async ({target}) => {
+  if (!target.matches("button.copy")) return;
+  const text = target.previousSibling.textContent;
+  getSelection().selectAllChildren(target.previousSibling);
+  try {
+    await navigator.clipboard.writeText(text);
+    copied = {text, until: performance.now() + COPIED_MS};
+    target.textContent = "Copied";
+  } catch {
+    // The browser denies the clipboard. The command stays selected, so the user can copy it.
+  }
+});
+
+const command = text => h("span.command", h("code", text),
+  h("button.copy", {type: "button"}, copied.text === text && performance.now() < copied.until ? "Copied" : "Copy"));
+
+// A message can also begin with a node's name, whose case must not change.
+export const sentence = text =>
+  text.replace(/^(?=(an?|the|there|these|this|no|run|check|create|agent|entry) )./, letter => letter.toUpperCase());
+
+// Advice has its commands between backticks, or on lines of their own. A finding can quote selectors, which could
+// imitate a command, so a finding goes through sentence() instead.
 export function prose(text) {
-  // A message can also begin with a node's name, whose case must not change.
-  const sentence = text.replace(/^(an?|the|this|no|run|check|create) /, word => word[0].toUpperCase() + word.slice(1));
-  return sentence.split("`").map((part, i) => i % 2 === 1 ? h("code", part) : part);
+  const parts = sentence(text).replace(/(?<=^|\n)trefoil [^`\n]*(?=\n|$)/g, "`$&`").split(CODE);
+  return parts.map((part, i) => part && [String, command, code => h("code", code)][i % 3](part));
+}
+
+export function finding(tone, label, subject, text, remedy) {
+  return h("div.problem", tag(tone, label), h("div", subject && h("p", subject), text && h("p", sentence(text)),
+    remedy && h("p.remedy", prose(remedy))));
 }
 
 export function failure({code, error}) {
+  if (code === "Unimplemented") return empty("This server's release does not report this data.");
   return empty(code === "PermissionDenied" ? `Not shown: ${error}.` : `Cannot load this data: ${error}`);
 }
 
 // Shows a feed's data, with a note if it is outdated.
-export function whenLoaded(reading, render) {
+export function whenLoaded(reading, render, outdatedS = OUTDATED_S) {
   if (reading?.code === "PermissionDenied") return failure(reading);
   if (!reading?.data) return reading?.error ? failure(reading) : empty("Loading…");
   const age = Math.round(reading.age_ms / 1000);
-  const cause = reading.error ? `: ${reading.error}` : age > OUTDATED_S && ". Updating…";
+  const cause = reading.error ? `: ${reading.error}` : age > outdatedS && ". Updating…";
   return [cause && h("p.note.outdated", `This data is ${age} s old${cause}`), render(reading.data)];
 }

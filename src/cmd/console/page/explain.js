@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Why an identity is or is not issued, drawn as a chain from each of its entries to the server.
 import {get} from "./api.js";
-import {card, empty, failure, h, href, link, prose} from "./dom.js";
-import {number, relative, spiffeId} from "./format.js";
+import {card, empty, failure, h, href, link, prose, sentence} from "./dom.js";
+import {capitalized, number, relative, spiffeId} from "./format.js";
 
 const PARTS = {entry: "Entry", parent: "Parent", alias: "Node alias", agent: "Agent", workload: "Workload",
   bundle: "Bundle", server: "Server"};
@@ -15,7 +15,7 @@ function subject(step) {
 }
 
 function cause({event, time_ms, by, change, note}, subject) {
-  return h("p", event[0].toUpperCase() + event.slice(1), " ", relative(time_ms / 1000), " by ", h("span.author", by),
+  return h("p", capitalized(event), " ", relative(time_ms / 1000), " by ", h("span.author", by),
     " in change ", link("change", {number: change, q: subject}, `#${change}`), note && [": ", h("bdi.words", note)]);
 }
 
@@ -24,7 +24,7 @@ function finding(step) {
   const names = [[`entry ${step.entry_id} `, "the entry "], [`node entry ${step.entry_id} `, "the entry "],
     [`agent ${step.subject} `, "the agent "]];
   const [long, short] = names.find(([name]) => step.finding.startsWith(name)) ?? ["", ""];
-  return [h(`p.finding.${LINKS[step.link][0]}`, prose(short + step.finding.slice(long.length))),
+  return [h(`p.finding.${LINKS[step.link][0]}`, sentence(short + step.finding.slice(long.length))),
     step.cause && cause(step.cause, step.subject), step.remedy && h("p.fix", prose(step.remedy))];
 }
 
@@ -43,7 +43,7 @@ function chainLink(steps) {
   const [tone, mark] = LINKS[worst.link];
   return h(`li.${tone}`, h("span.part", PARTS[worst.part]),
     h("span.mark", {role: "img", "aria-label": worst.link}, mark),
-    h("div", worst.subject && h("p.subject", subject(worst)), steps.map(finding)));
+    h("div", worst.subject && h("p.subject", subject(steps[0])), steps.map(finding)));
 }
 
 function explanation(result, hasSelectors) {
@@ -71,8 +71,8 @@ function field(tag, name, label, placeholder, value) {
 
 export function explainView({parameters, signal, redraw}) {
   const form = h("form.controls",
-    field("input", "spiffe", "SPIFFE ID", "spiffe://example.org/web", parameters.get("id") ?? ""),
-    field("input", "agent", "Agent (optional)", "any agent", parameters.get("agent") ?? ""),
+    field("input", "spiffe", "SPIFFE ID or path", "/web", parameters.get("id") ?? ""),
+    field("input", "agent", "Agent's name or ID (optional)", "any agent", parameters.get("agent") ?? ""),
     field("textarea", "selectors", "Workload selectors (optional, one per line)", "unix:uid:1000",
       parameters.getAll("selector").join("\n")),
     h("button", "Explain"));

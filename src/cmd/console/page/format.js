@@ -49,3 +49,5 @@ export function spiffeId(id) {
 }
 
 export const spiffePath = (id, title = id) => h("span.id", {title}, splitId(id)[1] || id);
+export const agentName = ({id, name}) => spiffePath(name || id, id);
+export const capitalized = text => text[0].toUpperCase() + text.slice(1);

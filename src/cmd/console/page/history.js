@@ -4,8 +4,8 @@ import {get, poll, sleep} from "./api.js";
 import {card, empty, facts, failure, h, href, link, prose, quiet, table, tag} from "./dom.js";
 import {count, duration, moment, number, relative, spiffeId, spiffePath, utc} from "./format.js";
 
-const REST = 10, RETRY_MS = 3000, PERIOD_REFRESH_MS = 60000, COPIED_MS = 2000;
-const TONES = {created: "good", added: "good", updated: "info"};
+const REST = 10, RETRY_MS = 3000, PERIOD_REFRESH_MS = 60000, RECENT = 5;
+const TONES = {created: "good", added: "good", updated: "info", started: "info"};
 const PERIODS = {3600: "Last hour", 86400: "Last 24 hours", 604800: "Last 7 days"};
 const SEARCH_HINT = "SPIFFE ID, /path/, entry ID or name";
 
@@ -139,7 +139,7 @@ function changeList(search, page, status) {
   return [notRecording(status), card(isFiltered ? "Matching changes" : "Changes",
     [isFiltered && link("history", {}, "Clear filters"),
       pager("history", search, page.next, ["Newest", "Newer", "Older"])],
-    page.rows.length > 0 ? h("div.changes", table(columns, page.rows)) : empty(none), retention(status))];
+    page.rows.length > 0 ? h("div.stacked", table(columns, page.rows)) : empty(none), retention(status))];
 }
 
 export function historyView({parameters, signal, redraw}) {
@@ -154,22 +154,16 @@ export function historyView({parameters, signal, redraw}) {
   };
 }
 
+// Returns a function that renders the newest changes.
+export function recentChanges({signal, redraw}) {
+  const latest = follow("changes", {}, signal, redraw);
+  const columns = [["Change", change => changeLink(change)], ["What", summary, "text"],
+    ["Time", change => relative(change.time_ms / 1000), "number"]];
+  return () => card("Recent changes", link("history", {}, "All changes"), whenFollowed(latest, ({rows}) =>
+    rows.length > 0 ? h("div.stacked", table(columns, rows.slice(0, RECENT))) : empty("The history is empty.")));
+}
+
 // --- one change ---
-
-let copiedAt = -Infinity;
-
-// Elements are replaced on each refresh, so the document handles the click.
-document.addEventListener("click", async ({target}) => {
-  if (!target.matches("button.copy")) return;
-  getSelection().selectAllChildren(target.previousSibling);
-  try {
-    await navigator.clipboard.writeText(target.previousSibling.textContent);
-    copiedAt = performance.now();
-    target.textContent = "Copied";
-  } catch {
-    // The browser denies the clipboard. The command stays selected, so the user can copy it.
-  }
-});
 
 const mayWrite = ({roles}) => roles.length === 0 ||
   roles.some(role => role.permissions.some(name => ["entries:write", "federation:write"].includes(name)));
@@ -178,8 +172,7 @@ function undo(change, expired, caller) {
   if (change.incomplete) return quiet("Some records of this change were pruned, so it cannot be undone.");
   if (!change.can_undo) return quiet("Only changes of entries, relationships and bundles can be undone.");
   if (expired) return quiet("An undo does not restore an entry that has expired.");
-  return [h("span.command", h("code", `trefoil history undo ${change.number}`),
-    h("button.copy", {type: "button"}, performance.now() - copiedAt < COPIED_MS ? "Copied" : "Copy")),
+  return [prose(`\`trefoil history undo ${change.number}\``),
   h("p.quiet", caller && !mayWrite(caller)
     ? "Your roles cannot change entries, so an administrator must run this command."
     : "The command shows its plan, and asks for confirmation. Add any connection flags that you gave the console.")];

@@ -3,20 +3,23 @@
 //
 // A view is a function of {parameters, signal, redraw}. It starts its own requests, which end when `signal` aborts,
 // and returns {title, render(status), controls}. `controls` is optional, and is not redrawn while the view is open.
+import {accessView, userBadge} from "./access.js";
 import {get, sleep, takeToken} from "./api.js";
 import {authoritiesView} from "./authorities.js";
-import {clipped, h, prose, state, update} from "./dom.js";
+import {clusterView, healthTone, recordStatus} from "./cluster.js";
+import {clipped, h, link, prose, state, update} from "./dom.js";
 import {explainView} from "./explain.js";
 import {duration} from "./format.js";
 import {changeView, historyView} from "./history.js";
-import {overviewView, recordStatus} from "./overview.js";
+import {overviewView} from "./overview.js";
 import {agentView, agentsView, entriesView, entryView} from "./records.js";
-import {roleBadge, roleView} from "./roles.js";
+import {refusalsView} from "./refusals.js";
 
 // Each view with the tab that it belongs to.
 const VIEWS = new Map([
   ["", [overviewView, ""]],
-  ["authorities", [authoritiesView, "authorities"]],
+  ["cluster", [clusterView, "cluster"]],
+  ["authorities", [authoritiesView, "cluster"]],
   ["entries", [entriesView, "entries"]],
   ["entry", [entryView, "entries"]],
   ["agents", [agentsView, "agents"]],
@@ -24,7 +27,8 @@ const VIEWS = new Map([
   ["history", [historyView, "history"]],
   ["change", [changeView, "history"]],
   ["explain", [explainView, "explain"]],
-  ["role", [roleView, "role"]],
+  ["refused", [refusalsView, "refused"]],
+  ["access", [accessView, "access"]],
 ]);
 const SLOW_MS = 3000, REQUEST_TIMEOUT_MS = 10000;
 
@@ -57,16 +61,18 @@ function redraw() {
   const problem = trouble();
   const noQuorum = status?.quorum === false && "The cluster has no quorum. This is the state as " +
     `${status.node} last knew it.`;
-  const message = problem?.text ?? noQuorum;
+  const degraded = status && healthTone(status) !== "good" && ![overviewView, clusterView].includes(openedBy) &&
+    [`The ${status.members ? "cluster" : "server"} is ${status.health}. `, link("cluster", {}, "See the problems")];
+  const message = problem ? prose(problem.text) : noQuorum || degraded;
   const current = status && reading.age_ms < 2 * SLOW_MS;
   document.body.classList.toggle("stale", problem !== null);
   document.title = [view.title, status?.trust_domain, "Trefoil"].filter(Boolean).join(" · ");
   update(element("domain"), status && clipped(status.trust_domain));
-  update(element("role"), status && roleBadge(status));
+  update(element("role"), status && userBadge(status));
   update(element("live"), problem ? state("bad", problem.label)
     : current ? state("good", clipped(status.node ? `Live from ${status.node}` : "Live"))
       : state("quiet", "Connecting"));
-  update(element("banner"), message && h("p", prose(message)));
+  update(element("banner"), message && h("p", message));
   update(element("view"), (status || !problem) && view.render(status));
 }
 

@@ -1,207 +1,73 @@
 // SPDX-License-Identifier: Apache-2.0
-// The first view: the verdict, the problems, the members, the CAs, the backups and federation.
-import {poll} from "./api.js";
-import {timeline} from "./authorities.js";
-import {card, clipped, empty, failure, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
-import {bytes, count, duration, number, relative} from "./format.js";
-import {roleCards} from "./roles.js";
+// The first view: the identities, and what needs attention.
+import {pollAll} from "./api.js";
+import {doctorCard, healthTone, verdict} from "./cluster.js";
+import {card, empty, finding, h, link, quiet, state, tile, whenLoaded} from "./dom.js";
+import {agentName, capitalized, count, number, relative, spiffePath} from "./format.js";
+import {guides} from "./guides.js";
+import {recentChanges} from "./history.js";
+import {entryProblem, folders} from "./records.js";
+import {refusalRow} from "./refusals.js";
 
-const SAMPLES = 40, ELECTIONS_SHOWN = 3, LAGGING_MS = 2000, GAP_MS = 15000;
-const MEMBER_TONES = {up: "good", lagging: "warn", unhealthy: "warn", unreachable: "bad"};
-const BACKUP_TONES = {ok: "good", pending: "quiet", failing: "bad", unreachable: "warn"};
+const SHOWN = 3, SELECTORS_SHOWN = 4;
 
-// What this page has seen since it was opened.
-const samples = new Map(), elections = [];
-let lastLeader = "", lastRecordTime = 0;
+const entriesSummary = page => [number(page.total - page.token_aliases), !page.checked ? "not checked yet"
+  : page.broken > 0 ? state("bad", `${number(page.broken)} cannot work`)
+    : page.doubtful > 0 ? state("warn", `${number(page.doubtful)} may not work`) : "no problem found"];
+const agentsSummary = page => [number(page.total),
+  page.matches > 0 ? state("warn", `${number(page.matches)} offline`)
+    : page.unknown > 0 ? `${number(page.unknown)} in an unknown state` : "none is offline"];
+const refusalsSummary = ({total}) => [number(total), total > 0 ? state("warn", "got no identity") : "none is reported"];
 
-const presentMembers = status => (status.members ?? []).filter(member => member.state !== "removed");
+function countTile(label, reading, summarize, target) {
+  const missing = ["–", reading?.code === "PermissionDenied" && "hidden by your roles"];
+  return tile(label, ...reading?.data ? summarize(reading.data) : missing, target);
+}
 
-export function recordStatus(status) {
-  // After a pause, as in a hidden tab, the old samples would pass for recent ones.
-  const afterGap = Date.now() - lastRecordTime > GAP_MS;
-  lastRecordTime = Date.now();
-  if (afterGap) samples.clear();
-  for (const member of presentMembers(status)) {
-    const sample = {tone: MEMBER_TONES[member.state] ?? "warn", lag_ms: member.lag_ms};
-    samples.set(member.id, [...samples.get(member.id) ?? [], sample].slice(-SAMPLES));
+function clusterTile(status) {
+  if (status.denied) return tile("Cluster", "–", "hidden by your roles", "cluster");
+  const detail = !status.newest_backup ? state("warn", "no known backup")
+    : ["backed up ", relative(status.newest_backup.taken_at)];
+  return tile(status.members ? "Cluster" : "Single server", capitalized(status.health), detail, "cluster");
+}
+
+const causeRow = cause => entryProblem(cause.problem, [link("entry", {id: cause.id}, spiffePath(cause.spiffe_id)),
+  cause.count > 1 && quiet(` and ${count(cause.count - 1, "other entry", "other entries")}`)]);
+
+const offlineRow = agent => finding("warn", agent.state, [link("agent", {id: agent.id}, agentName(agent)),
+  agent.last_call_ms ? [" last called ", relative(agent.last_call_ms / 1000), ` from ${agent.address}`]
+    : " has not called since the servers started"], "", "On its machine, run `trefoil-agent status`");
+
+// Has no card if all is well, or if the server or the roles do not provide the data.
+function attention(title, reading, rowsOf, all) {
+  const failed = reading?.error && !["PermissionDenied", "Unimplemented"].includes(reading.code);
+  return (failed || reading?.data && rowsOf(reading.data).length > 0) && card(title, all, whenLoaded(reading, rowsOf));
+}
+
+export function overviewView(context) {
+  const readings = pollAll({entries: {}, agents: {filter: "offline"}, refusals: {}, doctor: {}}, context);
+  const changes = recentChanges(context);
+
+  function render(status) {
+    const {entries, agents, refusals, doctor} = readings;
+    return !status ? empty("Loading…") : [
+      healthTone(status) !== "good" && verdict(status),
+      h("div.tiles", countTile("Entries", entries, entriesSummary, "entries"),
+        countTile("Agents", agents, agentsSummary, "agents"),
+        countTile("Refused workloads", refusals, refusalsSummary, "refused"), clusterTile(status)),
+      // The cards come and go in one element, so that an open guide below them stays open.
+      h("div.stack",
+        attention("Entries with problems", entries, page => page.causes.map(causeRow),
+          link("entries", {filter: "problem"}, "Show all")),
+        attention("Offline agents", agents, page => page.rows.slice(0, SHOWN).map(offlineRow),
+          link("agents", {filter: "offline"}, "Show all")),
+        attention("Refused workloads", refusals,
+          list => list.refusals.slice(0, SHOWN).map(refusal => refusalRow(refusal, SELECTORS_SHOWN)),
+          link("refused", {}, "Show all")),
+        entries?.data?.folders.length > 0 &&
+          card("Identities by path", link("entries", {}, "All entries"), folders({}, entries.data))),
+      h("div.columns", h("div", doctorCard(status, doctor)), h("div.stack", changes(), guides())),
+    ];
   }
-  if (status.leader && lastLeader && status.leader !== lastLeader) {
-    elections.unshift({from: lastLeader, to: status.leader, at: afterGap ? 0 : Date.now() / 1000});
-    elections.splice(ELECTIONS_SHOWN);
-  }
-  lastLeader = status.leader || lastLeader;
-}
-
-// --- the verdict ---
-
-function summary(status) {
-  if (!status.members) return "This is a single server, so it has no failover.";
-  const voters = presentMembers(status).filter(member => member.voter && member.state !== "unreachable");
-  const reachable = `${voters.length} of ${count(status.voters, "voter")} reachable.`;
-  if (!status.quorum) {
-    const signing = status.signing_budget_s > 0
-      ? `${status.node} can sign for another ${duration(status.signing_budget_s)}.`
-      : `${status.node} has stopped signing.`;
-    return `${reachable} Changes are not possible. ${signing}`;
-  }
-  if (status.survives_nodes < status.survives) {
-    return `${reachable} The cluster survives ${count(status.survives, "pod failure")}, ` +
-      `but ${count(status.survives_nodes, "Kubernetes node failure")}.`;
-  }
-  return `${reachable} ` + (status.survives > 0 ? `The cluster survives ${count(status.survives, "failure")}.`
-    : "The cluster cannot survive the failure of a voter.");
-}
-
-function verdict(status) {
-  const tone = {healthy: "good", degraded: "warn"}[status.health] ?? "bad";
-  return h(`section.verdict.${tone}`,
-    h("div.headline", h("h1", status.health[0].toUpperCase() + status.health.slice(1)), h("p", summary(status))),
-    status.problems.map(problem => h("div.problem",
-      tag(problem.degrades ? "warn" : "quiet", problem.degrades ? "problem" : "notice"),
-      h("div", h("p", prose(problem.text)), problem.remedy && h("p.remedy", prose(problem.remedy))))));
-}
-
-function tile(label, value, detail, target) {
-  const parts = [h("span.label", label), h("strong", value), h("span.detail", detail)];
-  return target ? h("a.tile", {href: href(target)}, parts) : h("div.tile", parts);
-}
-
-function connectedAgents({connected, silent}) {
-  if (silent.length === 0) return `${number(connected)} connected`;
-  return connected > 0 ? `at least ${number(connected)} connected` : "connections unknown";
-}
-
-// Release 0.2.0 lacks the call for connections. It also does not report the backups of newer members.
-const isOlder = connected => connected?.code === "Unimplemented";
-
-// SPIRE and a single server of an earlier release report their CAs only as authorities.
-function caExpiries(status, authorities) {
-  const cas = status.cas ??
-    authorities?.data?.authorities.filter(({kind, state}) => kind === "x509" && state === "active");
-  return cas?.map(ca => ca.expires_at).filter(Boolean).sort();
-}
-
-function tiles(status, {connected, authorities}) {
-  const known = n => n === undefined ? "–" : number(n);
-  const expiries = caExpiries(status, authorities);
-  const contacts = connected?.error ? null : connected?.data;
-  const backup = status.newest_backup;
-  return h("div.tiles",
-    status.members && tile("Leader", clipped(status.leader || "None"), `term ${number(status.term)}`),
-    tile("Entries", known(status.entries), status.members && `revision ${number(status.revision)}`, "entries"),
-    tile("Agents", known(status.agents), contacts && connectedAgents(contacts), "agents"),
-    tile("Next CA expiry", relative(expiries?.[0]), expiries && count(expiries.length, "active CA"), "authorities"),
-    !isOlder(connected) && tile("Newest backup", backup ? relative(backup.taken_at) : "None",
-      backup ? `verified, ${bytes(backup.size_bytes)}` : status.backups ? "none is verified yet" : "not configured"));
-}
-
-// --- members ---
-
-// One bar for each second. The color is the member's state, and the height is its lag.
-function recentHistory(member) {
-  const seen = samples.get(member.id) ?? [];
-  const height = sample => sample.tone === "bad" ? 100 : 50 + 50 * Math.min(1, sample.lag_ms / LAGGING_MS);
-  return h("span.history", {title: "State and lag in each of the last seconds"},
-    Array.from({length: SAMPLES - seen.length}, () => h("i")),
-    seen.map(sample => h(`i.${sample.tone}`, {style: `height: ${Math.round(height(sample))}%`})));
-}
-
-function memberState(member) {
-  const slow = member.state === "up" && !member.healthy;
-  return state(slow ? "warn" : MEMBER_TONES[member.state] ?? "warn", slow ? "slow" : member.state);
-}
-
-function lag(member) {
-  if (member.state === "unreachable") {
-    return quiet(member.last_contact_ms < 0 ? "never seen" : `seen ${duration(member.last_contact_ms / 1000)} ago`);
-  }
-  return member.lag > 0 ? `${number(member.lag)} (${number(member.lag_ms)} ms)` : "0";
-}
-
-function members(status) {
-  const present = presentMembers(status);
-  const columns = [
-    ["Name", member => h("strong", member.name), "name"],
-    ["Role", member => member.name === status.leader ? tag("info", "leader") : member.role],
-    ["State", memberState],
-    [`Last ${SAMPLES} s`, recentHistory],
-    ["Lag", lag, "number"],
-    ["Applied", member => number(member.applied), "number"],
-    present.some(member => member.zone) && ["Zone", member => member.zone],
-    ["API address", member => member.api_address, "mono"],
-    ["Free disk", member => member.disk_free_mb > 0 ? bytes(member.disk_free_mb * 2 ** 20) : quiet("–"), "number"],
-    ["Version", member => member.version],
-  ];
-  const reason = member => member.why ?? member.out_of_service ?? member.api_unreachable;
-  return card("Members", `cluster ${status.cluster_id.slice(0, 8)}`, table(columns.filter(Boolean), present, reason),
-    elections.map(election =>
-      h("p.note", `The leader changed from ${election.from} to ${election.to}`,
-        election.at > 0 && [" (", relative(election.at), ")"], ".")));
-}
-
-// --- backups and federation ---
-
-function backups(status, connected) {
-  if (isOlder(connected)) return card("Backups", "", empty("This server's release does not report backups."));
-  const unreported = status.backups_unreported &&
-    h("p.note", `The backups of ${status.backups_unreported.join(", ")} are unknown.`);
-  if (!status.backups) {
-    return card("Backups", "", unreported ||
-      empty(prose("No backups are scheduled. Add a `backup` block to the server's configuration.")));
-  }
-  return card("Backups", "", table([
-    ["Backup", backup => [h("strong", backup.name), backup.node && [" ", quiet(`on ${backup.node}`)]],
-      "name"],
-    ["Status", backup => state(BACKUP_TONES[backup.status] ?? "warn", backup.status)],
-    ["Taken", backup => relative(backup.taken_at)],
-    ["Every", backup => duration(backup.interval_s)],
-    ["Size", backup => backup.taken_at ? bytes(backup.size_bytes) : quiet("–"), "number"],
-  ], status.backups, backup => backup.error), unreported);
-}
-
-function refreshState(domain) {
-  if (domain.error) return state("bad", "failing");
-  if (!domain.url) return state("quiet", "static bundle");
-  if (domain.refreshed_ms === undefined) return state("quiet", "unknown");
-  return domain.refreshed_ms ? state("good", "ok") : state("quiet", "not refreshed yet");
-}
-
-function federation(reading) {
-  return card("Federation", "", whenLoaded(reading, domains => domains.length === 0
-    ? empty(prose("No trust domain is federated. Add one with `trefoil federation create`."))
-    : table([
-      ["Trust domain", domain => h("strong", {title: domain.url ?? ""}, domain.trust_domain), "name"],
-      ["Status", refreshState],
-      ["Refreshed", domain => relative(domain.refreshed_ms / 1000)],
-      ["Bundle", domain => domain.has_bundle
-        ? `${domain.x509_authorities} X.509, ${domain.jwt_authorities} JWT` : state("warn", "missing")],
-    ], domains, domain => domain.error)));
-}
-
-function cas(reading) {
-  const signs = authority => authority.kind === "x509" && ["active", "prepared"].includes(authority.state);
-  return card("X.509 CAs", [h("span", "times in UTC"), link("authorities", {}, "All authorities")],
-    whenLoaded(reading, all => timeline(all, all.authorities.filter(signs))));
-}
-
-export function overviewView({signal, redraw}) {
-  const readings = {};
-  for (const name of ["connected", "authorities", "federation"]) {
-    poll(name, {}, signal, reading => {
-      readings[name] = reading;
-      redraw();
-    });
-  }
-  const render = status => !status ? empty("Loading…") : status.denied ? [
-    card("Health, members and authorities", "", failure({code: "PermissionDenied", error: status.denied})),
-    roleCards(status),
-    federation(readings.federation),
-  ] : [
-    verdict(status),
-    tiles(status, readings),
-    status.members && members(status),
-    cas(readings.authorities),
-    h("div.columns", backups(status, readings.connected), federation(readings.federation)),
-  ];
   return {title: "Overview", render};
 }

@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Entries and agents: the searchable lists, and the details of one record. The command does the searching and paging.
 import {poll} from "./api.js";
-import {card, chips, empty, facts, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
-import {count, duration, moment, number, relative, spiffeId, spiffePath} from "./format.js";
+import {card, chips, empty, facts, finding, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
+import {agentName, count, duration, moment, number, relative, spiffeId, spiffePath} from "./format.js";
+import {guides} from "./guides.js";
 import {entryHistory} from "./history.js";
+import {agentRefusals} from "./refusals.js";
 
 const TYPING_PAUSE_MS = 120, SELECTORS_SHOWN = 3;
+const PROBLEM_TONES = {broken: "bad", note: "warn"};
 const AGENT_TONES = {connected: "good", disconnected: "warn", expired: "bad", banned: "bad", unknown: "quiet"};
 
 function someSelectors({selectors}) {
@@ -14,13 +17,32 @@ function someSelectors({selectors}) {
 }
 
 function entryTags(entry) {
-  const expired = entry.expires_at > 0 && entry.expires_at <= Date.now() / 1000;
   return [entry.alias && tag("quiet", "node alias"), entry.admin && tag("warn", "admin"),
     entry.downstream && tag("warn", "downstream"), entry.federates_with.length > 0 && tag("info", "federated"),
-    entry.store_svid && tag("quiet", "stored"), expired && tag("bad", "expired")];
+    entry.store_svid && tag("quiet", "stored")];
 }
 
 const agentState = agent => state(AGENT_TONES[agent.state], agent.state);
+const entryState = ({problem, checked, complete}) => problem ? state(PROBLEM_TONES[problem.link], problem.label)
+  : !checked ? quiet("–") : complete ? state("good", "ready") : state("quiet", "no visible problem");
+export const entryProblem = (problem, subject) =>
+  finding(PROBLEM_TONES[problem.link], problem.label, subject, problem.finding, problem.remedy);
+
+// --- paths ---
+
+const folderOf = entry => entry?.spiffe_id.replace(/^spiffe:\/\/[^/]*|[^/]*$/g, "");
+const pathLink = (search, path, ...text) => link("entries", {...search, offset: 0, path}, text);
+
+// The way back to the root, and the paths directly below the chosen one.
+export function folders(search, page) {
+  const above = search.path?.match(/[^/]*\//g) ?? [], more = page.folder_count - page.folders.length;
+  return above.length + page.folders.length > 0 && h("div.folders",
+    above.length > 0 && h("span.id", above.map((name, i) =>
+      i === 0 ? [pathLink(search, "", "All paths"), " /"] : pathLink(search, above.slice(0, i + 1).join(""), name))),
+    page.folders.map(({path, entries, problems}) => pathLink(search, path, h("span.id", path), quiet(number(entries)),
+      problems > 0 && tag("warn", count(problems, "problem")))),
+    more > 0 && quiet(`and ${number(more)} more`));
+}
 
 // --- lists ---
 
@@ -29,13 +51,15 @@ const ENTRIES = {
   title: "Entries",
   one: "entry",
   hint: "Search SPIFFE IDs, parent IDs, selectors, DNS names, hints and entry IDs",
-  filters: {workload: "Workloads", alias: "Node aliases", admin: "Admin", downstream: "Downstream",
-    federated: "Federated"},
+  filters: {problem: "With problems", workload: "Workloads", alias: "Node aliases", admin: "Admin",
+    downstream: "Downstream", federated: "Federated"},
   none: "There are no entries yet. Create one with `trefoil entry create`.",
   columns: [
     ["SPIFFE ID", entry => [link("entry", {id: entry.id}, spiffePath(entry.spiffe_id)), entryTags(entry)], "wide"],
-    ["Parent ID", entry => spiffePath(entry.parent_id), "wide"],
-    ["Selectors", someSelectors, "widest"],
+    ["State", entryState],
+    ["Parent", entry => spiffePath(entry.parent_name ?? entry.parent_id, entry.parent_id), "name"],
+    ["Selectors", someSelectors, "wide"],
+    ["Set", entry => entry.set && link("entries", {q: `set.${entry.set}.`}, entry.set)],
     ["", entry => link("explain", {id: entry.spiffe_id}, "Explain"), "number"],
   ],
 };
@@ -45,17 +69,18 @@ const AGENTS = {
   title: "Agents",
   one: "agent",
   hint: "Search names, SPIFFE IDs, selectors, addresses and versions",
-  filters: {connected: "Connected", disconnected: "Disconnected", expired: "Expired", banned: "Banned"},
+  filters: {connected: "Connected", offline: "Offline", disconnected: "Disconnected", expired: "Expired",
+    banned: "Banned"},
   none: "No agent has attested yet. Enroll one with `trefoil agent token -name NAME`.",
   columns: [
-    ["Agent", agent => link("agent", {id: agent.id}, spiffePath(agent.name ?? agent.id)), "wide"],
-    ["State", agentState],
+    ["Agent", agent => link("agent", {id: agent.id}, h("strong", agentName(agent))), "name"],
+    ["State", agent => [agentState(agent), agent.refused > 0 && tag("warn", `${number(agent.refused)} refused`)]],
     ["Last call", agent => [relative(agent.last_call_ms / 1000), agent.node && [" ", quiet(`to ${agent.node}`)]],
       "name"],
     ["Address", agent => agent.address ?? quiet("–"), "mono"],
-    ["Attestor", agent => agent.attestor],
+    ["Node attestor", agent => agent.attestor],
+    ["Workload attestors", agent => agent.attestors?.length > 0 ? chips(agent.attestors) : quiet("–")],
     ["Version", agent => agent.version || quiet("–")],
-    ["SVID expires", agent => relative(agent.expires_at), "number"],
   ],
 };
 
@@ -70,16 +95,20 @@ function pager(kind, search, page) {
 const withinRoles = status => status?.scoped ? " that your roles allow you to see" : "";
 
 function results(kind, search, page, status) {
-  const total = count(page.total, kind.one, kind.name);
-  if (page.total === 0) {
+  const listed = page.total - (page.token_aliases ?? 0), total = count(listed, kind.one, kind.name);
+  const paths = kind === ENTRIES && folders(search, page);
+  const heading = (row, i) => paths && folderOf(row) !== folderOf(page.rows[i - 1]) && h("span.id", folderOf(row));
+  if (listed === 0) {
     return card(kind.title, "", empty(status?.scoped ? `There is no ${kind.one}${withinRoles(status)}.` : prose(kind.none)));
   }
   if (page.rows.length === 0) {
-    return card(total, "", empty(page.matches === 0 ? `No ${kind.one} matches this search.`
+    return card(total, "", paths, empty(page.matches === 0 ? `No ${kind.one} matches this search.`
       : link(kind.name, {...search, offset: 0}, "This page is past the end. Go to the first page.")));
   }
-  return card(page.matches === page.total ? total : `${number(page.matches)} of ${total}`,
-    pager(kind, search, page), table(kind.columns, page.rows));
+  return card(page.matches === listed ? total : `${number(page.matches)} of ${total}`,
+    pager(kind, search, page), paths, h("div.stacked", table(kind.columns, page.rows, undefined, heading)),
+    page.token_aliases > 0 && h("p.note", "Not listed: ", link("entries", {filter: "alias"},
+      count(page.token_aliases, "alias of a join token", "aliases of join tokens")), "."));
 }
 
 function listView(kind, {parameters, signal, redraw}) {
@@ -90,7 +119,7 @@ function listView(kind, {parameters, signal, redraw}) {
   let reading, search, timer, polling = new AbortController();
 
   function start(offset) {
-    search = {q: input.value, filter: select.value, offset};
+    search = {q: input.value, filter: select.value, path: parameters.get("path"), offset};
     polling.abort();
     polling = new AbortController();
     poll(kind.name, search, polling.signal, received => {
@@ -118,7 +147,7 @@ function listView(kind, {parameters, signal, redraw}) {
   return {
     title: kind.title,
     controls: h("div.controls", input, select),
-    render: status => whenLoaded(reading, page => results(kind, search, page, status)),
+    render: status => [h("div", whenLoaded(reading, page => results(kind, search, page, status))), guides([kind.name])],
   };
 }
 
@@ -134,8 +163,11 @@ function entryDetails(entry) {
   return card([spiffeId(entry.spiffe_id), entryTags(entry)],
     [link("explain", {id: entry.spiffe_id}, "Explain"), link("agents", {q: agents}, "Find agents"),
       link("entries", {q: entry.alias ? entry.spiffe_id : entry.parent_id}, "Related entries")],
+    entry.problem && entryProblem(entry.problem),
     facts([
+      ["State", !entry.problem && entryState(entry)],
       ["Entry ID", h("span.mono", entry.id)],
+      ["Set", entry.set],
       ["Parent ID", spiffeId(entry.parent_id)],
       ["Selectors", chips(entry.selectors)],
       ["DNS names", chips(entry.dns_names)],
@@ -150,17 +182,19 @@ function entryDetails(entry) {
 }
 
 function agentDetails(agent) {
-  return card(spiffeId(agent.name ?? agent.id),
-    [link("explain", {id: agent.id}, "Explain"), link("entries", {q: agent.name ?? agent.id}, "Related entries"),
+  return card(agentName(agent),
+    [link("explain", {id: agent.id}, "Explain"), link("entries", {q: agent.alias ?? agent.id}, "Related entries"),
       link("history", {q: agent.id}, "History")],
     facts([
       ["State", agentState(agent)],
       ["SPIFFE ID", spiffeId(agent.id)],
+      ["Alias", agent.alias && spiffeId(agent.alias)],
       ["Last call", moment(agent.last_call_ms / 1000)],
       ["Node", agent.node],
       ["Address", agent.address],
       ["Version", agent.version],
-      ["Attestor", agent.attestor],
+      ["Node attestor", agent.attestor],
+      ["Workload attestors", chips(agent.attestors ?? [])],
       ["Can re-attest", agent.can_reattest ? "yes" : "no"],
       ["Selectors", chips(agent.selectors)],
       ["SVID expires", moment(agent.expires_at)],
@@ -175,12 +209,12 @@ function detailView(kind, details, {parameters, signal, redraw}) {
     reading = received;
     redraw();
   });
-  const history = kind === ENTRIES && id && entryHistory(id, signal, redraw);
+  const related = id && (kind === ENTRIES ? entryHistory : agentRefusals)(id, signal, redraw);
   const render = status => [
     h("p.back", link(kind.name, {}, `← All ${kind.name}`)),
     whenLoaded(reading, page => id && page.rows.length > 0 ? details(page.rows[0])
       : empty(`There is no ${kind.one} with the ID "${id ?? ""}"${withinRoles(status)}.`)),
-    history && history(),
+    related && related(),
   ];
   return {title: kind.title, render};
 }

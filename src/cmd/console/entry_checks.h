@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_CONSOLE_ENTRY_CHECKS_H
+#define CMD_CONSOLE_ENTRY_CHECKS_H
+
+#include "cmd/console/listing.h"
+#include "cmd/explain/explain_chain.h"
+
+/* The results of explain_entry for all entries. Entries with the same finding and remedy share one problem. */
+struct entry_problem {
+	enum explain_link link;
+	const char *label, *finding, *remedy;
+	const struct row *first;
+	size_t count;
+};
+
+enum { CAUSES_SHOWN = 5 };
+
+struct entry_checks {
+	const struct listing *entries;
+	struct entry_problem **problems; /* for each row; NULL: none */
+	bool is_complete;                /* the checks could see all entries, agents and connections */
+	size_t n_broken, n_doubtful;
+	const struct entry_problem *causes[CAUSES_SHOWN]; /* the worst problems first, and then NULL */
+};
+
+extern const struct feed_source entry_checks_source; /* the data is a struct entry_checks */
+
+#endif
