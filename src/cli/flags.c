@@ -217,6 +217,12 @@ static enum code read_one(const struct flag_set *set, void *options, struct aren
 	return CODE_OK;
 }
 
+/* Releases up to 0.3.0 ignore a word after these flags, so that word is no argument. */
+static bool names_its_object(const struct strings *given)
+{
+	return strings_have(given, "spiffeID") || strings_have(given, "entryID") || strings_have(given, "file");
+}
+
 enum code flags_read(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,
 		     struct flag_rest *rest, struct err *err)
 {
@@ -232,6 +238,8 @@ enum code flags_read(const struct flag_set *set, void *options, struct arena *ar
 		bool end = strcmp(argv[0], "--") == 0;
 		const char *name = argv[0] + strspn(argv[0], "-");
 
+		if (name == argv[0] && names_its_object(&given))
+			break;
 		TRY(read_one(set, options, arena, argc, argv, &used, err));
 		if (name != argv[0])
 			add_string(&given, arena_strndup(arena, name, strcspn(name, "=")), arena);

@@ -186,7 +186,7 @@ def edit(w):
     for words in ("edit", "/web", "-hint", "x"), ("delete", "/web"):
         has("several matches", fails(server, "entry", *words), "2 entries", "nothing was changed")
     has("a set", server.cli("entry", "edit", "-entryID", "set.s.web", "-hint", "x", code=None)[2], 'the set "s"')
-    server.cli("entry", "delete", "-entryID", "set.s.web")
+    server.cli("entry", "delete", "-entryID", "set.s.web", "/ignored")  # as in earlier releases
     has("the deletion", team.cli("entry", "delete", "/web"), web["id"], "successfully\n")
     server.cli("entry", "create", *WEB, "-entryID", "registrar.x")
     has("the registrar", fails(server, "entry", "edit", "/web", "-hint", "x"), "the registrar owns")
