@@ -295,11 +295,11 @@ class Server(Process):
         except OSError:
             return False
 
-    def cli(self, *args, binary=SERVER, code=0, stdin=None):
+    def cli(self, *args, binary=SERVER, code=0, stdin=None, entry_warnings=False):
         """A command of the CLI -> its standard output. code: the exit status it must have (None: any; then (status, stdout, stderr))."""
         first = next((i for i, a in enumerate(args) if a.startswith("-")), len(args))
         argv = [binary] + list(args[:first]) + ["-socketPath", self.sock] + list(args[first:])
-        done = run(argv, stdin=stdin)
+        done = run(argv, stdin=stdin, entry_warnings=entry_warnings)
         if code is None:
             return done
         check(done[0] == code, lambda: "%s: exit status %d, want %d\n%s%s" % (" ".join(argv), done[0], code, done[1], done[2]))
@@ -354,8 +354,13 @@ def allowing_faults(argv, env):
     return argv
 
 
-def run(argv, stdin=None, seconds=60, env=None):
-    """-> (status, stdout, stderr)"""
+ENTRY_WARNING = re.compile(r"^(Warning: (\S+ (cannot|may not) be issued:|\d+ more entr\w+ ha\w+ such a problem)"
+                           r"|Note: \d+ entr\w+ \w+ not checked for mistakes).*\n", re.M)
+
+
+def run(argv, stdin=None, seconds=60, env=None, entry_warnings=False):
+    """-> (status, stdout, stderr). Most tests create entries without agents, so the warnings about such entries are
+    removed by default."""
     if argv[0] == "openssl":  # it would load the machine's CA certificates, which takes five times as long as its work
         env = {**(env or os.environ), "SSL_CERT_FILE": "/dev/null"}
     argv = allowing_faults(argv, env or {})
@@ -364,7 +369,8 @@ def run(argv, stdin=None, seconds=60, env=None):
                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=seconds * PATIENCE, env=env)
     except subprocess.TimeoutExpired:
         raise Fail("no end within %g s: %s" % (seconds * PATIENCE, " ".join(argv))) from None
-    return done.returncode, done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
+    out, err = done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
+    return done.returncode, out, err if entry_warnings else ENTRY_WARNING.sub("", err)
 
 
 def tool(*argv):

@@ -32,6 +32,7 @@ def unused_token(w):
     for flags in ["-name", "web1"], []:
         token = json.loads(s.cli("agent", "token", "-output", "json", *flags))
         create_entry(s, "web", token["parent_id"], "unix:uid:1")
+        s.cli("explain", "/web", code=1)
         secrets.append(token["agent_id"].split("/")[-1])
         s.cli("agent", "token", "-name", "web1")  # looks for other agents with this name
     s.stop()

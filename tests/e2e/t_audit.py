@@ -2,6 +2,7 @@
 """Records of the audit log that hold on to each other: what is changed, missing or put in is found."""
 import json, shutil
 
+import workloads
 from lib import *
 
 RECORD = '"API accessed"'
@@ -13,7 +14,8 @@ def verify(path, *flags):
 
 
 def make(s, name):
-    s.cli("entry", "create", "-entryID", name, "-spiffeID", "spiffe://%s/%s" % (TD, name), "-parentID", "spiffe://%s/host" % TD, "-selector", "a:b")
+    """One call, and so one record. The CLI would also read the entry's parents."""
+    workloads.create(s, workloads.entry(name))
 
 
 @test("audit-chain", limit=180)

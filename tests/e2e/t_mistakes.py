@@ -13,6 +13,7 @@ from workloads import API, DELEGATED, SDS, X509, ask, field, served
 
 ID = "spiffe://" + TD
 DENIED = (7, "no identity issued")
+WARNINGS = {"code": None, "entry_warnings": True}
 
 
 def named_agent(w, server, name, binary=OUR_AGENT, **more):
@@ -29,14 +30,14 @@ def agent_table(server):
 def create(server, name, parent, *selectors, more=(), **options):
     """Returns the warnings."""
     status, _, err = server.cli("entry", "create", "-entryID", name, "-spiffeID", ID + "/" + name, "-parentID",
-                                ID + parent, *(f for s in selectors for f in ("-selector", s)), *more, code=None,
+                                ID + parent, *(f for s in selectors for f in ("-selector", s)), *more, **WARNINGS,
                                 **options)
     same("a warning never refuses: " + err, status, 0)
     return err
 
 
 def explain(server, name):
-    status, out, err = server.cli("explain", "-spiffeID", ID + "/" + name, code=None)
+    status, out, err = server.cli("explain", "-spiffeID", ID + "/" + name, **WARNINGS)
     return status, out + err
 
 
@@ -75,11 +76,11 @@ def in_entries(w):
             ("/host/web1", "unix:path:/bin/sh", "Set discover_workload_path = true"))):
         name, selectors = "w%d" % n, selectors.split()
         path = apply_files.entries_file(w, "plan.json", [apply_files.entry(name, selectors, parent_id=ID + parent)])
-        planned = s.cli("diff", "-f", path, "-set", "a", code=None)[2]
+        planned = s.cli("diff", "-f", path, "-set", "a", **WARNINGS)[2]
         has("the plan", planned, "Warning: /%s cannot be issued: " % name, says)
         check(token not in planned, "a warning shows an unused token")
         same("entry create", create(s, name, parent, *selectors), planned)
-        same("entry edit", s.cli("entry", "edit", "-entryID", name, "-hint", "a", code=None)[2], planned)
+        same("entry edit", s.cli("entry", "edit", "-entryID", name, "-hint", "a", **WARNINGS)[2], planned)
         status, text = explain(s, name)
         same("the exit status of explain: " + text, status, 1)
         has("explain", text, says)
@@ -92,7 +93,7 @@ def in_entries(w):
         path = apply_files.entries_file(w, "many.json", [
             *apply_files.many(600, group, parent_id=ID + "/" + group), *apply_files.many(3, verb[0] + "-lost"),
             apply_files.entry(group, parent_id=ID + "/host/web1")])
-        status, _, err = s.cli(*verb.split(), *flags, path, code=None)
+        status, _, err = s.cli(*verb.split(), *flags, path, **WARNINGS)
         same(verb + ": " + err, (status, len(err.splitlines())), (0, 2))
         has(verb, err, "-lost0 cannot be issued", "2 more entries have such a problem")
 

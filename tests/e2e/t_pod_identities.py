@@ -46,7 +46,8 @@ def namespaces(w):
     s = w.server(plugins=attestor, top=rules).start()
     until("the entries exist", lambda: set(want) <= set(entries(s)), 20)
     same("entries", {id: entry["spiffe_id"]["path"] for id, entry in entries(s).items()}, want)
-    attest(w, s, token)
+    connected = s.link(attest(w, s, token))
+    connected.call("Entry.GetAuthorizedEntries", [{}])
     has("explain", s.cli("explain", "-spiffeID", WEB), "Pod dev/web-0 on node node-1 in cluster demo: ok\n",
         "Pod dev/web-1 on node node-1 in cluster demo: ok\n", "Pod dev/web-2 on node node-2 in cluster demo:\n  1. ")
     chains = json.loads(s.cli("explain", "-spiffeID", WEB, "-output", "json"))["entries"]

@@ -7,6 +7,7 @@
 #include "cmd/agent_contacts.h"
 #include "cmd/input/entry_set.h"
 #include "proto/pb.h"
+#include "store/codec.h"
 
 #include <search.h>
 #include <string.h>
@@ -214,6 +215,34 @@ enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const 
 	return CODE_OK;
 }
 
+/* GetAgent would put the token into the audit log. Only an agent that has called has certainly used its token. */
+static bool may_be_unused_token(struct lookups *lookups, const Pb__SPIFFEID *id)
+{
+	const char *text = spiffe_id_text(id, lookups->cli->arena);
+
+	return strncmp(id->path, JOIN_TOKEN_PATH, strlen(JOIN_TOKEN_PATH)) == 0 &&
+	       (lookups->has_token_agents || agent_contacts_find(lookup_contacts(lookups, text), text) == NULL);
+}
+
+static enum code list_token_agents(struct lookups *lookups, struct err *err)
+{
+	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
+	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__ListAgentsResponse *page;
+	struct list_reader list = { lookups->cli, RPC(ListAgents, &request, &page), NULL, fetch_cached, lookups };
+
+	filter.by_attestation_type = "join_token";
+	request.filter = &filter;
+	while (listing_next(&list, err)) {
+		const Pb__Agent *agent = page->agents[list.index];
+
+		group_add(lookups, group_of(lookups, "agent", agent->id->path, agent->id->trust_domain), agent);
+	}
+	TRY(listing_end(&list));
+	lookups->has_token_agents = true;
+	return CODE_OK;
+}
+
 enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__Agent **out, struct err *err)
 {
 	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
@@ -221,9 +250,11 @@ enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb
 	enum code rc;
 
 	*out = NULL;
-	if (lookups->has_all_agents) {
+	if (lookups->has_all_agents || may_be_unused_token(lookups, id)) {
 		const struct group *found = group_of(lookups, "agent", id->path, id->trust_domain);
 
+		if (!lookups->has_all_agents && !lookups->has_token_agents)
+			TRY(list_token_agents(lookups, err));
 		*out = found->n > 0 ? found->items[0] : NULL;
 		return CODE_OK;
 	}

@@ -22,7 +22,7 @@ struct lookups {
 	struct err failure; /* of a call that no server has answered; later calls then fail at once */
 
 	/* Private. */
-	bool has_all_entries, has_all_agents, has_parents;
+	bool has_all_entries, has_all_agents, has_parents, has_token_agents;
 	struct strings parents; /* the paths of aliases */
 	size_t n_contact_calls, n_guesses;
 };
