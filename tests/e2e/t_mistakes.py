@@ -55,6 +55,7 @@ def in_entries(w):
     named_agent(w, s, "web1")
     named_agent(w, s, "stopped").kill()
     until("the agent is gone", lambda: "disconnected" in agent_table(s), 20)
+    has("agent refusals", s.cli("agent", "refusals", code=None)[2], "agent stopped is not connected")
     token = s.cli("token", "generate", "-spiffeID", ID + "/host/new").split()[1]
     has("a node entry", create(s, "nodes", "/spire/server", "x509pop:subject:cn:a"), "no agent has the selectors")
     same("a good entry", create(s, "good", "/host/web1", OWN_UID), "")
@@ -133,7 +134,8 @@ def refused_workloads(w):
         create(s, name, parent, selector)
         until(says, lambda: says in s.cli("agent", "refusals"), 20)
         same("the nearest entry", refusals(s, 1)[0]["nearest"]["entry_id"], name)
-    until("explain shows the refusal", lambda: "refused a workload that has " + OWN_UID in explain(s, "uid")[1], 20)
+        until("explain shows the refusal only for the nearest entry",
+              lambda: ("refused a workload that has " + OWN_UID in explain(s, "uid")[1]) == (name == "uid"), 20)
     check("nearest" not in refusals(role_caller(w, s, "all", "-allow", "agents:read", "-agent", "/spire/agent/"), 1)[0],
           "a role sees an entry that it may not read")
     refusals(role_caller(w, s, "few", "-allow", "agents:read", "-agent", "/spire/agent/x509pop/"), 0)

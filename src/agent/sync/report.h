@@ -5,7 +5,7 @@
 #include "agent/sync/agent.h"
 #include "news.pb-c.h"
 
-/* What the agent tells the servers about itself in each News.Sync: its version, its WorkloadAttestors, and the
+/* What the agent reports to the servers in each News.Sync: its version, its WorkloadAttestors, and the
  * workloads that it has recently refused (proto/contacts.proto). */
 
 /* Remembers a call whose selectors (texts.h) match no entry. `failed` is from workload_attest. */

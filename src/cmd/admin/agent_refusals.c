@@ -2,11 +2,16 @@
 /* `agent refusals`: prints the list of cmd/explain/refusals.h. */
 #include "base/duration_text.h"
 #include "cli/terminal.h"
+#include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
 #include "cmd/commands.h"
 #include "cmd/explain/refusals.h"
+#include "cmd/input/convert.h"
 
 #include <stdio.h>
+#include <stdlib.h>
+
+enum { OFFLINE_NAMED = 5 };
 
 struct options {
 	struct cli_flags cli;
@@ -33,6 +38,41 @@ static void print_refusal(const struct refused_workload *w, struct arena *arena)
 		printf("Remedy        : %s\n", printable(w->remedy));
 }
 
+/* Offline agents come first, the most recently seen at the top. */
+static int by_absence(const void *a, const void *b)
+{
+	const Pb__AgentContact *left = *(Pb__AgentContact *const *)a, *right = *(Pb__AgentContact *const *)b;
+
+	return left->connected - right->connected
+		       ?: (left->last_call_ms < right->last_call_ms) - (left->last_call_ms > right->last_call_ms);
+}
+
+static void warn_of_offline_agents(struct cli *cli, const char *agent_id)
+{
+	Pb__AgentContactsRequest filter = PB__AGENT_CONTACTS_REQUEST__INIT;
+	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
+	Pb__AgentContacts *all;
+	struct err ignored;
+	Pb__Agent *agent;
+
+	filter.id = agent_id ?: "";
+	if (agent_contacts_query(cli, &filter, &all, &ignored) != CODE_OK || all->n_contacts == 0)
+		return;
+	qsort(all->contacts, all->n_contacts, sizeof *all->contacts, by_absence);
+	for (size_t i = 0; i < all->n_contacts && i <= OFFLINE_NAMED && !all->contacts[i]->connected; i++) {
+		const char *id = all->contacts[i]->id, *name;
+
+		if (i == OFFLINE_NAMED) {
+			terminal_say("Warning: further agents may be offline; see `" NAME " agent list -output table`");
+		} else if (convert_id(id, cli->arena, &request.id, &ignored) == CODE_OK &&
+			   cli_call(cli, RPC(GetAgent, &request, &agent), &ignored) == CODE_OK && !agent->banned) {
+			name = agent_name(cli, agent);
+			terminal_say("Warning: agent %s is not connected, so it cannot report; check that it runs",
+				     printable(name[0] != '\0' ? name : id));
+		}
+	}
+}
+
 static enum code run(struct cli *cli, const void *options, struct err *err)
 {
 	const struct options *o = options;
@@ -57,6 +97,8 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	for (size_t i = 0; i < refusals.n; i++)
 		print_refusal(&refusals.items[i], cli->arena);
 	fflush(stdout);
+	if (refusals.contacts->n_silent == 0)
+		warn_of_offline_agents(cli, agent_id);
 	if (refusals.n < refusals.total)
 		terminal_say("These are the newest %zu. To see others, pass -name or a higher -limit.", refusals.n);
 	if (refusals.total == 0)

@@ -258,6 +258,7 @@ static void look_at_refusals(struct chain *chain, const Pb__Entry *entry)
 	if (text == NULL)
 		return;
 	add(chain, LINK_NOTE, text);
+	LABEL(chain, "a similar workload was refused");
 	ADVISE(chain, "See `" NAME " agent refusals`");
 }
 
@@ -287,7 +288,7 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 		    "the agent receives the entry, but the workload lacks the selectors %s (it has %s)", missing,
 		    selectors_text(chain, chain->selectors, chain->n_selectors));
 		ADVISE(chain,
-		       "To change the entry's selectors, run `" NAME " entry edit -entryID %s -selector TYPE:VALUE`",
+		       "To replace the entry's selectors, run `" NAME " entry edit -entryID %s -selector TYPE:VALUE`",
 		       entry->id);
 		return CODE_OK;
 	}

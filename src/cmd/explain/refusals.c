@@ -13,6 +13,7 @@
 #include "cmd/history_client.h"
 #include "cmd/input/convert.h"
 #include "cmd/input/entry_set.h"
+#include "proto/pb.h"
 #include "store/codec.h"
 
 #include <ctype.h>
@@ -198,7 +199,7 @@ static void offer_stored(struct search *s)
 }
 
 /* NULL: the server has no history, or denies it. */
-static const Pb__HistoryRecords *fetch_deletions(struct cli *cli)
+static Pb__HistoryRecords *fetch_deletions(struct cli *cli)
 {
 	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
 	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
@@ -219,7 +220,7 @@ static void offer_deleted(struct search *s, const Pb__HistoryRecords *deletions)
 	Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
 	struct err ignored;
 
-	for (size_t i = deletions != NULL ? deletions->n_records : 0; i-- > 0 && s->best < SCORE_DELETED;) {
+	for (size_t i = deletions->n_records; i-- > 0 && s->best < SCORE_DELETED;) {
 		const Pb__HistoryRecord *record = deletions->records[i];
 		const Pb__Entry *entry = record->before != NULL ? record->before->entry : NULL;
 
@@ -228,6 +229,20 @@ static void offer_deleted(struct search *s, const Pb__HistoryRecords *deletions)
 		    lookup_call(s->lookups, RPC(GetEntry, &request, NULL), &ignored) == CODE_NOT_FOUND)
 			offer(s, entry, SCORE_DELETED, record->change);
 	}
+}
+
+/* Searches only once. */
+static const Pb__Entry *find_nearest(struct search *s)
+{
+	void **deletions = lookup_slot(s->lookups, "deletions");
+
+	if (s->best != 0 || !caller_may(s->lookups->roles, PERMIT_ENTRIES_READ))
+		return s->workload->nearest;
+	if (*deletions == NULL)
+		*deletions = fetch_deletions(s->lookups->cli) ?: pb_new(&pb__history_records__descriptor, s->arena);
+	offer_stored(s);
+	offer_deleted(s, *deletions);
+	return s->workload->nearest;
 }
 
 /* --- the conclusion --- */
@@ -248,9 +263,8 @@ static const char *edit_remedy(const struct search *s, const char *flag)
 	if (set != NULL)
 		return arena_printf(s->arena,
 				    "If the entry is meant for this workload, correct the files of the set '%s'", set);
-	return arena_printf(s->arena,
-			    "If the entry is meant for this workload, run `" NAME " entry edit -entryID %s %s`", id,
-			    flag);
+	return arena_printf(
+		s->arena, "If the entry is meant for this workload, run `" NAME " entry edit -entryID %s %s", id, flag);
 }
 
 static void describe_stored(const struct search *s, const Pb__Entry *entry)
@@ -265,10 +279,10 @@ static void describe_stored(const struct search *s, const Pb__Entry *entry)
 		conclude(s, "other parent",
 			 arena_printf(s->arena, "the selectors match, but the entry's parent ID is %s, not agent %s",
 				      entry->parent_id->path, agent_text(s)),
-			 edit_remedy(s, "-parentID ID"));
+			 edit_remedy(s, "-parentID ID`"));
 	else if (differences.len > 0)
 		conclude(s, "other selectors", arena_printf(s->arena, "the workload %s", buf_text(&differences)),
-			 edit_remedy(s, "-selector TYPE:VALUE"));
+			 edit_remedy(s, "-selector TYPE:VALUE`, which replaces all of its selectors"));
 	else
 		conclude(s, "matches now", "the entry matches, but the agent had not received it", NULL);
 }
@@ -338,19 +352,16 @@ static enum code list_refusals(struct lookups *lookups, const char *agent_id, si
 
 enum code refusals_fetch(struct cli *cli, const char *agent_id, size_t limit, struct refusals *out, struct err *err)
 {
-	const Pb__HistoryRecords *deletions;
 	OWN_LOOKUPS lookups = { cli };
 
 	TRY(list_refusals(&lookups, agent_id, limit, out, err));
 	if (out->n == 0)
 		return CODE_OK;
 	TRY(lookups_open(&lookups, err));
-	deletions = caller_may(lookups.roles, PERMIT_ENTRIES_READ) ? fetch_deletions(cli) : NULL;
 	for (size_t i = 0; i < out->n; i++) {
 		struct search s = begin_search(&lookups, &out->items[i]);
 
-		offer_stored(&s);
-		offer_deleted(&s, deletions);
+		find_nearest(&s);
 		describe(&s);
 	}
 	if (lookups.failure.code != CODE_OK) /* "no entry is similar" would be wrong */
@@ -383,10 +394,11 @@ const char *refusals_near_entry(struct lookups *lookups, const Pb__Entry *entry)
 		return NULL;
 	if (*searches == NULL)
 		*searches = begin_recent_searches(lookups);
-	for (const struct search *s = *searches; s->workload != NULL; s++) {
+	for (struct search *s = *searches; s->workload != NULL; s++) {
 		int score = is_at_agent(s, entry) ? similarity(s, entry, NULL) : 0;
 
-		if (score > best && score < SCORE_EQUAL) {
+		if (score > best && score < SCORE_EQUAL && find_nearest(s) != NULL &&
+		    strcmp(s->workload->nearest->id, entry->id) == 0) {
 			best = score;
 			nearest = s;
 		}

@@ -27,7 +27,7 @@ enum code refusals_fetch(struct cli *cli, const char *agent_id, size_t limit, st
 /* Adds the members `total`, `silent` and `refusals` to an object. */
 void refusals_put_json(struct buf *out, const struct refusals *refusals, struct arena *arena);
 
-/* For `explain`: describes the refused workload at the entry's agents that is most similar to the entry, or NULL. */
+/* For `explain`: describes a refused workload whose nearest entry is this one, or NULL. */
 const char *refusals_near_entry(struct lookups *lookups, const Pb__Entry *entry);
 
 #endif

@@ -9,7 +9,7 @@ import {recentChanges} from "./history.js";
 import {entryProblem, folders} from "./records.js";
 import {refusalRow} from "./refusals.js";
 
-const SHOWN = 3, SELECTORS_SHOWN = 4;
+const SHOWN = 5, SELECTORS_SHOWN = 4;
 
 const entriesSummary = page => [number(page.total - page.token_aliases), !page.checked ? "not checked yet"
   : page.broken > 0 ? state("bad", `${number(page.broken)} cannot work`)
