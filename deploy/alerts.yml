@@ -111,6 +111,16 @@ groups:
           remedy: >-
             Run `trefoil status` on that node to see the cause.
 
+      # Fires when a node has been unable to refresh the keys of an OIDC issuer for 15 minutes.
+      - alert: IssuerKeysAreStale
+        expr: trefoil_oidc_keys_failing > 0
+        for: 15m
+        annotations:
+          summary: >-
+            {{ $labels.instance }} cannot refresh the keys of the OIDC issuer {{ $labels.issuer }}
+          remedy: >-
+            The node's log has the cause. Its cached keys last for 24 hours, or until it restarts.
+
       # Fires when a CA expires within 30 days and has less than 15% (a node's active CA) or 50% (an upstream CA) of
       # its lifetime left. A node normally rotates its CA while a sixth of the lifetime is left.
       - alert: RootEnds

@@ -11,6 +11,7 @@
 #include "base/string_list.h"
 #include "config/config_raw.h"
 #include "config/generated.h"
+#include "config/oidc.h"
 #include "config/password.h"
 #include "config/settings_inside.h"
 
@@ -641,6 +642,7 @@ enum code config_load(const struct config_flags *flags, struct arena *arena, str
 	TRY(check_registrar(&c, err));
 	TRY(check_istio(&c, err));
 	TRY(check_pod_certificates(&c, err));
+	TRY(check_exchange(&c, err));
 	TRY(check_backups(&c, err));
 	TRY(check_unknown(&c, err)); /* in the blocks that were read since */
 	return check_effects(&c, err);

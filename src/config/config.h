@@ -225,6 +225,7 @@ struct config {
 	const struct config_backup *backups;      /* config/backup.h */
 	size_t n_backups;
 	const struct config_pod_certificates *pod_certificates; /* config/pod_certificates.h; NULL: none */
+	const struct config_exchange *exchange;                 /* config/oidc.h; NULL: none */
 
 	struct config_agent *agent; /* config/agent.h; NULL: it is a server's */
 };

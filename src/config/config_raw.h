@@ -196,7 +196,7 @@ struct raw_config {
 	struct raw_cluster cluster;
 	struct raw_naming naming;
 	struct raw_history history;
-	struct raw_node registrar, istio, pod_certificates;
+	struct raw_node registrar, istio, pod_certificates, exchange;
 	struct blocks backups; /* struct raw_backup */
 	struct raw_node agent; /* of an agent's file */
 };

@@ -3,6 +3,7 @@
  * The decoder, the check for unknown keys, the lines about keys without effect and config_each_option come from here.
  */
 #include "config/config_raw.h"
+#include "config/oidc.h"
 
 #include "config/unsupported.h"
 
@@ -463,6 +464,8 @@ static const struct option root_options[] = {
 	      "Serve Istio's certificate API on the API port. See docs/use/integrations.md"),
 	BLOCK(NODE, raw_config, pod_certificates, "pod_certificates", &section_pod_certificates,
 	      "Sign the certificates that kubelets request for pods. See docs/kubernetes/pod-certificates.md"),
+	BLOCK(NODE, raw_config, exchange, "exchange", &section_exchange,
+	      "Issue SVIDs for OIDC tokens at the bundle endpoint"),
 	BLOCK(LABELLED, raw_config, backups, "backup", &section_backup,
 	      "Write backups on a schedule. Each block has its own name and destination. See "
 	      "docs/operate/backup-restore.md"),

@@ -24,6 +24,7 @@ static const char *const units[] = {
 	"cluster.fail_closed",
 	"cluster.max_staleness",
 	"cluster.signer_permissions",
+	"exchange.issuer.",
 	"history.",
 	"naming.",
 	"plugins.CredentialComposer.",

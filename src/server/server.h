@@ -39,7 +39,8 @@ struct server {
 	struct registrar *registrar;  /* registrar/registrar.h: entries for pods; NULL: no registrar {} block */
 	struct istio *istio;          /* api/attest/istio.h: authenticates the proxies of a mesh; NULL: off */
 	struct backups *backups;      /* backup/schedule.h; NULL: no backup block */
-	struct pod_certificates *pod_certificates;       /* pod_certificates/pod_certificates.h; NULL: off */
+	struct pod_certificates *pod_certificates; /* pod_certificates/pod_certificates.h; NULL: off */
+	struct oidc *exchange;                     /* api/attest/oidc.h: the issuers of the token exchange; NULL: off */
 	const struct settings_checker *settings_checker; /* server/settings_report.h; NULL in tests */
 	struct limiters *limiters;           /* api/call/limit.h: the token buckets */
 	int64_t started_ms;                  /* clock_mono_ms */

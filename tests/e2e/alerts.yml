@@ -207,6 +207,20 @@ tests:
               remedy: >-
                 Look in the node's log for the most recently rejected caller. See docs/reference/limits.md for the limits.
 
+  - name: an OIDC issuer that does not answer
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_oidc_keys_failing{instance="n1",issuer="github",use="exchange"}', values: '1 0 1x20'}
+    alert_rule_test:
+      - {eval_time: 16m, alertname: IssuerKeysAreStale, exp_alerts: []}
+      - eval_time: 18m
+        alertname: IssuerKeysAreStale
+        exp_alerts:
+          - exp_labels: {instance: n1, issuer: github, use: exchange}
+            exp_annotations:
+              summary: n1 cannot refresh the keys of the OIDC issuer github
+              remedy: The node's log has the cause. Its cached keys last for 24 hours, or until it restarts.
+
   - name: pending Pod Certificates, and a bundle that cannot be published
     interval: 1m
     input_series:

@@ -63,6 +63,7 @@ def metrics_of_a_cluster(w):
              ['peer="%s"' % o.name for o in c.nodes if o is not n])
     rules = set(re.findall(r"\btrefoil_\w+", open(ROOT + "/deploy/alerts.yml").read()))
     rules -= {"trefoil_pod_certificates_pending", "trefoil_pod_certificates_api_failing"}  # in t_pod_certificates.py
+    rules -= {"trefoil_oidc_keys_failing"}  # in t_exchange.py
     check(rules <= names, lambda: "alert rules of series that there are not: %s" % sorted(rules - names))
 
     for link in links:

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.Status, Cluster.BackupOverview and Cluster.Led: the members and their health (peers.md "Status as JSON"). */
 #include "api/cluster/cluster_status.h"
+#include "api/attest/oidc.h"
 
 #include "api/auth/may_sign.h"
 #include "api/cluster/agent_census.h"
@@ -211,20 +212,25 @@ static enum code add_totals(struct call *call, struct view *view, Pb__ClusterSta
 	return view_agent_count(view, NULL, &out->totals->agents, call->err);
 }
 
-/* These are only warnings, because any pod can cause one, and the Raft cluster is not affected. */
+static void add_warnings(struct call *call, Pb__ClusterStatus *out, const char *code, struct strings texts,
+			 const char *remedy)
+{
+	for (size_t i = 0; i < texts.n; i++)
+		cluster_add_problem(
+			call->arena, out,
+			&(struct cluster_problem){ .code = code, .text = texts.items[i], .remedy = remedy });
+}
+
+/* These are only warnings, because a pod or an issuer can cause one, and the Raft cluster is not affected. */
 static void add_certificate_problems(struct call *call, Pb__ClusterStatus *out)
 {
-	struct strings texts = pod_certificates_problems(call->server->pod_certificates, call->arena);
-	struct cluster_problem problem = {
-		.code = "pod_certificates",
-		.remedy = "Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
-			  "requirements and permissions.",
-	};
-
-	for (size_t i = 0; i < texts.n; i++) {
-		problem.text = texts.items[i];
-		cluster_add_problem(call->arena, out, &problem);
-	}
+	add_warnings(call, out, "pod_certificates",
+		     pod_certificates_problems(call->server->pod_certificates, call->arena),
+		     "Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
+		     "requirements and permissions.");
+	add_warnings(call, out, "issuer_keys", oidc_problems(call->server->exchange, call->arena),
+		     "Remove the cause; the node keeps retrying. Its cached keys last for 24 hours, or until it "
+		     "restarts.");
 }
 
 static enum code describe_single(struct call *call, Pb__ClusterStatus *out)

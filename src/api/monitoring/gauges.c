@@ -432,6 +432,7 @@ void gauges_forget_states(void)
 {
 	forget_members();
 	metric_forget(NAME "_backup_failing");
+	metric_forget(NAME "_oidc_keys_failing");
 	metric_forget(NAME "_pod_certificates_api_failing");
 	metric_forget(NAME "_pod_certificates_pending");
 	metric_forget(NAME "_registrar_pods");

@@ -127,12 +127,13 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 	if (r->lost_history)
 		move_print(out, "Lost", "the history of changes, which SPIRE does not have");
 	if (config->cluster.enabled || config->naming.mode != NAMING_OFF || config->registrar != NULL ||
-	    config->istio != NULL || config->pod_certificates != NULL)
-		move_print(out, "Configuration", "remove these blocks, which SPIRE does not support:%s%s%s%s%s",
+	    config->istio != NULL || config->pod_certificates != NULL || config->exchange != NULL)
+		move_print(out, "Configuration", "remove these blocks, which SPIRE does not support:%s%s%s%s%s%s",
 			   config->cluster.enabled ? " cluster {}" : "",
 			   config->naming.mode != NAMING_OFF ? " naming {}" : "",
 			   config->registrar != NULL ? " registrar {}" : "", config->istio != NULL ? " istio {}" : "",
-			   config->pod_certificates != NULL ? " pod_certificates {}" : "");
+			   config->pod_certificates != NULL ? " pod_certificates {}" : "",
+			   config->exchange != NULL ? " exchange {}" : "");
 	move_print(out, "Next",
 		   "start SPIRE on the exported datastore. After that, do not start any " NAME
 		   " node on its old data directory");

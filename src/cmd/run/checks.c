@@ -3,6 +3,7 @@
 #include "cmd/run/checks.h"
 
 #include "api/attest/attest.h"
+#include "api/attest/oidc.h"
 #include "authority/compose.h"
 #include "authority/upstream.h"
 #include "base/reason.h"
@@ -288,10 +289,21 @@ static enum code check_upstream(struct preflight *preflight, struct err *err)
 	return rc;
 }
 
+static enum code check_issuer_files(struct preflight *preflight, struct err *err)
+{
+	struct oidc *oidc = NULL;
+
+	if (preflight->config->exchange != NULL)
+		TRY(oidc_open(&preflight->config->exchange->issuers, "exchange", &oidc, err));
+	oidc_close(oidc);
+	return CODE_OK;
+}
+
 static const struct preflight_step steps[] = {
 	{ preflight_log_file, .predicts = true },
 	{ preflight_log_rotation, .predicts = true },
 	{ checks_endpoint, .predicts = true },
+	{ check_issuer_files, .predicts = true },
 	{ check_bootstrap_bundles, .predicts = true },
 	{ check_data_dir, .predicts = true },
 	{ check_keys, .predicts = true },

@@ -5,6 +5,7 @@
 
 #include "api/attest/attest.h"
 #include "api/attest/istio.h"
+#include "api/attest/oidc.h"
 #include "api/auth/replay.h"
 #include "api/call/audit_chain.h"
 #include "api/call/limit.h"
@@ -255,6 +256,8 @@ static enum code check(struct run *run)
 	TRY(checks_run(&preflight, NULL, &run->err));
 	TRY(initial_entries_read(&run->config, may_create_state(run), run->arena, &run->initial_entries, &run->err));
 	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
+	if (run->config.exchange != NULL)
+		TRY(oidc_open(&run->config.exchange->issuers, "exchange", &run->server.exchange, &run->err));
 	if (run->config.bundle_endpoint.enabled)
 		TRY(endpoint_bind(&run->server, &run->endpoint, &run->err));
 	return serve_bind(&run->server, run->loop, &run->serve, &run->err);
@@ -416,6 +419,7 @@ static enum code serve_until_stopped(struct run *run)
 	TRY(history_settings_start(server, &run->err));
 	TRY(settings_task_prepare(run->settings, &run->err));
 	TRY(initial_entries_write(server, run->initial_entries, &run->err));
+	oidc_run(server->exchange, run->loop);
 	TRY(serve_start(run->serve, &run->err));
 	if (run->endpoint != NULL)
 		TRY(endpoint_start(run->endpoint, run->keys, &run->err));
@@ -495,6 +499,7 @@ static void take_down(struct run *run)
 	key_manager_close(run->keys); /* no key is left */
 	key_process_stop();
 	limiters_free(server->limiters);
+	oidc_close(server->exchange);
 	istio_close(server->istio);
 	kube_close();
 	audit_chain_close(run->audit);

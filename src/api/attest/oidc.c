@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/attest/oidc.h"
+
+#include "api/attest/oidc_keys.h"
+#include "base/duration_text.h"
+#include "base/id.h"
+#include "proto/pb.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define REFUSE(err, ...) err_set((err), CODE_UNAUTHENTICATED, __VA_ARGS__)
+
+enum { TOKEN_MAX = 32 << 10, CLOCK_SKEW_S = 60, TEMPLATE_PATH_MAX = 1024 };
+
+struct oidc {
+	const struct config_issuer *issuers;
+	size_t n;
+	struct oidc_keys *keys[];
+};
+
+enum code oidc_open(const struct blocks *issuers, const char *use, struct oidc **out, struct err *err)
+{
+	struct oidc *oidc = xcalloc(1, sizeof *oidc + issuers->n * sizeof(struct oidc_keys *));
+
+	for (oidc->issuers = issuers->items; oidc->n < issuers->n; oidc->n++)
+		if (oidc_keys_open(&oidc->issuers[oidc->n], use, &oidc->keys[oidc->n], err) != CODE_OK) {
+			oidc_close(oidc);
+			return CODE_INVALID_ARGUMENT;
+		}
+	*out = oidc;
+	return CODE_OK;
+}
+
+void oidc_run(struct oidc *oidc, struct loop *loop)
+{
+	for (size_t i = 0; oidc != NULL && i < oidc->n; i++)
+		oidc_keys_run(oidc->keys[i], loop);
+}
+
+void oidc_close(struct oidc *oidc)
+{
+	for (size_t i = 0; oidc != NULL && i < oidc->n; i++)
+		oidc_keys_close(oidc->keys[i]);
+	free(oidc);
+}
+
+struct strings oidc_problems(const struct oidc *oidc, struct arena *arena)
+{
+	struct strings out = { oidc != NULL ? arena_alloc(arena, oidc->n * sizeof *out.items) : NULL };
+
+	for (size_t i = 0; oidc != NULL && i < oidc->n; i++) {
+		out.items[out.n] = oidc_keys_problem(oidc->keys[i], arena);
+		out.n += out.items[out.n] != NULL;
+	}
+	return out;
+}
+
+/* --- claims --- */
+
+/* NULL for other values. C would cut a string at a NUL, and the parser turns all invalid UTF-8 into U+FFFD, so either
+ * could make two different values equal. */
+static const char *scalar_text(const struct json *value)
+{
+	if (value == NULL)
+		return NULL;
+	if (value->kind == JSON_BOOL)
+		return value->truth ? "true" : "false";
+	if (value->kind == JSON_NUMBER)
+		return strpbrk(value->text, ".eE") == NULL ? value->text : NULL;
+	if (value->kind == JSON_STRING && strlen(value->text) == value->len &&
+	    strstr(value->text, "\xef\xbf\xbd") == NULL)
+		return value->text;
+	return NULL;
+}
+
+static bool is_text(const struct json *value, const char *text)
+{
+	return scalar_text(value) != NULL && strcmp(scalar_text(value), text) == 0;
+}
+
+static const struct claim_list *find_nested(const struct config_issuer *issuer, const char *name)
+{
+	const struct claim_list *nested = issuer->claims;
+
+	while (nested != NULL && strcmp(nested->claim, name) != 0)
+		nested = nested->next;
+	return nested;
+}
+
+/* A configured name hides the top-level claim of that name, even if the nested claim is missing. */
+static const char *claim_text(const struct oidc_token *token, const char *name)
+{
+	const struct claim_list *nested = find_nested(token->issuer, name);
+	const struct json *value = nested != NULL ? token->claims : json_get(token->claims, name);
+
+	for (size_t i = 0; nested != NULL && i < nested->values.n; i++)
+		value = json_get(value, nested->values.items[i]);
+	return scalar_text(value);
+}
+
+/* With a colon in its name, one claim could imitate another. */
+static void add_selector(struct oidc_token *token, const char *name, const char *value, struct arena *arena)
+{
+	Pb__Selector *selector;
+
+	if (value == NULL || strchr(name, ':') != NULL)
+		return;
+	token->selectors = arena_grow(arena, token->selectors, token->n_selectors, sizeof *token->selectors);
+	selector = token->selectors[token->n_selectors++] = pb_new(&pb__selector__descriptor, arena);
+	selector->type = OIDC_SELECTOR;
+	selector->value = arena_printf(arena, "%s:%s", name, value);
+}
+
+static void add_selectors(struct oidc_token *token, struct arena *arena)
+{
+	for (const struct json *claim = token->claims->first; claim != NULL; claim = claim->next)
+		if (find_nested(token->issuer, claim->name) == NULL)
+			add_selector(token, claim->name, scalar_text(claim), arena);
+	for (const struct claim_list *nested = token->issuer->claims; nested != NULL; nested = nested->next)
+		add_selector(token, nested->claim, claim_text(token, nested->claim), arena);
+}
+
+enum code oidc_path(const struct oidc_token *token, struct arena *arena, const char **out, struct err *err)
+{
+	const struct strings *segments = &token->issuer->segments;
+	OWN_BUF path = { 0 };
+
+	for (size_t i = 0; i < segments->n; i++) {
+		const char *segment = segments->items[i],
+			   *value = segment[0] == '{' ? claim_text(token, segment + 1) : segment;
+
+		if (value == NULL || value[0] == '\0' || id_check_segment(value, err) != CODE_OK)
+			return err_set(err, CODE_PERMISSION_DENIED,
+				       "the claim %s is missing, or is not one valid segment of a path", segment + 1);
+		buf_printf(&path, "/%s", value);
+	}
+	if (path.len > TEMPLATE_PATH_MAX)
+		return err_set(err, CODE_PERMISSION_DENIED, "the token's path exceeds %d bytes", TEMPLATE_PATH_MAX);
+	*out = arena_strdup(arena, buf_text(&path));
+	return CODE_OK;
+}
+
+/* --- verification --- */
+
+static bool has_audience(const struct json *claims, const char *audience)
+{
+	for (const struct json *at = json_first(claims, "aud", JSON_ARRAY); at != NULL; at = at->next)
+		if (is_text(at, audience))
+			return true;
+	return is_text(json_get(claims, "aud"), audience);
+}
+
+static enum code choose_issuer(const struct oidc *oidc, const struct json *claims, struct arena *arena, size_t *out,
+			       struct err *err)
+{
+	const struct config_issuer *named = NULL;
+
+	for (*out = 0; *out < oidc->n; ++*out) {
+		if (!is_text(json_get(claims, "iss"), oidc->issuers[*out].url))
+			continue;
+		named = &oidc->issuers[*out];
+		if (has_audience(claims, named->audience))
+			return CODE_OK;
+	}
+	if (named != NULL)
+		return REFUSE(err, "the claim aud lacks the audience %s", go_quoted(arena, named->audience));
+	return REFUSE(err, "the claim iss is %.200s, and no configured issuer has that url",
+		      go_quoted(arena, json_text_of(claims, "iss")));
+}
+
+static enum code check_required(const struct oidc_token *token, struct arena *arena, struct err *err)
+{
+	for (const struct claim_list *rule = token->issuer->require; rule != NULL; rule = rule->next) {
+		const char *value = claim_text(token, rule->claim);
+
+		if (value == NULL || !strings_have(&rule->values, value))
+			return REFUSE(err, "the claim %s is %.200s, which `require` of issuer \"%s\" does not allow",
+				      rule->claim,
+				      value != NULL ? go_quoted(arena, value) : "missing or no single value",
+				      token->issuer->name);
+	}
+	return CODE_OK;
+}
+
+/* Returns 0 if the claim is missing. jws_claims has checked the range. */
+static int64_t time_of(const struct json *claims, const char *name)
+{
+	const struct json *value = json_get(claims, name);
+
+	return value != NULL && value->kind == JSON_NUMBER ? (int64_t)strtod(value->text, NULL) : 0;
+}
+
+static enum code check_times(const struct oidc_token *token, int64_t now_s, struct arena *arena, struct err *err)
+{
+	int64_t expires_s = time_of(token->claims, "exp"), issued_s = time_of(token->claims, "iat");
+
+	if (expires_s <= 0 || issued_s <= 0)
+		return REFUSE(err, "the token lacks the claim %s", expires_s <= 0 ? "exp" : "iat");
+	if (expires_s <= now_s)
+		return REFUSE(err, "the token expired %s ago", duration_rounded(now_s - expires_s, arena));
+	if (issued_s > now_s + CLOCK_SKEW_S || time_of(token->claims, "nbf") > now_s + CLOCK_SKEW_S)
+		return REFUSE(err, "the token is not valid yet; check the clocks of the issuer and the servers");
+	if (now_s - issued_s > token->issuer->max_age_s)
+		return REFUSE(err, "the token is %s old, which exceeds max_token_age",
+			      duration_rounded(now_s - issued_s, arena));
+	return CODE_OK;
+}
+
+enum code oidc_verify(const struct oidc *oidc, const char *token, int64_t now_s, struct arena *arena,
+		      struct oidc_token *out, struct err *err)
+{
+	const struct json *claims;
+	struct jws jws;
+	size_t at;
+
+	*out = (struct oidc_token){ 0 };
+	if (strnlen(token, TOKEN_MAX + 1) > TOKEN_MAX)
+		return REFUSE(err, "the token exceeds %d KiB", TOKEN_MAX >> 10);
+	if (jws_read(token, arena, &jws, err) != CODE_OK || jws_claims(&jws, arena, &claims, err) != CODE_OK)
+		return err->code = CODE_UNAUTHENTICATED;
+	TRY(choose_issuer(oidc, claims, arena, &at, err));
+	TRY(oidc_keys_verify(oidc->keys[at], &jws, err));
+	*out = (struct oidc_token){ &oidc->issuers[at], claims };
+	add_selectors(out, arena);
+	TRY(check_required(out, arena, err));
+	out->is_ours = true;
+	return check_times(out, now_s, arena, err);
+}

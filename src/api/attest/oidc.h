@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_ATTEST_OIDC_H
+#define API_ATTEST_OIDC_H
+
+#include "base/gojson.h"
+#include "base/loop.h"
+#include "config/oidc.h"
+#include "types.pb-c.h"
+
+/* Verifies the OIDC tokens of configured issuers, for the token exchange and the NodeAttestor `oidc`. */
+struct oidc;
+
+/* `issuers` has passed check_issuers. `use` is "exchange" or "attestor". Fails only for a bad file. The keys of a
+ * jwks_file are usable at once. */
+enum code oidc_open(const struct blocks *issuers, const char *use, struct oidc **out, struct err *err);
+/* These three accept NULL. */
+void oidc_run(struct oidc *oidc, struct loop *loop); /* keeps the keys current; the loop must outlive all callers */
+void oidc_close(struct oidc *oidc);                  /* after that loop is freed */
+struct strings oidc_problems(const struct oidc *oidc, struct arena *arena);
+
+/* The fields are set once the signature is verified, even if a later check fails. */
+struct oidc_token {
+	const struct config_issuer *issuer;
+	const struct json *claims;
+	Pb__Selector **selectors; /* oidc:CLAIM:VALUE */
+	size_t n_selectors;
+	bool is_ours; /* it has the audience and the required claims, so only its times can be wrong */
+};
+
+/* In a task of any loop, without an open view. UNAUTHENTICATED has a reason for the log, which the client should not
+ * get. UNAVAILABLE: the node lacks the issuer's keys. No error contains the token. */
+enum code oidc_verify(const struct oidc *oidc, const char *token, int64_t now_s, struct arena *arena,
+		      struct oidc_token *out, struct err *err);
+
+/* Fills in the issuer's `path`. PERMISSION_DENIED: a claim is missing, or is not one valid segment. */
+enum code oidc_path(const struct oidc_token *token, struct arena *arena, const char **out, struct err *err);
+
+#endif

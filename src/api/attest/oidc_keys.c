@@ -1,0 +1,309 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Anyone can send a token with an unknown key ID. So such tokens only ask the refresh task to run, and cannot cancel a
+ * fetch, choose its URL or raise its rate. */
+#include "api/attest/oidc_keys.h"
+
+#include "base/clock.h"
+#include "base/condition.h"
+#include "base/fault.h"
+#include "base/json_file.h"
+#include "base/log.h"
+#include "base/metric.h"
+#include "base/task.h"
+#include "base/text_file.h"
+#include "base/url.h"
+#include "bundle/jwk.h"
+#include "net/fetch.h"
+
+#include <openssl/evp.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum {
+	KEYS_MAX = 1000,
+	RSA_BITS_MIN = 2048,
+	FETCH_MS = 10 * 1000,
+	REFRESH_MS = 3600 * 1000,
+	REFRESH_FILE_MS = 60 * 1000,
+	PAUSE_MS = 30 * 1000, /* between fetches for unknown key IDs, and between retries */
+	FIRST_RETRY_MS = 500, /* while there are no keys */
+	KEEP_MS = 24 * 3600 * 1000,
+	WAIT_MS = 3000, /* for one fetch, by all callers together */
+	POLL_MS = 10,
+	WARN_EVERY_MS = 10 * 60 * 1000,
+};
+
+struct key_set {
+	struct arena *arena;
+	struct jwk *items;
+	size_t n;
+};
+
+struct oidc_keys {
+	const struct config_issuer *issuer;
+	const char *use;
+	struct fetcher *fetcher;
+	struct condition wanted;
+	struct message wake;
+	int64_t warned_ms;
+
+	pthread_mutex_t lock; /* for the rest */
+	struct loop *loop;
+	struct key_set set;
+	struct err failure; /* of the last refresh */
+	int64_t expires_ms; /* by clock_boot_ms */
+	int64_t due_ms;     /* of the next refresh; in the past while that refresh runs */
+	int64_t allowed_ms; /* of the next refresh for an unknown key ID */
+	bool is_requested, is_waking;
+};
+
+/* --- reading the keys --- */
+
+static void key_set_done(struct key_set *set)
+{
+	while (set->n > 0)
+		jwk_done(&set->items[--set->n]);
+	arena_free(set->arena);
+}
+#define OWN_KEY_SET __attribute__((cleanup(key_set_done))) struct key_set
+
+static enum code get_json(const struct oidc_keys *keys, const char *url, const struct fetch_tls *tls,
+			  struct arena *arena, const struct json **out, struct err *err)
+{
+	const struct fetch_request request = { url, .tls = tls, .max = TEXT_FILE_MAX, .timeout_ms = FETCH_MS };
+	OWN_FETCH_ANSWER answer = { 0 };
+	enum code rc = fetch(keys->fetcher, &request, &answer, err);
+
+	if (rc == CODE_OK && answer.status != 200)
+		rc = err_set(err, CODE_UNAVAILABLE, "HTTP status %d", answer.status);
+	if (rc == CODE_OK)
+		rc = json_parse(buf_text(&answer.body), answer.body.len, arena, out, err);
+	return rc == CODE_OK ? rc : err_wrap(err, rc, "GET %.200s", go_quoted(arena, url));
+}
+
+/* Before oidc_keys_run, it reads only files, and *out can stay NULL. */
+static enum code get_document(const struct oidc_keys *keys, struct arena *arena, const struct json **out,
+			      struct err *err)
+{
+	const struct config_issuer *issuer = keys->issuer;
+	const struct json *discovery;
+	struct fetch_tls tls = { 0 };
+	struct span text;
+
+	if (issuer->jwks_file != NULL) {
+		TRY(text_file_read(issuer->jwks_file, TEXT_FILE_MAX, arena, &text, err));
+		return json_file_parse(text, issuer->jwks_file, arena, out, err);
+	}
+	if (issuer->ca_file != NULL) {
+		TRY(text_file_read(issuer->ca_file, TEXT_FILE_MAX, arena, &tls.roots, err));
+		if (strstr((const char *)tls.roots.data, "-----BEGIN CERTIFICATE") == NULL)
+			return err_set(err, CODE_INVALID_ARGUMENT, "%s has no PEM certificate", issuer->ca_file);
+	}
+	if (keys->fetcher == NULL)
+		return CODE_OK;
+	TRY(get_json(keys, url_join(issuer->url, "/.well-known/openid-configuration", arena), &tls, arena, &discovery,
+		     err));
+	if (strcmp(json_text_of(discovery, "issuer"), issuer->url) != 0)
+		return err_set(err, CODE_UNAVAILABLE,
+			       "the discovery document names the issuer %.200s, which differs from url",
+			       go_quoted(arena, json_text_of(discovery, "issuer")));
+	return get_json(keys, json_text_of(discovery, "jwks_uri"), &tls, arena, out, err);
+}
+
+/* NOT_FOUND: the issuer has withdrawn all usable keys. */
+static enum code read_keys(const struct oidc_keys *keys, struct key_set *out, struct err *err)
+{
+	const struct json *document = NULL, *list;
+
+	TRY(get_document(keys, out->arena, &document, err));
+	if (document == NULL)
+		return CODE_OK;
+	list = json_get(document, "keys");
+	if (list == NULL || list->kind != JSON_ARRAY || list->n > KEYS_MAX)
+		return err_set(err, CODE_UNAVAILABLE, "expected a JWKS document with at most %d keys", KEYS_MAX);
+	out->items = arena_zalloc(out->arena, list->n * sizeof *out->items);
+	for (const struct json *at = list->first; at != NULL; at = at->next) {
+		OWN_JWK jwk = { 0 };
+
+		if (jwk_read(at, true, out->arena, &jwk, NULL) == CODE_OK && jwk.key != NULL &&
+		    strcmp(jwk.use, "enc") != 0 &&
+		    (EVP_PKEY_is_a(jwk.key, "EC") || EVP_PKEY_get_bits(jwk.key) >= RSA_BITS_MIN))
+			out->items[out->n++] = (struct jwk){ .kid = jwk.kid, .key = TAKE(jwk.key) };
+	}
+	return out->n > 0 ? CODE_OK : err_set(err, CODE_NOT_FOUND, "the key set has no ECDSA or RSA-2048 signing key");
+}
+
+/* --- the refresh task --- */
+
+static void refresh(struct oidc_keys *keys, int64_t *retry_ms)
+{
+	int64_t pause_ms = fault_number("oidc.pause_ms", PAUSE_MS);
+	int64_t every_ms = fault_number("oidc.refresh_ms", keys->issuer->jwks_file ? REFRESH_FILE_MS : REFRESH_MS);
+	OWN_KEY_SET set = { arena_new() };
+	struct err why = { 0 };
+	enum code rc = read_keys(keys, &set, &why);
+
+	if (task_cancelled())
+		return;
+	*retry_ms = rc == CODE_OK ? pause_ms : MIN(2 * *retry_ms, pause_ms);
+	pthread_mutex_lock(&keys->lock);
+	if (rc == CODE_OK || rc == CODE_NOT_FOUND) {
+		struct key_set former = keys->set;
+
+		keys->set = set;
+		set = former;
+		keys->expires_ms = clock_boot_ms() + fault_number("oidc.keep_ms", KEEP_MS);
+	}
+	keys->failure = rc == CODE_OK ? (struct err){ 0 } : why;
+	keys->due_ms = clock_mono_ms() + (rc == CODE_OK ? every_ms : *retry_ms);
+	if (keys->is_requested)
+		keys->allowed_ms = clock_mono_ms() + pause_ms;
+	keys->is_requested = false;
+	pthread_mutex_unlock(&keys->lock);
+	metric_set(metric_get(METRIC_GAUGE, NAME "_oidc_keys_failing",
+			      METRIC_LABELS({ "issuer", keys->issuer->name }, { "use", keys->use })),
+		   rc != CODE_OK);
+	if (rc != CODE_OK && log_is_due(&keys->warned_ms, WARN_EVERY_MS))
+		log_warn("Cannot refresh the keys of an OIDC issuer; cached keys are used for at most 24 hours",
+			 KV("issuer", keys->issuer->name), KV("use", keys->use), KV("error", why.text));
+}
+
+static void keep_refreshing(void *arg)
+{
+	struct oidc_keys *keys = arg;
+	int64_t retry_ms = FIRST_RETRY_MS, due_ms;
+
+	while (!task_cancelled()) {
+		pthread_mutex_lock(&keys->lock);
+		due_ms = keys->due_ms;
+		pthread_mutex_unlock(&keys->lock);
+		if (clock_mono_ms() >= due_ms)
+			refresh(keys, &retry_ms);
+		else
+			condition_wait(&keys->wanted, due_ms);
+	}
+}
+
+static void wake(struct message *message)
+{
+	struct oidc_keys *keys = LIST_ITEM(message, struct oidc_keys, wake);
+
+	pthread_mutex_lock(&keys->lock);
+	keys->is_waking = false;
+	pthread_mutex_unlock(&keys->lock);
+	condition_wake(&keys->wanted);
+}
+
+enum code oidc_keys_open(const struct config_issuer *issuer, const char *use, struct oidc_keys **out, struct err *err)
+{
+	struct oidc_keys *keys = *out = xmalloc(sizeof *keys);
+
+	*keys = (struct oidc_keys){ issuer, use, .wake.deliver = wake, .set.arena = arena_new(),
+				    .expires_ms = clock_boot_ms() + KEEP_MS };
+	pthread_mutex_init(&keys->lock, NULL);
+	condition_init(&keys->wanted);
+	if (read_keys(keys, &keys->set, err) == CODE_OK)
+		return CODE_OK;
+	oidc_keys_close(TAKE(*out));
+	return err_wrap(err, CODE_INVALID_ARGUMENT, "issuer \"%s\"", issuer->name);
+}
+
+void oidc_keys_run(struct oidc_keys *keys, struct loop *loop)
+{
+	keys->fetcher = fetcher_new(loop);
+	pthread_mutex_lock(&keys->lock);
+	keys->loop = loop;
+	keys->due_ms = clock_mono_ms();
+	pthread_mutex_unlock(&keys->lock);
+	task_spawn(loop, "refresh an issuer's keys", keep_refreshing, keys);
+}
+
+void oidc_keys_close(struct oidc_keys *keys)
+{
+	key_set_done(&keys->set);
+	fetcher_free(keys->fetcher);
+	pthread_mutex_destroy(&keys->lock);
+	free(keys);
+}
+
+/* --- for callers --- */
+
+/* Needs the lock. Returns a new reference, or NULL. A token may omit the ID of the issuer's only key. */
+static EVP_PKEY *find_key(const struct oidc_keys *keys, const char *id)
+{
+	for (size_t i = 0; i < keys->set.n; i++)
+		if (strcmp(keys->set.items[i].kid, id) == 0 || (id[0] == '\0' && keys->set.n == 1))
+			return clock_boot_ms() < keys->expires_ms && EVP_PKEY_up_ref(keys->set.items[i].key)
+				       ? keys->set.items[i].key
+				       : NULL;
+	return NULL;
+}
+
+/* Needs the lock. After a failure, a retry is already scheduled. */
+static void request_refresh(struct oidc_keys *keys)
+{
+	int64_t now_ms = clock_mono_ms();
+
+	if (keys->loop == NULL || keys->is_requested || keys->failure.code != CODE_OK || keys->due_ms <= now_ms)
+		return;
+	keys->is_requested = true;
+	keys->due_ms = MIN(keys->due_ms, MAX(now_ms, keys->allowed_ms));
+	if (!keys->is_waking)
+		loop_post(keys->loop, &keys->wake);
+	keys->is_waking = true;
+}
+
+static enum code await_key(struct oidc_keys *keys, const char *id, EVP_PKEY **out, struct err *err)
+{
+	for (bool is_first = true;; is_first = false) {
+		int64_t running_ms;
+		bool is_failing;
+
+		pthread_mutex_lock(&keys->lock);
+		*out = find_key(keys, id);
+		if (*out == NULL && is_first)
+			request_refresh(keys);
+		running_ms = clock_mono_ms() - keys->due_ms;
+		is_failing = keys->failure.code != CODE_OK;
+		pthread_mutex_unlock(&keys->lock);
+		if (*out != NULL)
+			return CODE_OK;
+		if (is_failing || running_ms > WAIT_MS)
+			return err_set(err, CODE_UNAVAILABLE, "this node cannot get the current keys of issuer \"%s\"",
+				       keys->issuer->name);
+		if (running_ms < 0)
+			return err_set(err, CODE_UNAUTHENTICATED, "the issuer has no key with the token's key ID");
+		if (task_sleep(POLL_MS) != CODE_OK)
+			return err_set(err, CODE_CANCELLED, "context canceled");
+	}
+}
+
+enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct err *err)
+{
+	bool is_signed;
+	EVP_PKEY *key;
+
+	TRY(await_key(keys, jws->kid, &key, err));
+	is_signed = jws_is_signed_by(jws, key);
+	EVP_PKEY_free(key);
+	if (is_signed)
+		return CODE_OK;
+	pthread_mutex_lock(&keys->lock);
+	request_refresh(keys); /* some issuers replace a key without changing its ID */
+	pthread_mutex_unlock(&keys->lock);
+	return err_set(err, CODE_UNAUTHENTICATED, "the token's signature is invalid");
+}
+
+const char *oidc_keys_problem(struct oidc_keys *keys, struct arena *arena)
+{
+	const char *text = NULL;
+
+	pthread_mutex_lock(&keys->lock);
+	if (keys->failure.code != CODE_OK)
+		text = arena_printf(arena, "cannot refresh the keys of issuer \"%s\": %s", keys->issuer->name,
+				    keys->failure.text);
+	pthread_mutex_unlock(&keys->lock);
+	return text;
+}

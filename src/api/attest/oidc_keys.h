@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_ATTEST_OIDC_KEYS_H
+#define API_ATTEST_OIDC_KEYS_H
+
+#include "base/loop.h"
+#include "bundle/jws.h"
+#include "config/oidc.h"
+
+/* The cached signing keys of one issuer. One task refreshes them, and the tasks of all loops use them. */
+struct oidc_keys;
+
+/* Checks the issuer's files, and calls nobody. `use` is a label for the log and the metric. */
+enum code oidc_keys_open(const struct config_issuer *issuer, const char *use, struct oidc_keys **out, struct err *err);
+void oidc_keys_run(struct oidc_keys *keys, struct loop *loop); /* which must outlive all callers */
+void oidc_keys_close(struct oidc_keys *keys);                  /* after that loop is freed */
+
+/* Waits a moment if a refresh may bring the key. UNAUTHENTICATED, UNAVAILABLE or CANCELLED. */
+enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct err *err);
+/* Why the last refresh failed, or NULL. */
+const char *oidc_keys_problem(struct oidc_keys *keys, struct arena *arena);
+
+#endif

@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/id.h"
+#include "base/url.h"
+#include "config/config_raw.h"
+#include "config/oidc.h"
+
+#include <string.h>
+
+#define INVALID(err, ...) err_set((err), CODE_INVALID_ARGUMENT, __VA_ARGS__)
+
+static const struct option issuer_options[] = {
+	OPT(STRING, config_issuer, url, "url", NULL, "The issuer's HTTPS URL, exactly as in the claim `iss`. Required"),
+	OPT(STRING, config_issuer, audience, "audience", NULL,
+	    "A value that the claim `aud` must have. Use it for no other service. Required"),
+	OPT(NODE, config_issuer, raw_require, "require", NULL,
+	    "Claims that every token must have, each with its allowed values, such as "
+	    "`{ repository_owner_id = [\"4711\"] }`. Required, unless `single_tenant` is set"),
+	OPT(BOOL, config_issuer, single_tenant, "single_tenant", NULL,
+	    "Only your own organization can get tokens from this issuer"),
+	OPT(STRING, config_issuer, path, "path", NULL,
+	    "Template for the path of the SPIFFE ID, such as `/github/{repository_id}`. The exchange uses it only if "
+	    "no entry matches"),
+	OPT(NODE, config_issuer, raw_claims, "claims", NULL,
+	    "Names for nested claims, each with its list of keys, such as "
+	    "`{ namespace = [\"kubernetes.io\", \"namespace\"] }`"),
+	OPT(STRING, config_issuer, max_token_age, "max_token_age", "1h",
+	    "Refuse a token that was issued longer ago, even if it has not expired"),
+	OPT(STRING, config_issuer, ca_file, "ca_file", NULL,
+	    "PEM file with the CAs that verify the issuer's web server. Default: the system's CAs"),
+	OPT(STRING, config_issuer, jwks_file, "jwks_file", NULL,
+	    "JWKS file with the issuer's keys. The server reads it every minute, and does not call the issuer"),
+	END,
+};
+const struct section section_issuer = { "issuer", 0, sizeof(struct config_issuer), issuer_options };
+
+static const struct option exchange_options[] = {
+	BLOCK(LABELLED, config_exchange, issuers, "issuer", &section_issuer,
+	      "An issuer of tokens. Its entries have the parent ID `/spire/exchange/LABEL`. Required"),
+	END,
+};
+const struct section section_exchange = { "exchange", 0, sizeof(struct config_exchange), exchange_options };
+
+static enum code read_list(struct check *c, const struct hcl_item *item, struct claim_list *out, struct err *err)
+{
+	struct strings *values = &out->values;
+
+	if (out->claim[0] == '\0' || strchr(out->claim, ':') != NULL)
+		return INVALID(err, "a name must not be empty or contain a colon; give the claim a name in `claims`");
+	for (const struct claim_list *other = out->next; other != NULL; other = other->next)
+		if (strcmp(other->claim, out->claim) == 0)
+			return INVALID(err, "the claim occurs twice; use one list");
+	if (item->n_keys > 1 || item->value->kind != HCL_LIST || item->value->first == NULL)
+		return INVALID(err, "expected a list with at least one value, such as [\"a\"]");
+	for (const struct hcl_value *at = item->value->first; at != NULL; at = at->next) {
+		if (at->kind >= HCL_LIST || at->text[0] == '\0')
+			return INVALID(err, "each value must be a string that is not empty");
+		values->items = arena_grow(c->arena, values->items, values->n, sizeof *values->items);
+		values->items[values->n++] = at->text;
+	}
+	return CODE_OK;
+}
+
+static enum code read_map(struct check *c, const char *key, const struct raw_node *raw, const struct claim_list **out,
+			  struct err *err)
+{
+	*out = NULL;
+	if (raw->literal != NULL)
+		return INVALID(err, "%s: expected { CLAIM = [...] }, got %s", key, hcl_kind_name(raw->literal->kind));
+	for (const struct hcl_item *item = raw->items; item != NULL; item = item->next) {
+		struct claim_list list = { item->keys[0].text, .next = *out };
+
+		if (read_list(c, item, &list, err) != CODE_OK)
+			return err_wrap(err, err->code, "%s: %s", key, go_quoted(c->arena, list.claim));
+		*out = arena_memdup(c->arena, &list, sizeof list);
+	}
+	return CODE_OK;
+}
+
+/* A claim fills a whole segment. With "{a}-{b}", two different tokens could get the same ID. */
+static enum code read_template(struct check *c, struct config_issuer *issuer, struct err *err)
+{
+	char *rest = arena_strdup(c->arena, issuer->path + 1);
+	struct strings *out = &issuer->segments;
+
+	*out = (struct strings){ arena_alloc(c->arena, strlen(issuer->path) * sizeof *out->items) };
+	while (rest != NULL) {
+		char *segment = strsep(&rest, "/");
+		size_t len = strlen(segment);
+		bool is_claim =
+			len > 2 && segment[0] == '{' && strcmp(segment + 1 + strcspn(segment + 1, "{}:"), "}") == 0;
+
+		if (issuer->path[0] != '/' || (!is_claim && (len == 0 || id_check_segment(segment, err) != CODE_OK)))
+			return INVALID(err,
+				       "path: expected segments that are each a fixed name or one claim, as in "
+				       "\"/github/{repository_id}\"; got %s",
+				       go_quoted(c->arena, issuer->path));
+		segment[len - is_claim] = '\0';
+		out->items[out->n++] = segment;
+	}
+	return CODE_OK;
+}
+
+/* Whoever requests a token chooses its audience, and all tokens have the same issuer. */
+static bool limits_tenants(const struct claim_list *require)
+{
+	while (require != NULL && (strcmp(require->claim, "aud") == 0 || strcmp(require->claim, "iss") == 0))
+		require = require->next;
+	return require != NULL;
+}
+
+static enum code check_issuer(struct check *c, struct config_issuer *issuer, struct err *err)
+{
+	apply_initial(&section_issuer, issuer);
+	if (issuer->name[0] == '\0' || id_check_segment(issuer->name, err) != CODE_OK)
+		return INVALID(err, "use only letters, digits, dots, dashes and underscores in the name");
+	if (issuer->url == NULL || strncmp(issuer->url, "https://", strlen("https://")) != 0 ||
+	    !url_is_endpoint(issuer->url))
+		return INVALID(err, "url must be an https:// URL without a query, exactly as in the claim iss");
+	if (issuer->audience == NULL)
+		return INVALID(err, "audience is required; choose a value that no other service accepts");
+	TRY(read_map(c, "require", &issuer->raw_require, &issuer->require, err));
+	TRY(read_map(c, "claims", &issuer->raw_claims, &issuer->claims, err));
+	if (!limits_tenants(issuer->require) && issuer->single_tenant != TRI_TRUE)
+		return INVALID(err, "require must name a claim that only your organization's tokens have, such as "
+				    "{ repository_owner_id = [\"4711\"] }, because other customers of the issuer can "
+				    "request your audience. If the issuer is your own, set single_tenant = true");
+	TRY(read_seconds("invalid max_token_age", issuer->max_token_age, &issuer->max_age_s, err));
+	if (issuer->max_age_s == 0)
+		return INVALID(err, "max_token_age must be at least 1s");
+	return issuer->path != NULL ? read_template(c, issuer, err) : CODE_OK;
+}
+
+enum code check_issuers(struct check *c, struct blocks *issuers, struct err *err)
+{
+	struct config_issuer *all = issuers->items;
+
+	if (issuers->n == 0)
+		return INVALID(err, "issuer \"NAME\" { ... } is required");
+	for (size_t i = 0; i < issuers->n; i++) {
+		if (check_issuer(c, &all[i], err) != CODE_OK)
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "issuer %s", go_quoted(c->arena, all[i].name));
+		for (size_t k = 0; k < i; k++)
+			if (strcmp(all[k].name, all[i].name) == 0 ||
+			    (strcmp(all[k].url, all[i].url) == 0 && strcmp(all[k].audience, all[i].audience) == 0))
+				return INVALID(err,
+					       "issuer \"%s\": an earlier block has the same name, or the same "
+					       "url and audience; merge the two",
+					       all[i].name);
+	}
+	return CODE_OK;
+}
+
+static bool may_give_same_path(const struct strings *a, const struct strings *b)
+{
+	for (size_t i = 0; i < a->n && a->n == b->n; i++)
+		if (a->items[i][0] != '{' && b->items[i][0] != '{' && strcmp(a->items[i], b->items[i]) != 0)
+			return false;
+	return a->n == b->n;
+}
+
+static enum code check_templates(const struct blocks *issuers, struct err *err)
+{
+	const struct config_issuer *all = issuers->items;
+
+	for (size_t i = 0; i < issuers->n; i++) {
+		if (all[i].path == NULL)
+			continue;
+		if (all[i].path[1] == '{' || id_path_is_reserved(all[i].path))
+			return INVALID(err, "issuer \"%s\": path must begin with a fixed segment other than /spire",
+				       all[i].name);
+		for (size_t k = 0; k < i; k++)
+			if (may_give_same_path(&all[k].segments, &all[i].segments))
+				return INVALID(err,
+					       "the issuers \"%s\" and \"%s\" can produce the same path; give "
+					       "each its own prefix",
+					       all[k].name, all[i].name);
+	}
+	return CODE_OK;
+}
+
+enum code check_exchange(struct check *c, struct err *err)
+{
+	const struct raw_node *node = &c->raw->exchange;
+	struct config_exchange block = { 0 };
+
+	if (!node->there)
+		return CODE_OK;
+	TRY(decode_items(&c->decoder, &section_exchange, "exchange", node->items, &block, err));
+	TRY(check_unknown(c, err));
+	if (check_issuers(c, &block.issuers, err) != CODE_OK || check_templates(&block.issuers, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "exchange");
+	if (!c->out->bundle_endpoint.enabled || c->out->bundle_endpoint.profile != ENDPOINT_HTTPS_WEB)
+		return INVALID(err, "exchange needs server.federation.bundle_endpoint with the profile https_web");
+	c->out->exchange = arena_memdup(c->arena, &block, sizeof block);
+	return CODE_OK;
+}

@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CONFIG_OIDC_H
+#define CONFIG_OIDC_H
+
+#include "config/plugin.h"
+
+/* The issuers of OIDC tokens that the token exchange or the NodeAttestor `oidc` trusts. */
+
+/* The parent of the entries that are rules of the exchange. The name of an issuer follows. */
+#define EXCHANGE_PARENT "/spire/exchange/"
+#define OIDC_SELECTOR "oidc"
+
+/* A map from the names of claims to lists. */
+struct claim_list {
+	const char *claim;
+	struct strings values;
+	const struct claim_list *next;
+};
+
+struct config_issuer {
+	bool there;
+	const char *name, *url, *audience;
+	const char *path, *ca_file, *jwks_file; /* may be NULL */
+	const char *max_token_age;
+	enum tri single_tenant;
+	struct raw_node raw_require, raw_claims;
+
+	/* Derived values. */
+	const struct claim_list *require, *claims;
+	struct strings segments; /* of `path`; one that begins with '{' has the name of a claim after it */
+	int64_t max_age_s;
+};
+
+struct config_exchange {
+	bool there;
+	struct blocks issuers; /* struct config_issuer */
+};
+
+extern const struct section section_issuer, section_exchange; /* the first is for an OPTION_LABELLED */
+
+/* Validates the blocks, and sets their derived values. An error begins with "issuer". */
+enum code check_issuers(struct check *c, struct blocks *issuers, struct err *err);
+enum code check_exchange(struct check *c, struct err *err);
+
+#endif
