@@ -144,9 +144,9 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	TRY(check_credentials(cli, &plan, err));
 	plan.n_problems = authorities_member_problems(cli, &plan.problems);
 	TRY(rotation_agents_fetch(cli, all->now, NULL, &plan.agents, err));
-	if (plan.kinds[true] && !o->emergency)
-		TRY(rotation_longest_jwt_ttl(cli, &policy.jwt_ttl_s, err));
 	rotation_policy_update(&policy, all, cli->arena);
+	if ((plan.kinds[true] || policy.exchange_ttl_s != 0) && !o->emergency)
+		TRY(rotation_longest_ttls(cli, &policy.jwt_ttl_s, &policy.exchange_ttl_s, err));
 	if (o->dry_run && cli_json(cli))
 		rotation_print_plan_json(&plan, cli->arena);
 	else

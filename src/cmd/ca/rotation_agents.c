@@ -4,6 +4,7 @@
 #include "cli/listing.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
+#include "config/oidc.h"
 
 #include "agent.pb-c.h"
 #include "entry.pb-c.h"
@@ -72,19 +73,24 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
 	return CODE_OK;
 }
 
-enum code rotation_longest_jwt_ttl(struct cli *cli, int64_t *out_s, struct err *err)
+enum code rotation_longest_ttls(struct cli *cli, int64_t *jwt_s, int64_t *exchange_s, struct err *err)
 {
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
-	Pb__ListEntriesResponse *all;
-	int64_t longest_s = 0;
+	Pb__ListEntriesResponse *page;
+	struct list_reader list = { cli, RPC(ListEntries, &request, &page) };
 
 	mask.jwt_svid_ttl = true;
+	mask.parent_id = mask.x509_svid_ttl = *exchange_s != 0;
 	request.output_mask = &mask;
-	TRY(listing_read(cli, RPC(ListEntries, &request, &all), err));
-	for (size_t i = 0; i < all->n_entries; i++)
-		if (all->entries[i]->jwt_svid_ttl > longest_s)
-			longest_s = all->entries[i]->jwt_svid_ttl;
-	*out_s = longest_s;
-	return CODE_OK;
+	while (listing_next(&list, err)) {
+		const Pb__Entry *entry = page->entries[list.index];
+
+		if (entry->jwt_svid_ttl > *jwt_s)
+			*jwt_s = entry->jwt_svid_ttl;
+		if (entry->x509_svid_ttl > *exchange_s && entry->parent_id != NULL &&
+		    strncmp(entry->parent_id->path, EXCHANGE_PARENT, strlen(EXCHANGE_PARENT)) == 0)
+			*exchange_s = entry->x509_svid_ttl;
+	}
+	return listing_end(&list);
 }

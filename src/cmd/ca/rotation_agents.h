@@ -29,7 +29,8 @@ bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s);
 enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rotation_agents *earlier,
 				struct rotation_agents *out, struct err *err);
 
-/* The longest jwt_svid_ttl of any entry; 0: no entry sets one. */
-enum code rotation_longest_jwt_ttl(struct cli *cli, int64_t *out_s, struct err *err);
+/* Raises *jwt_s to the longest JWT TTL of any entry, and *exchange_s, unless it is 0, to the longest X.509 TTL of an
+ * entry for the token exchange. */
+enum code rotation_longest_ttls(struct cli *cli, int64_t *jwt_s, int64_t *exchange_s, struct err *err);
 
 #endif

@@ -44,6 +44,7 @@ void rotation_policy_update(struct rotation_policy *policy, const Pb__Authoritie
 		policy->spread_s = MAX(policy->spread_s, node->bundle_delay_s);
 		policy->istio_ttl_s = MAX(policy->istio_ttl_s, node->istio_ttl_s);
 		policy->pod_renewal_s = MAX(policy->pod_renewal_s, node->pod_renewal_s);
+		policy->exchange_ttl_s = MAX(policy->exchange_ttl_s, node->exchange_ttl_s);
 		policy->jwt_ttl_s = MAX(policy->jwt_ttl_s, node->default_jwt_ttl_s);
 		for (size_t k = 0; k < node->n_bundle_readers && readers->n < NAMES_MAX; k++)
 			if (readers->text == NULL || strstr(readers->text, node->bundle_readers[k]) == NULL)
@@ -64,16 +65,20 @@ struct rotation_timer rotation_bundle_timer(const struct rotation_policy *policy
 
 struct rotation_timer rotation_certificate_timer(const struct rotation_policy *policy)
 {
+	int64_t others_s = policy->has_downstream ? policy->spread_s : policy->istio_ttl_s;
+
 	if (policy->emergency)
 		return (struct rotation_timer){ 0 };
-	if (policy->pod_renewal_s > (policy->has_downstream ? policy->spread_s : policy->istio_ttl_s))
+	if (policy->exchange_ttl_s > MAX(policy->pod_renewal_s, others_s))
+		return (struct rotation_timer){ policy->exchange_ttl_s, "clients of the token exchange" };
+	if (policy->pod_renewal_s > others_s)
 		return (struct rotation_timer){ policy->pod_renewal_s, "pods with Pod Certificates" };
 	if (policy->has_downstream) /* the spread is at least Istio's TTL */
 		return (struct rotation_timer){ policy->spread_s, "nested servers and their agents" };
 	return (struct rotation_timer){ policy->istio_ttl_s, "Istio proxies" };
 }
 
-/* Istio proxies and kubelets ignore taints, so their timer runs from the last activation, across interruptions. */
+/* Clients without an agent ignore taints, so their timer runs from the last activation, across interruptions. */
 static int64_t certificates_replaced_at(const struct rotation_policy *policy, const struct rotation_progress *progress,
 					const Pb__Authorities *all)
 {

@@ -27,6 +27,7 @@ struct rotation_policy {
 	int64_t spread_s;                /* how long such clients need to receive a change */
 	int64_t istio_ttl_s;             /* 0: Istio is not served */
 	int64_t pod_renewal_s;           /* 0: no Pod Certificates are issued */
+	int64_t exchange_ttl_s;          /* the longest of an X509-SVID for a token; 0: there is no exchange */
 	int64_t jwt_ttl_s;               /* the longest of any entry or member */
 };
 
