@@ -6,6 +6,7 @@
 #include "access.pb-c.h"
 #include "agent.pb-c.h"
 #include "api/cluster/svc_caller.h"
+#include "api/exchange/exchange.h"
 #include "api/handlers/svc.h"
 #include "api/svc_sync.h"
 #include "authorities.pb-c.h"
@@ -17,6 +18,7 @@
 #include "debug.pb-c.h"
 #include "diagnostics.pb-c.h"
 #include "entry.pb-c.h"
+#include "exchange.pb-c.h"
 #include "health.pb-c.h"
 #include "history.pb-c.h"
 #include "istio.pb-c.h"
@@ -195,6 +197,8 @@ const struct route routes[] = {
 	      diagnostics),
 	UNARY(CLUSTER, "ChangeCounts", ONLOOKERS | ROLE(ANY_ROLE), TCP, AUDIT_NOT, cluster_change_counts,
 	      change_counts_request, change_counts),
+	UNARY(CLUSTER, "ExplainToken", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, exchange_explain,
+	      explain_token_request, token_explanation),
 	UNARY(CLUSTER, "CallerRoles", ONLOOKERS | ROLE(ANY_ROLE), TCP, AUDIT_NOT, cluster_caller_roles,
 	      caller_roles_request, caller_roles),
 	UNARY(CLUSTER, "ListAuthorities", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_list_authorities,

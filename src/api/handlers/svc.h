@@ -93,4 +93,9 @@ unary_handler cluster_snapshot_backup;
 /* svc_snapshot.c, svc_restore.c */
 stream_handler cluster_snapshot_save, cluster_snapshot_restore;
 
+/* Signs for an authorized caller. A TTL of 0 is the default. */
+struct spiffe_id;
+enum code svid_sign_jwt(struct call *call, const struct spiffe_id *id, const char *const *audience, size_t n_audience,
+			int64_t ttl_s, bool jti, Pb__JWTSVID **out);
+
 #endif

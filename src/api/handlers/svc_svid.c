@@ -219,8 +219,8 @@ enum code svid_new_x509_for_keys(struct call *call, const void *request, void *r
 
 /* --- JWT --- */
 
-static enum code sign_token(struct call *call, const struct spiffe_id *id, const char *const *audience, size_t n_audience,
-			  int64_t ttl_s, bool jti, Pb__JWTSVID **out)
+enum code svid_sign_jwt(struct call *call, const struct spiffe_id *id, const char *const *audience, size_t n_audience,
+			int64_t ttl_s, bool jti, Pb__JWTSVID **out)
 {
 	OWN_STRUCT(keyring) keyring = NULL;
 	const struct jwt_request request = {
@@ -285,7 +285,7 @@ enum code svid_mint_jwt(struct call *call, const void *request, void *reply)
 	if (req->n_audience == 0)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "at least one audience is required");
 	TRY(may_mint(call, &id, NULL, 0));
-	return sign_token(call, &id, req->audience, req->n_audience, req->ttl, false, &out->svid);
+	return svid_sign_jwt(call, &id, req->audience, req->n_audience, req->ttl, false, &out->svid);
 }
 
 enum code svid_new_jwt(struct call *call, const void *request, void *reply)
@@ -305,9 +305,9 @@ enum code svid_new_jwt(struct call *call, const void *request, void *reply)
 	TRY(workload_id(call, entry->spiffe_id, &id));
 	if (req->n_audience == 0)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "at least one audience is required");
-	TRY(sign_token(call, &id, req->audience, req->n_audience, entry->jwt_svid_ttl,
-		     entry->additional_attributes != NULL && entry->additional_attributes->jwt_svid_include_jti,
-		     &out->svid));
+	TRY(svid_sign_jwt(call, &id, req->audience, req->n_audience, entry->jwt_svid_ttl,
+			  entry->additional_attributes != NULL && entry->additional_attributes->jwt_svid_include_jti,
+			  &out->svid));
 	CALL_AUDIT_ADD(call, KV("spiffe_id", id.text), KV_NUM("ttl", entry->jwt_svid_ttl));
 	return CODE_OK;
 }

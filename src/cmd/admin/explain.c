@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `explain`: prints the chains of explain_chain.h. */
 #include "base/gotime.h"
+#include "base/text_file.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/commands.h"
@@ -12,6 +13,7 @@
 struct explain_options {
 	struct cli_flags cli;
 	struct explain_question question;
+	const char *token_file;
 };
 
 /* --- chains --- */
@@ -154,10 +156,12 @@ static void print_json(struct cli *cli, const struct explanation *result)
 		     J_FROM(&more));
 }
 
-/* Other chains go from the entry to an agent first. */
-static bool is_for_certificates(const struct explain_chain *chain)
+static bool leads_to_agent(const struct explain_chain *chain)
 {
-	return chain->n_steps > 1 && chain->steps[1].part == EXPLAIN_WORKLOAD;
+	for (size_t i = 0; i < chain->n_steps; i++)
+		if (chain->steps[i].part == EXPLAIN_AGENT)
+			return true;
+	return false;
 }
 
 /* The label of a doubt, if every chain that may work has one. */
@@ -192,7 +196,7 @@ static void print_pretty(struct cli *cli, const struct explain_question *questio
 	if (doubt_of(result) != NULL)
 		terminal_say("Warning: this result is uncertain (%s); see the note above", doubt_of(result));
 	if (result->issued && has_entries(result) && question->selectors.n == 0 && result->chains[0].pod == NULL &&
-	    !is_for_certificates(&result->chains[0]))
+	    leads_to_agent(&result->chains[0]))
 		terminal_say("Only workloads with all of the entry's selectors get this SPIFFE ID. To check a "
 			     "workload, pass each of its\nselectors with -selector. `" NAME
 			     " agent refusals` shows those of refused workloads.");
@@ -212,11 +216,17 @@ static const struct explain_step *first_unknown(const struct explanation *result
 
 static enum code run_explain(struct cli *cli, const void *options, struct err *err)
 {
-	const struct explain_question *question = &((const struct explain_options *)options)->question;
+	struct explain_options o = *(const struct explain_options *)options;
+	struct explain_question *question = &o.question;
 	const struct explain_chain *last;
 	struct explanation result;
 
-	if (question->spiffe_id[0] == '\0')
+	if (o.token_file[0] != '\0' && (question->agent[0] != '\0' || question->selectors.n > 0))
+		return err_set(err, CODE_INVALID_ARGUMENT, "-tokenFile cannot be used with -agent or -selector");
+	if (o.token_file[0] != '\0')
+		TRY(text_file_read_token(strcmp(o.token_file, "-") == 0 ? "/dev/stdin" : o.token_file, cli->arena,
+					 &question->token, err));
+	else if (question->spiffe_id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "a SPIFFE ID is required: -spiffeID");
 	TRY(BUSY(CLI_WAITING, explain(cli, question, &result, err)));
 	if (cli_json(cli))
@@ -225,6 +235,9 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 		print_pretty(cli, question, &result);
 	if (result.issued)
 		return CODE_OK;
+	if (question->token != NULL)
+		return err_set(err, CODE_NOT_FOUND, "the token gets no SVID: %s",
+			       printable(result.chains->steps[result.chains->n_steps - 1].finding));
 	if (result.unknown)
 		return err_set(err, CODE_PERMISSION_DENIED, "cannot tell whether %s is issued: %s", result.spiffe_id,
 			       printable(first_unknown(&result)->finding));
@@ -244,6 +257,8 @@ static const struct flag explain_flags[] = {
 		"SPIFFE ID of the agent that should issue the identity; any agent if omitted"),
 	FLAG_STRINGS(struct explain_options, question.selectors, "selector",
 		     "Selector of the workload, as type:value (repeatable)"),
+	FLAG_STRING(struct explain_options, token_file, "tokenFile", "",
+		    "File with an OIDC token, or - for standard input; shows what the token exchange does with it"),
 	FLAG_END,
 };
 const struct cli_command cmd_explain = { { "explain", explain_flags, "[SPIFFE_ID]" },

@@ -45,6 +45,8 @@ static Pb__Entry *entry_message(const struct row *row, struct arena *arena)
 	entry->parent_id = id_message(row_text(row, ENTRY_PARENT_ID), arena);
 	entry->selectors = selector_messages(row, arena, &entry->n_selectors);
 	entry->expires_at = row->expires_at;
+	entry->admin = row->admin;
+	entry->downstream = row->downstream;
 	entry->store_svid = row->store_svid;
 	return entry;
 }

@@ -320,6 +320,8 @@ enum code chain_climb_from(struct chain *chain, const Pb__Entry *entry, struct e
 	chain->alias = entry_is_token_alias(entry) ? entry->spiffe_id->path : NULL;
 	if (entry_is_for_nodes(entry))
 		return climb_to_nodes(chain, entry, err);
+	if (chain_issuer_of(entry) != NULL)
+		return chain_check_issuer(chain, entry, err);
 	buf_printf(&key, "steps %s %s %d", parent->path, parent->trust_domain, chain->is_brief);
 	for (size_t i = 0; i < chain->n_needs; i++)
 		buf_printf(&key, " %s:%.*s", chain->needs[i]->type, (int)selector_kind_len(chain->needs[i]),

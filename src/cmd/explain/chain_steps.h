@@ -5,7 +5,7 @@
 #include "cmd/explain/explain_chain.h"
 #include "store/codec.h"
 
-/* A chain under construction, for explain_chain.c and chain_parents.c. */
+/* A chain under construction, for explain_chain.c and chain_*.c. */
 
 enum { STEPS_MAX = 64, PARENTS_MAX = 16, SELECTORS_CHECKED = 64 };
 
@@ -151,5 +151,10 @@ static inline enum code find_agent(const struct chain *chain, const Pb__SPIFFEID
 enum code chain_climb_from(struct chain *chain, const Pb__Entry *entry, struct err *err);
 enum code chain_climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth, struct err *err);
 struct explain_chain *chain_copy_steps(const struct chain *chain, size_t from);
+
+const char *chain_issuer_of(const Pb__Entry *entry); /* NULL unless the entry is for the token exchange */
+enum code chain_check_issuer(struct chain *chain, const Pb__Entry *entry, struct err *err);
+enum code chain_follow_token(struct chain *chain, const struct explain_question *question, struct explanation *out,
+			     struct err *err);
 
 #endif

@@ -213,7 +213,7 @@ static enum code check_entry(struct chain *chain, const Pb__Entry *entry, struct
 
 	chain->needs = entry->selectors;
 	chain->n_needs = entry->n_selectors < SELECTORS_CHECKED ? entry->n_selectors : SELECTORS_CHECKED;
-	if (entry->store_svid || entry_is_for_nodes(entry) ||
+	if (entry->store_svid || entry_is_for_nodes(entry) || chain_issuer_of(entry) != NULL ||
 	    (entry->n_selectors == 1 && strcmp(entry->selectors[0]->type, "spiffe_id") == 0))
 		chain->n_needs = 0;
 	look_at_selectors(chain, entry);
@@ -400,10 +400,12 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 	struct explanation result = { 0 };
 	Pb__SPIFFEID *id;
 
-	TRY(read_question(&chain, question, &id, err));
 	TRY(lookups_open(&lookups, err));
 	chain.td = lookups.td;
 	chain.roles = lookups.roles;
+	if (question->token != NULL)
+		return chain_follow_token(&chain, question, out, err);
+	TRY(read_question(&chain, question, &id, err));
 	TRY(resolve_agent(&chain, err));
 	TRY(find_entries(&chain, id, &found, err));
 	result.spiffe_id = id_text(&chain, id);

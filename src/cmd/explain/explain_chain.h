@@ -58,6 +58,7 @@ struct explain_question {
 	const char *spiffe_id;
 	const char *agent;        /* "": any agent */
 	struct strings selectors; /* of the workload; none: they are not checked */
+	const char *token;        /* for the token exchange, and then spiffe_id may be empty; NULL: none */
 };
 
 struct explanation {

@@ -10,7 +10,7 @@
 
 #define AGENT NAME "-agent"
 #define NO_SIGSTORE AGENT " cannot produce it, because it does not verify image signatures"
-#define NODE_ATTESTORS "k8s_psat x509pop aws_iid gcp_iit azure_msi tpm_devid http_challenge"
+#define NODE_ATTESTORS "oidc k8s_psat x509pop aws_iid gcp_iit azure_msi tpm_devid http_challenge"
 
 /* The first row that matches applies. */
 static const struct row {
@@ -93,7 +93,7 @@ static struct selector_verdict check_unknown(const Pb__Selector *selector, struc
 					"check the spelling" };
 
 	if (has_word(NODE_ATTESTORS, selector->type, strlen(selector->type)))
-		return (struct selector_verdict){ SELECTOR_DOUBTFUL, "only agents have such selectors",
+		return (struct selector_verdict){ SELECTOR_DOUBTFUL, "no workload has such a selector",
 						  "An entry that matches agents needs -node instead of -parentID" };
 	if (type.best[0] == '\0') /* it may be an external plugin's */
 		return (struct selector_verdict){ SELECTOR_FINE };

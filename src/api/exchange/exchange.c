@@ -1,0 +1,258 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A token is a bearer credential that third parties issue, so it never yields an administrator or a downstream CA. An
+ * issuer's `path` yields only IDs to which nothing else gives a meaning. */
+#include "api/exchange/exchange.h"
+
+#include "api/auth/auth.h"
+#include "api/auth/may_sign.h"
+#include "api/handlers/convert.h"
+#include "api/handlers/svc.h"
+#include "authority/sign.h"
+#include "availability/availability.h"
+#include "base/clock.h"
+#include "base/log_queue.h"
+#include "base/pem_text.h"
+#include "base/string_list.h"
+#include "base/utf8.h"
+#include "ca/csr.h"
+#include "server/admin_ids.h"
+#include "store/role.h"
+
+#include <string.h>
+
+#define DENY(call, ...) err_set((call)->err, CODE_PERMISSION_DENIED, __VA_ARGS__)
+
+enum { LISTED_MAX = 8 };
+
+/* --- the decision --- */
+
+struct matches {
+	struct call *call;
+	const char *wanted;
+	bool any;         /* even if it is not the wanted one */
+	Pb__Entry *first; /* the oldest */
+	const char *ids[LISTED_MAX];
+	size_t n_ids;
+};
+
+static enum code add_match(const struct entry_row *row, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct matches *m = ctx;
+	Pb__Entry *entry;
+
+	TRY(pb_parse(&pb__entry__descriptor, row->blob, arena, (void **)&entry, err));
+	if (entry->expires_at != 0 && entry->expires_at <= call_now_s(m->call))
+		return CODE_OK;
+	m->any = true;
+	if ((m->wanted != NULL && strcmp(m->wanted, row->spiffe_id) != 0) || m->n_ids == LISTED_MAX ||
+	    strings_have(&(struct strings){ m->ids, m->n_ids }, row->spiffe_id))
+		return CODE_OK;
+	m->ids[m->n_ids++] = arena_strdup(m->call->arena, row->spiffe_id);
+	return m->n_ids > 1 ? CODE_OK
+			    : pb_parse(&pb__entry__descriptor, row->blob, m->call->arena, (void **)&m->first, err);
+}
+
+static enum code use_template(struct call *call, struct view *view, const struct oidc_token *token,
+			      struct exchange_grant *out)
+{
+	const char *path, *agents = call->server->config->attesting_path;
+	uint64_t n_entries;
+	bool has_role;
+
+	if (token->issuer->path == NULL)
+		return DENY(call, "no entry matches the token's claims");
+	TRY(oidc_path(token, call->arena, &path, call->err));
+	TRY(id_from_parts(call->server->td, path, call->arena, &out->id, call->err));
+	TRY(view_is_role_member(view, out->id.text, &has_role, call->err));
+	TRY(view_entry_count(view, &(struct entry_filter){ .spiffe_id = out->id.text }, &n_entries, call->err));
+	if (has_role || n_entries > 0 || (agents != NULL && strncmp(path, agents, strlen(agents)) == 0))
+		return DENY(call, "%s has entries or rights, so only a matching entry can give it to a token",
+			    out->id.text);
+	out->entry = pb_new(&pb__entry__descriptor, call->arena);
+	return CODE_OK;
+}
+
+static enum code decide(struct call *call, struct view *view, const struct oidc_token *token, const char *wanted,
+			struct exchange_grant *out)
+{
+	Pb__SelectorMatch claims = PB__SELECTOR_MATCH__INIT;
+	struct entry_filter filter = { .selectors = &claims };
+	struct matches m = { call, wanted };
+	bool admin, downstream;
+
+	*out = (struct exchange_grant){ 0 };
+	claims.match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET;
+	claims.selectors = token->selectors;
+	claims.n_selectors = token->n_selectors;
+	filter.parent_id =
+		arena_printf(call->arena, "spiffe://%s" EXCHANGE_PARENT "%s", call->server->td, token->issuer->name);
+	if (claims.n_selectors > 0) /* an empty filter would match all */
+		TRY(view_entries(view, &filter, 0, 0, add_match, &m, call->err));
+	if (m.n_ids > 1)
+		return err_set(call->err, CODE_FAILED_PRECONDITION,
+			       "the token matches several SPIFFE IDs; choose one with spiffe_id: %s",
+			       strings_join(call->arena, m.ids, m.n_ids, " "));
+	out->entry = m.first;
+	if (m.first != NULL)
+		TRY(id_parse(m.ids[0], call->arena, &out->id, call->err));
+	else if (!m.any)
+		TRY(use_template(call, view, token, out));
+	if (out->entry == NULL || (wanted != NULL && strcmp(wanted, out->id.text) != 0))
+		return DENY(call, "no entry with the requested SPIFFE ID matches the token's claims");
+	TRY(view_caller_rights(view, out->id.text, &admin, &downstream, call->err));
+	if (admin || downstream || admin_ids_have(call->server, out->id.text))
+		return DENY(call, "%s has admin or downstream rights, which no token can get; use a role instead",
+			    out->id.text);
+	return CODE_OK;
+}
+
+enum code exchange_decide(struct call *call, const struct oidc_token *token, const char *wanted_id,
+			  struct exchange_grant *out)
+{
+	OWN_STRUCT(view) view = NULL;
+	enum code rc;
+
+	if (availability_now(call->server->availability) == NODE_OUT)
+		return availability_refuse(call->server, call->err);
+	if (wanted_id != NULL && wanted_id[0] == '/')
+		wanted_id = id_join(call->server->td, wanted_id, call->arena);
+	TRY(call_may_sign(call));
+	TRY(call_view(call, &view));
+	do
+		rc = decide(call, view, token, wanted_id != NULL && wanted_id[0] != '\0' ? wanted_id : NULL, out);
+	while (rc == CODE_PERMISSION_DENIED && call_look_again(call, &view, &rc));
+	TRY(rc);
+	call->authorized_ms = clock_mono_ms();
+	return call_check_fail_closed(call, out->id.text, out->id.path, call->err);
+}
+
+/* --- one exchange --- */
+
+struct exchange {
+	struct call *call;
+	const char *method, *wanted_id;
+	struct oidc_token token;
+	struct exchange_grant grant;
+	const char *serial, *audience;
+	int64_t expires_s;
+};
+
+static enum code begin(struct exchange *x, const char *token)
+{
+	struct call *call = x->call;
+
+	TRY(oidc_verify(call->server->exchange, token, call_now_s(call), call->arena, &x->token, call->err));
+	return exchange_decide(call, &x->token, x->wanted_id, &x->grant);
+}
+
+/* Anyone can send other tokens than ours, so those get only a line in the log, which has a quota. */
+static enum code finish(struct exchange *x, enum code rc)
+{
+	struct call *call = x->call;
+	const struct log_pair *fields;
+
+	if (rc == CODE_OK && clock_mono_ms() - call->authorized_ms >= AUTH_AGAIN_MS) /* the entry may be gone */
+		rc = exchange_decide(call, &x->token, x->grant.id.text, &(struct exchange_grant){ 0 });
+	if (rc == CODE_OK && !call_audits(call))
+		return rc;
+	fields = CALL_PAIRS(call, KV("method", x->method), KV("issuer", x->token.issuer ? x->token.issuer->name : NULL),
+			    KV("subject", json_text_of(x->token.claims, "sub")),
+			    KV("jti", json_text_of(x->token.claims, "jti")),
+			    KV("entry_id", x->grant.entry != NULL ? x->grant.entry->id : NULL),
+			    KV("spiffe_id", x->grant.id.text), KV("serial_num", x->serial), KV("audience", x->audience),
+			    KV("expires_at", rc == CODE_OK ? audit_time(call->arena, x->expires_s) : NULL));
+	if (x->token.is_ours)
+		call_audit_item(call, rc, call->err->text, fields);
+	if (rc == CODE_OK) {
+		log_await_records(call->deadline_ms);
+		return rc;
+	}
+	call->fields = fields;
+	CALL_LOG(call, rc == CODE_CANCELLED ? LOG_DEBUG : LOG_WARN, "Token exchange failed",
+		 KV("error", call->err->text));
+	return rc == CODE_UNAUTHENTICATED ? err_set(call->err, rc, "invalid token") : rc;
+}
+
+/* Takes PEM or DER. */
+static enum code read_csr(struct call *call, struct span body, struct csr *out)
+{
+	struct pem_text pem = pem_text(body);
+	struct pem_block block;
+
+	if (body.len > 0 && pem_next(&pem, call->arena, &block))
+		body = block.der;
+	if (body.len == 0 || csr_parse(body.data, body.len, call->arena, out, call->err) != CODE_OK)
+		return err_set(call->err, CODE_INVALID_ARGUMENT,
+			       "the body must be a CSR in PEM format; with curl, pass --data-binary @FILE");
+	return csr_verify(out, call->err) == CODE_OK ? CODE_OK
+						     : err_wrap(call->err, CODE_INVALID_ARGUMENT, "invalid CSR");
+}
+
+static enum code issue_x509(struct exchange *x, const char *token, struct span body, struct buf *chain_pem)
+{
+	struct call *call = x->call;
+	const struct config *config = call->server->config;
+	struct x509_request request = { .unique_id = config->unique_id };
+	OWN_STRUCT(keyring) keyring = NULL;
+	struct signed_x509 chain;
+	struct csr csr;
+
+	TRY(begin(x, token));
+	TRY(read_csr(call, body, &csr));
+	TRY(call_keyring(call, &keyring));
+	request.spiffe_id = x->grant.id.text;
+	request.spki = csr.spki;
+	request.dns_names = x->grant.entry->dns_names;
+	request.n_dns_names = x->grant.entry->n_dns_names;
+	request.ttl_s =
+		x->grant.entry->x509_svid_ttl > 0 ? x->grant.entry->x509_svid_ttl : config->default_x509_svid_ttl_s;
+	request.now_s = call_now_s(call);
+	if (sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, &chain, call->err) !=
+	    CODE_OK)
+		return call_sign_failed(call, "failed to sign X509-SVID");
+	x->serial = chain.svid.serial;
+	x->expires_s = chain.svid.not_after_s;
+	pem_write(chain_pem, "CERTIFICATE", chain.svid.cert);
+	for (size_t i = 0; i < chain.n_above; i++)
+		pem_write(chain_pem, "CERTIFICATE", chain.above[i]);
+	return CODE_OK;
+}
+
+enum code exchange_x509(struct call *call, const char *token, const char *wanted_id, struct span csr,
+			struct buf *chain_pem)
+{
+	struct exchange x = { call, "ExchangeX509SVID", wanted_id };
+	enum code rc = finish(&x, issue_x509(&x, token, csr, chain_pem));
+
+	if (rc != CODE_OK)
+		chain_pem->len = 0;
+	return rc;
+}
+
+static enum code issue_jwt(struct exchange *x, const char *token, struct strings audiences, Pb__JWTSVID **out)
+{
+	struct call *call = x->call;
+	const char *all = strings_join(call->arena, audiences.items, audiences.n, ",");
+	const Pb__Entry *entry;
+
+	TRY(sign_check_jwt(call->server, call->err));
+	TRY(begin(x, token));
+	if (audiences.n == 0 || strings_have(&audiences, "") || !utf8_valid(all, strlen(all)))
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "audience is required, and must be UTF-8 text");
+	entry = x->grant.entry;
+	TRY(svid_sign_jwt(call, &x->grant.id, audiences.items, audiences.n, entry->jwt_svid_ttl,
+			  entry->additional_attributes != NULL && entry->additional_attributes->jwt_svid_include_jti,
+			  out));
+	x->audience = all;
+	x->expires_s = (*out)->expires_at;
+	return CODE_OK;
+}
+
+enum code exchange_jwt(struct call *call, const char *token, const char *wanted_id, struct strings audiences,
+		       Pb__JWTSVID **out)
+{
+	struct exchange x = { call, "ExchangeJWTSVID", wanted_id };
+
+	return finish(&x, issue_jwt(&x, token, audiences, out));
+}
