@@ -66,16 +66,6 @@ void api_conn_note_call(struct call *call, enum code rc)
 
 /* --- the caller --- */
 
-const char *api_conn_network(const struct ip_port *from, char name[IP_PORT_TEXT])
-{
-	struct ip_port net = *from;
-
-	if (!ip_port_is_ipv4(from))
-		memset(net.ip + 8, 0, 8);
-	ip_port_ip(&net, name);
-	return name;
-}
-
 /* Returns the process ID, or 0 if it is unknown. */
 static pid_t identify_local(struct caller *caller, int fd, bool needs_program)
 {
@@ -179,7 +169,7 @@ static struct api_conn *find_victim(struct api_loop *api, enum quota_kind kind, 
 static ptrdiff_t connections_from(const struct ip_port *from)
 {
 	char name[IP_PORT_TEXT];
-	struct account *account = quota_open(QUOTA_ANONYMOUS, api_conn_network(from, name));
+	struct account *account = quota_open(QUOTA_ANONYMOUS, ip_port_network(from, name));
 	ptrdiff_t n = account_used(account, RESOURCE_CONNECTIONS);
 
 	quota_close(account);
@@ -432,7 +422,7 @@ void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 		conn->shared.accepted_ms = clock_mono_ms();
 		ip_port_ip(from, conn->ip);
 		ip_port_text(from, conn->address);
-		enter_quota(conn, QUOTA_ANONYMOUS, api_conn_network(from, name));
+		enter_quota(conn, QUOTA_ANONYMOUS, ip_port_network(from, name));
 	} else {
 		pid_t pid = identify_local(&conn->shared.caller, socket->fd, api->server->config->audit_log_enabled);
 

@@ -20,9 +20,6 @@ struct api_socket {
 /* Serves an accepted socket, and takes ownership of its descriptor and its slot. */
 void api_conn_accept(struct api_loop *api, const struct api_socket *socket);
 
-/* The name of an anonymous caller: its IPv4 address, or its IPv6 /64 network. Returns `name`. Thread-safe. */
-const char *api_conn_network(const struct ip_port *from, char name[IP_PORT_TEXT]);
-
 /* The verify callback of `tls`. */
 enum code api_conn_verify_client(void *peer, X509 *leaf, STACK_OF(X509) * chain, struct err *err);
 

@@ -78,7 +78,7 @@ void handshake_queue_add(struct handshake_queue *queue, struct waiting_socket *w
 	struct handshake_source *source;
 	char name[IP_PORT_TEXT];
 
-	api_conn_network(&waiting->socket.from, name);
+	ip_port_network(&waiting->socket.from, name);
 	source = waiting->source = &queue->sources[sum_add(0, name, strlen(name)) % HANDSHAKE_SOURCES];
 	waiting->socket.is_first = source->n_waiting++ == 0 && source->crowded_until_ms < now_ms + CROWDED_MS;
 	waiting->came_ms = now_ms;

@@ -218,7 +218,7 @@ static bool keep_reserve(struct serving *serving, int64_t now)
 		waiting = handshake_queue_shed(&serving->queue, even_if_new, now);
 		if (waiting == NULL)
 			break;
-		quota_refused(QUOTA_ANONYMOUS, QUOTA_CONNECTIONS, api_conn_network(&waiting->socket.from, name));
+		quota_refused(QUOTA_ANONYMOUS, QUOTA_CONNECTIONS, ip_port_network(&waiting->socket.from, name));
 		drop(waiting);
 	}
 	return true;

@@ -61,6 +61,16 @@ void ip_port_ip(const struct ip_port *at, char out[IP_PORT_TEXT])
 	inet_ntop(four ? AF_INET : AF_INET6, at->ip + (four ? MAPPED : 0), out, IP_PORT_TEXT);
 }
 
+const char *ip_port_network(const struct ip_port *from, char name[IP_PORT_TEXT])
+{
+	struct ip_port net = *from;
+
+	if (!ip_port_is_ipv4(from))
+		memset(net.ip + 8, 0, 8);
+	ip_port_ip(&net, name);
+	return name;
+}
+
 void ip_port_text(const struct ip_port *at, char out[IP_PORT_TEXT])
 {
 	char ip[IP_PORT_TEXT];

@@ -22,6 +22,9 @@ void ip_port_there(int fd, struct ip_port *out); /* of its peer */
 void ip_port_ip(const struct ip_port *at, char out[IP_PORT_TEXT]);   /* "192.0.2.1", "2001:db8::1" */
 void ip_port_text(const struct ip_port *at, char out[IP_PORT_TEXT]); /* with the port, IPv6 in brackets */
 
+/* The name of an anonymous caller: its IPv4 address, or its IPv6 /64 network. Returns `name`. */
+const char *ip_port_network(const struct ip_port *from, char name[IP_PORT_TEXT]);
+
 /* The addresses that begin alike. */
 struct subnet {
 	uint8_t ip[16];

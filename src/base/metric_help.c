@@ -40,6 +40,9 @@ static const char table[] =
 	METRIC(NAME "_pod_certificates_api_failing", gauge,
 	       "cluster resource=clustertrustbundles,podcertificaterequests",
 	       "1 if this node cannot use the Kubernetes resource, and otherwise 0.")
+	METRIC(NAME "_exchanges_total", counter,
+	       "type=x509,jwt result=issued,invalid_token,denied,ambiguous,bad_request,limited,unavailable,canceled",
+	       "Requests to exchange an OIDC token for an SVID.")
 
 	/* --- Rejected requests --- */
 	METRIC(NAME "_denied_total", counter,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One page over net/http.h (HTTP/1.1) or grpc/h2.h, as the client's ALPN has it. Nothing waits here but the task that
- * looks at the files of https_web; what a request needs of the state is one version number.
+/* One page over net/http.h (HTTP/1.1) or grpc/h2.h, as the client's ALPN has it. A page never waits, and needs only
+ * one version number of the state. The requests of a service run as tasks (endpoint_request.h).
  *
  * Both protocols share one limit on connections (net/conn_share.h). An HTTP/2 connection lasts two minutes at most, and
  * its client may leave only a few bytes unread. */
@@ -10,9 +10,11 @@
 #include "base/gotext.h"
 #include "base/json_writer.h"
 #include "base/log.h"
+#include "base/pem_text.h"
 #include "base/task.h"
 #include "base/url.h"
 #include "bundle/jwks.h"
+#include "federation/endpoint_request.h"
 #include "federation/webacme.h"
 #include "grpc/h2.h"
 #include "net/http.h"
@@ -46,6 +48,7 @@ struct endpoint {
 	struct webcert *webcert; /* https_web, by files */
 	struct webacme *webacme; /* or by ACME */
 	struct http_server *http;
+	struct endpoint_service *service; /* may be NULL */
 	struct link h2; /* struct session, the oldest first */
 	uv_timer_t sweep;
 	struct message stop, port;
@@ -57,7 +60,7 @@ struct endpoint {
 		uint64_t version; /* of `body`; 0: there is none */
 		int64_t until_s;  /* when a key has to leave it */
 		struct buf body;
-	} bundle, keys;       /* the latter of OpenID Connect */
+	} bundle, roots, keys; /* `roots` is PEM, and `keys` is for OpenID Connect */
 	int64_t warned_ms;
 	struct buf discovery; /* empty: it is not asked for */
 };
@@ -69,6 +72,7 @@ struct page {
 	const char *type;
 	struct span body;
 	bool no_cache;
+	const char *headers; /* as in struct http_answer */
 };
 
 static struct page plain(int status, const char *text)
@@ -108,7 +112,13 @@ static enum code make_body(struct endpoint *e, struct view *view, uint64_t versi
 	TRY(view_bundle(view, e->server->td, arena, &bundle, err));
 	bundle->refresh_hint = e->server->config->bundle_endpoint.refresh_hint_s;
 	document->until_s = document == &e->keys ? remove_expired_keys(e, bundle) : INT64_MAX;
-	rc = jwks_write(bundle, document == &e->keys ? JWKS_OIDC : JWKS_SPIRE, &body, err);
+	for (size_t i = 0; document == &e->roots && i < bundle->n_x509_authorities; i++) {
+		const ProtobufCBinaryData *der = &bundle->x509_authorities[i]->asn1;
+
+		pem_write(&body, "CERTIFICATE", (struct span){ der->data, der->len });
+	}
+	rc = document == &e->roots ? CODE_OK
+				   : jwks_write(bundle, document == &e->keys ? JWKS_OIDC : JWKS_SPIRE, &body, err);
 	if (rc != CODE_OK) {
 		buf_done(&body);
 		return CODE_DATA_LOSS;
@@ -166,23 +176,58 @@ static struct page serve_page(struct endpoint *e, const char *method, const char
 		return plain(405, "405 method not allowed\n");
 	if (is_below_issuer(e, path, "/.well-known/openid-configuration"))
 		return (struct page){ 200, "application/json", { e->discovery.data, e->discovery.len }, true };
+	if (e->service != NULL && strcmp(path, "/bundle.pem") == 0)
+		document = &e->roots;
 	if (document == &e->bundle && strcmp(path, "/") != 0 && strcmp(path, "/bundle") != 0)
 		return plain(404, "404 page not found\n");
 	rc = refresh_body(e, document, &err);
 	if (rc == CODE_OK)
-		return (struct page){
-			200, "application/json", { document->body.data, document->body.len }, document == &e->keys
-		};
+		return (struct page){ 200, document == &e->roots ? "application/x-pem-file" : "application/json",
+				      buf_span(&document->body), document != &e->bundle };
 	log_error(rc == CODE_DATA_LOSS ? "Unable to marshal local bundle" : "Unable to retrieve local bundle",
 		  KV("error", err.text), KV("subsystem_name", "endpoints"));
 	return plain(500, rc == CODE_DATA_LOSS ? "500 unable to marshal local bundle\n"
 					       : "500 unable to retrieve local bundle\n");
 }
 
+static char answered; /* stands for the pending request of an HTTP/2 stream that was answered at once */
+
+static void release_request(void *pending)
+{
+	if (pending != &answered)
+		pending_request_release(pending);
+}
+
+static void respond_http1(void *deferred, struct http_answer *answer)
+{
+	http_finish(deferred, answer);
+}
+
+static void start_http1_request(struct endpoint *e, const struct http_request *http)
+{
+	const char *authorization = http_head_field(http->head, "Authorization") ?: "";
+	const struct endpoint_request request = { http->method,  http->path, http->query,
+						  authorization, http->from, .refusal = http->refusal };
+	struct http_deferred *deferred = http_defer(http);
+	struct pending_request *pending = pending_request_start(e->service, &request, respond_http1, deferred);
+
+	if (pending == NULL)
+		return;
+	http_on_release(deferred, release_request, pending);
+	pending_request_append(pending, http->body);
+	pending_request_end(pending);
+}
+
 static void serve_http1(void *ctx, const struct http_request *request, struct http_answer *answer)
 {
-	struct page page = serve_page(ctx, request->method, request->path);
+	struct endpoint *e = ctx;
+	struct page page;
 
+	if (e->service != NULL && e->service->has_path(request->path)) {
+		start_http1_request(e, request);
+		return;
+	}
+	page = serve_page(e, request->method, request->path);
 	answer->status = page.status;
 	answer->content_type = page.type;
 	answer->no_cache = page.no_cache;
@@ -195,25 +240,34 @@ struct session {
 	struct link link;
 	struct endpoint *endpoint;
 	struct h2 *h2;
+	struct ip_port from;
 	int64_t since_ms;
 };
 
 static void respond(struct h2_stream *stream, const struct page *page, bool without_body)
 {
 	char status[16], length[24], date[64];
-	struct header list[5] = { { &list[1], ":status", status },
+	struct header list[8] = { { &list[1], ":status", status },
 				  { &list[2], "content-type", page->type },
 				  { &list[3], "content-length", length },
 				  { page->no_cache ? &list[4] : NULL, "date", date },
 				  { NULL, "cache-control", "no-cache" } };
+	char lines[256], *line = lines;
 	struct buf rest = { 0 };
 	time_t now = time(NULL);
 	struct tm tm;
 
+	snprintf(lines, sizeof lines, "%s", page->headers ?: "");
 	snprintf(status, sizeof status, "%d", page->status);
 	snprintf(length, sizeof length, "%zu", page->body.len);
 	gmtime_r(&now, &tm);
 	strftime(date, sizeof date, "%a, %d %b %Y %H:%M:%S GMT", &tm);
+	for (size_t i = page->no_cache ? 5 : 4; *line != '\0' && i < sizeof list / sizeof *list; i++, line++) {
+		list[i - 1].next = &list[i];
+		list[i].name = strsep(&line, ":"); /* nghttp2 converts it to lowercase */
+		list[i].value = strsep(&line, "\r") + 1;
+	}
+	without_body |= page->body.len == 0;
 	h2_respond(stream, list, without_body);
 	if (without_body)
 		return;
@@ -222,27 +276,57 @@ static void respond(struct h2_stream *stream, const struct page *page, bool with
 	h2_finish(stream, NULL);
 }
 
+static void respond_h2(void *stream, struct http_answer *answer)
+{
+	const struct page page = { answer->status, answer->content_type, buf_span(&answer->body), false,
+				   answer->headers };
+
+	respond(stream, &page, false);
+}
+
+static void *start_h2_request(struct session *session, struct h2_stream *stream, const char *path,
+			      const struct header *headers)
+{
+	const char *query = header_find(headers, ":path") + strlen(path);
+	const struct endpoint_request request = { header_find(headers, ":method"), path, query + (*query == '?'),
+						  header_find(headers, "authorization") ?: "", session->from };
+	void *pending = pending_request_start(session->endpoint->service, &request, respond_h2, stream);
+
+	if (pending != NULL && strcasecmp(header_find(headers, "expect") ?: "", "100-continue") == 0)
+		h2_continue(stream);
+	return pending ?: &answered;
+}
+
 static void *h2_begin(void *ctx, struct h2_stream *stream, struct arena *arena, struct header *headers)
 {
 	struct session *session = ctx;
 	const char *method = header_find(headers, ":method"), *path = header_find(headers, ":path");
-	OWN_BUF bare = { 0 };
+	const struct endpoint_service *service = session->endpoint->service;
+	OWN_STRUCT(arena) owned = arena;
 	struct page page;
 
 	if (method == NULL || path == NULL || h2_backlog(session->h2) > H2_UNREAD) {
 		h2_reset(stream, H2_CALM);
-	} else {
-		buf_append(&bare, path, strcspn(path, "?"));
-		page = serve_page(session->endpoint, method, buf_text(&bare));
-		respond(stream, &page, strcmp(method, "HEAD") == 0);
+		return &answered;
 	}
-	arena_free(arena);
-	return stream;
+	path = arena_strndup(owned, path, strcspn(path, "?"));
+	if (service != NULL && service->has_path(path) && strcmp(method, "HEAD") != 0)
+		return start_h2_request(session, stream, path, headers);
+	page = serve_page(session->endpoint, method, path);
+	respond(stream, &page, strcmp(method, "HEAD") == 0);
+	return &answered;
 }
 
-static void h2_data(void *user, const uint8_t *data __attribute__((unused)), size_t len)
+/* An answered stream gets no data. A stream's first window is larger than the largest body, so it needs no update. */
+static void h2_data(void *pending, const uint8_t *data, size_t len)
 {
-	h2_consumed(user, len); /* a body means nothing here */
+	pending_request_append(pending, (struct span){ data, len });
+}
+
+static void h2_request_ended(void *pending)
+{
+	if (pending != &answered)
+		pending_request_end(pending);
 }
 
 static void h2_nothing(void *ctx __attribute__((unused)))
@@ -257,10 +341,10 @@ static void h2_closed(void *ctx, const struct err *why __attribute__((unused)))
 	free(session);
 }
 
-static void serve_h2(void *ctx, struct conn_pool *pool, struct conn *conn)
+static void serve_h2(void *ctx, struct conn_pool *pool, struct conn *conn, const struct ip_port *from)
 {
-	static const struct h2_events events = { h2_begin,   h2_data,    h2_nothing, h2_nothing,
-						 h2_nothing, h2_nothing, h2_closed };
+	static const struct h2_events events = { h2_begin,        h2_data,    h2_request_ended, h2_nothing,
+						 release_request, h2_nothing, h2_closed };
 	struct endpoint *e = ctx;
 	struct session *session = xcalloc(1, sizeof *session);
 	const struct h2_options options = {
@@ -274,6 +358,7 @@ static void serve_h2(void *ctx, struct conn_pool *pool, struct conn *conn)
 	struct err err;
 
 	session->endpoint = e;
+	session->from = *from;
 	session->since_ms = clock_mono_ms();
 	list_push(&e->h2, &session->link);
 	if (h2_open(pool, &options, &session->h2, &err) != CODE_OK) /* cannot be, with a connection that is open */
@@ -346,12 +431,18 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 	return CODE_OK;
 }
 
+void endpoint_set_service(struct endpoint *e, struct endpoint_service *service)
+{
+	e->service = service;
+}
+
 static void serve_port(struct endpoint *e)
 {
-	const struct http_options http = {
+	struct http_options http = {
 		.tls = e->tls, .share = SHARE_BUNDLE, .handler = serve_http1, .ctx = e, .other = serve_h2
 	};
 
+	http.body_max = e->service != NULL ? ENDPOINT_BODY_MAX : 0;
 	e->http = http_serve(e->loop, TAKE(e->listener), &http);
 }
 
@@ -457,6 +548,7 @@ void endpoint_free(struct endpoint *e)
 	shown_done(&e->shown);
 	reader_close(e->reader);
 	buf_done(&e->bundle.body);
+	buf_done(&e->roots.body);
 	buf_done(&e->keys.body);
 	buf_done(&e->discovery);
 	free(e);

@@ -10,10 +10,14 @@
  * certificate, HTTP/1.1 and HTTP/2, at `/` and `/bundle`. A loop and a thread of its own: what strangers do to it, the
  * API does not feel. Every answer is of the state as it is then; a body is made once a change. */
 struct endpoint;
+struct endpoint_service;
 
 /* Takes the port and reads the files of https_web, before anything is written. Errors name the file or the key of the
  * configuration. */
 enum code endpoint_bind(struct server *server, struct endpoint **out, struct err *err);
+
+/* Before endpoint_start: also serves the paths of `service`, and `/bundle.pem`. `service` must outlive the endpoint. */
+void endpoint_set_service(struct endpoint *endpoint, struct endpoint_service *service);
 
 /* Serves from here on. The state must be there. `keys`: for a certificate by ACME; stays until endpoint_free. */
 enum code endpoint_start(struct endpoint *endpoint, struct key_manager *keys, struct err *err);

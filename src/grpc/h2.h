@@ -72,6 +72,7 @@ bool h2_has_input(const struct h2 *h2); /* the client has sent what we have not 
 /* Response headers; `end`: they are all of the answer (trailers-only). Copied. At most once a stream, before h2_send.
  */
 void h2_respond(struct h2_stream *stream, const struct header *headers, bool end);
+void h2_continue(struct h2_stream *stream); /* sends the interim status 100, before h2_respond */
 /* Queues `head` and all of `body` (which is empty afterwards). */
 void h2_send(struct h2_stream *stream, const uint8_t head[5], struct buf *body);
 /* No more bytes: trailers (copied) go after what is queued. A client that has not ended is told that nobody listens. */

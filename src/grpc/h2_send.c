@@ -157,6 +157,14 @@ void h2_respond(struct h2_stream *stream, const struct header *headers, bool end
 	conn_want_write(stream->h2->conn);
 }
 
+void h2_continue(struct h2_stream *stream)
+{
+	const nghttp2_nv status = { (uint8_t *)":status", (uint8_t *)"100", 7, 3, NGHTTP2_NV_FLAG_NONE };
+
+	nghttp2_submit_headers(stream->h2->session, NGHTTP2_FLAG_NONE, stream->id, NULL, &status, 1, NULL);
+	conn_want_write(stream->h2->conn);
+}
+
 static void resume(struct h2_stream *stream)
 {
 	if (stream->deferred) {

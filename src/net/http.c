@@ -7,6 +7,7 @@
 #include "base/clock.h"
 
 #include <assert.h>
+#include <ctype.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -29,7 +30,9 @@ struct http_server {
 struct http_connection {
 	struct http_server *server;
 	struct conn *conn;
+	struct ip_port from;
 	struct buf in;
+	size_t awaited;   /* the length of the head and body of a request whose body is incomplete, or 0 */
 	bool last, begun; /* no request is read any more; a head has begun and its time runs */
 	bool is_paused;   /* its time slice is used up, and the timer continues it */
 	bool is_head;     /* the current request's method is HEAD */
@@ -40,17 +43,21 @@ struct http_deferred {
 	struct http_connection *connection; /* NULL: it is closed */
 	bool is_finished;
 	struct http_answer answer;
+	void (*release)(void *ctx);
+	void *release_ctx;
 };
 
 static void free_deferred(struct http_deferred *deferred)
 {
+	if (deferred->release != NULL)
+		deferred->release(deferred->release_ctx);
 	buf_done(&deferred->answer.body);
 	free(deferred);
 }
 
 static void forget(struct http_connection *c)
 {
-	if (c->deferred != NULL && c->deferred->is_finished)
+	if (c->deferred != NULL && (c->deferred->is_finished || c->deferred->release != NULL))
 		free_deferred(c->deferred);
 	else if (c->deferred != NULL)
 		c->deferred->connection = NULL;
@@ -66,26 +73,28 @@ static void hang_up(struct http_connection *c, bool flush)
 
 static const char *reason(int status)
 {
-	switch (status) {
-	case 200:
-		return "OK";
-	case 400:
-		return "Bad Request";
-	case 401:
-		return "Unauthorized";
-	case 403:
-		return "Forbidden";
-	case 404:
-		return "Not Found";
-	case 405:
-		return "Method Not Allowed";
-	case 431:
-		return "Request Header Fields Too Large";
-	case 503:
-		return "Service Unavailable";
-	default:
-		return "Internal Server Error";
-	}
+	static const struct {
+		int status;
+		const char *text;
+	} reasons[] = {
+		{ 200, "OK" },
+		{ 400, "Bad Request" },
+		{ 401, "Unauthorized" },
+		{ 403, "Forbidden" },
+		{ 404, "Not Found" },
+		{ 405, "Method Not Allowed" },
+		{ 408, "Request Timeout" },
+		{ 411, "Length Required" },
+		{ 413, "Content Too Large" },
+		{ 429, "Too Many Requests" },
+		{ 431, "Request Header Fields Too Large" },
+		{ 503, "Service Unavailable" },
+	};
+
+	for (size_t i = 0; i < sizeof reasons / sizeof *reasons; i++)
+		if (reasons[i].status == status)
+			return reasons[i].text;
+	return "Internal Server Error";
 }
 
 static void send_answer(struct http_connection *c, const struct http_answer *answer, bool without_body)
@@ -151,7 +160,52 @@ static const char *split_request_line(char *line, struct arena *arena, struct ht
 	return strcmp(line, "HTTP/1.1") == 0 || strcmp(line, "HTTP/1.0") == 0 ? line : NULL;
 }
 
-static void serve_head(struct http_connection *c, struct span text)
+/* The parser tolerates bare LFs, folded lines and odd field names. A proxy could read such a head differently, and then
+ * disagree about where the body ends (RFC 9112, section 11.2). `text` has been parsed, so it has no NUL. */
+static bool is_strict_head(struct span text)
+{
+	for (size_t i = 1; i < text.len; i++) {
+		size_t end = i + 1;
+
+		if ((text.data[i] == '\n') != (text.data[i - 1] == '\r'))
+			return false;
+		if (text.data[i] != '\n' || i + 3 >= text.len)
+			continue;
+		while (isalnum(text.data[end]) || strchr("!#$%&'*+-.^_`|~", text.data[end]) != NULL)
+			end++;
+		if (end == i + 1 || text.data[end] != ':')
+			return false;
+	}
+	return true;
+}
+
+static bool reads_body(const struct http_connection *c, const struct http_request *request)
+{
+	return c->server->options.body_max > 0 && strcmp(request->method, "POST") == 0;
+}
+
+/* Sets the request's body or refusal. Returns false if the body is incomplete. */
+static bool read_body(struct http_connection *c, size_t head_len, const char *version, struct http_request *request)
+{
+	static const char proceed[] = "HTTP/1.1 100 Continue\r\n\r\n";
+	size_t len = request->head->content_length > 0 ? (size_t)request->head->content_length : 0;
+	const char *expect = http_head_field(request->head, "Expect") ?: "";
+
+	if (http_head_field(request->head, "Transfer-Encoding") != NULL)
+		request->refusal = 411;
+	else if (len > c->server->options.body_max)
+		request->refusal = 413;
+	else if (head_len + len <= c->in.len)
+		request->body = (struct span){ c->in.data + head_len, len };
+	else
+		c->awaited = head_len + len;
+	if (c->awaited > 0 && strcasecmp(expect, "100-continue") == 0 && strcmp(version, "HTTP/1.1") == 0)
+		conn_write(c->conn, proceed, strlen(proceed));
+	return c->awaited == 0;
+}
+
+/* Returns the length of the body that it has used. */
+static size_t serve_head(struct http_connection *c, struct span text)
 {
 	const struct http_options *options = &c->server->options;
 	struct http_answer answer = { .status = 200, .content_type = "text/plain; charset=utf-8" };
@@ -161,21 +215,27 @@ static void serve_head(struct http_connection *c, struct span text)
 	struct http_head head;
 
 	if (http_head_parse(text, arena, &head, NULL) != CODE_OK ||
-	    (version = split_request_line(head.start_line, arena, &request)) == NULL) {
+	    (version = split_request_line(head.start_line, arena, &request)) == NULL ||
+	    (reads_body(c, &request) && !is_strict_head(text))) {
 		refuse(c, 400);
-		return;
+		return 0;
 	}
+	request.head = &head;
+	if (reads_body(c, &request) && !read_body(c, text.len, version, &request))
+		return 0;
 	connection = http_head_field(&head, "Connection");
 	c->last = strcmp(version, "HTTP/1.0") == 0 || (connection != NULL && strcasecmp(connection, "close") == 0) ||
-		  head.content_length > 0 || http_head_field(&head, "Transfer-Encoding") != NULL;
+		  head.content_length > (int64_t)request.body.len ||
+		  http_head_field(&head, "Transfer-Encoding") != NULL;
 	c->is_head = strcmp(request.method, "HEAD") == 0;
 	request.host = request.host != NULL ? request.host : http_head_field(&head, "Host");
-	request.head = &head;
+	request.from = c->from;
 	request.connection = c;
 	options->handler(options->ctx, &request, &answer);
 	if (c->deferred == NULL)
 		send_answer(c, &answer, c->is_head);
 	buf_done(&answer.body);
+	return request.body.len;
 }
 
 struct http_deferred *http_defer(const struct http_request *request)
@@ -199,6 +259,12 @@ void http_finish(struct http_deferred *deferred, struct http_answer *answer)
 		conn_want_write(deferred->connection->conn);
 }
 
+void http_on_release(struct http_deferred *deferred, void (*release)(void *ctx), void *ctx)
+{
+	deferred->release = release;
+	deferred->release_ctx = ctx;
+}
+
 /* Returns true if it has sent an answer. */
 static bool send_deferred(struct http_connection *c)
 {
@@ -209,23 +275,27 @@ static bool send_deferred(struct http_connection *c)
 	return true;
 }
 
-/* Answers the next buffered request. Returns false if no complete head has arrived. */
+/* Answers the next buffered request. Returns false if no complete request has arrived. */
 static bool next_request(struct http_connection *c)
 {
 	size_t len = http_head_length((struct span){ c->in.data, c->in.len < HEAD_MAX ? c->in.len : HEAD_MAX });
 
-	if (len == 0 && c->in.len < HEAD_MAX)
+	if ((len == 0 && c->in.len < HEAD_MAX) || c->in.len < c->awaited)
 		return false;
+	c->awaited = 0;
 	if (len == 0)
 		refuse(c, 431);
 	else
-		serve_head(c, (struct span){ c->in.data, len });
+		len += serve_head(c, (struct span){ c->in.data, len });
+	if (c->awaited > 0)
+		return false;
+	send_deferred(c); /* the handler may have finished it */
 	buf_consume(&c->in, len);
 	c->begun = false;
 	return true;
 }
 
-/* A head has HEAD_MS from its first byte on, however it trickles in. */
+/* A request has HEAD_MS from its first byte on, however it trickles in. */
 static void set_time(struct http_connection *c)
 {
 	if (c->in.len > 0 && c->begun)
@@ -241,10 +311,11 @@ static void conn_opened(void *ctx)
 	struct http_connection *c = ctx;
 	struct http_server *server = c->server;
 	struct conn *conn = c->conn;
+	struct ip_port from = c->from;
 
 	if (server->options.other != NULL && tls_alpn_agreed(conn_tls(conn))) {
 		forget(c);
-		server->options.other(server->options.ctx, server->pool, conn);
+		server->options.other(server->options.ctx, server->pool, conn, &from);
 		return;
 	}
 	conn_timer(conn, HEAD_MS);
@@ -335,6 +406,7 @@ static void accepted(void *ctx, int fd)
 	struct err err;
 
 	c->server = server;
+	ip_port_there(fd, &c->from);
 	if (conn_open(server->pool, &options, &c->conn, &err) != CODE_OK) {
 		free(c);
 		return;

@@ -4,6 +4,7 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/ip_port.h"
 #include "base/loop.h"
 #include "net/conn.h"
 #include "net/http_head.h"
@@ -11,8 +12,8 @@
 #include "net/tls.h"
 
 /* A small HTTP/1.1 server (RFC 9112), plain or over TLS, for health, metrics, bundles and the console.
- * Request bodies are not read: such a connection is closed after its answer. Connections are kept open between
- * requests. Limits: 16 KiB of request line and headers; 10 s for a handshake, for headers once begun, and 60 s between
+ * Connections are kept open between requests, unless a request has a body that is not read (see body_max).
+ * Limits: 16 KiB of request line and headers; 10 s for a handshake, 10 s for a request once begun, and 60 s between
  * requests; the connections of its share (net/conn_share.h). */
 struct http_server;
 
@@ -22,6 +23,9 @@ struct http_request {
 	const char *query;  /* as written, without "?"; "": none. See url_query_value */
 	const char *host;   /* of an absolute target, or else the Host field; NULL: neither */
 	const struct http_head *head;
+	struct ip_port from;
+	struct span body;
+	int refusal;                        /* 411 or 413 if the body of a POST could not be read, or else 0 */
 	struct http_connection *connection; /* for http_defer */
 };
 
@@ -39,9 +43,11 @@ typedef void http_handler(void *ctx, const struct http_request *request, struct 
 /* For a handler whose answer takes time. The server then ignores `answer`, and the connection's later requests wait.
  * The request is valid only in the handler. */
 struct http_deferred *http_defer(const struct http_request *request);
-/* Call it once, on the loop's thread and after the handler has returned, even if the client has left or the server is
- * closed. Takes the answer's body, and frees `deferred`. */
+/* Call it once, on the loop's thread, even if the client has left or the server is closed.
+ * Takes the answer's body, and frees `deferred`. */
 void http_finish(struct http_deferred *deferred, struct http_answer *answer);
+/* `release` is called once, when the answer is sent or the connection closes. Do not call http_finish after that. */
+void http_on_release(struct http_deferred *deferred, void (*release)(void *ctx), void *ctx);
 
 struct http_options {
 	struct tls_context *tls; /* NULL: plain. It must outlive the server's loop */
@@ -51,7 +57,8 @@ struct http_options {
 	void *ctx; /* of both callbacks */
 	/* TLS: the client has agreed to the context's protocol, which is not HTTP/1.1: the connection is the callee's
 	 * from here on (conn_hand_over). NULL: it is HTTP/1.1 all the same. */
-	void (*other)(void *ctx, struct conn_pool *pool, struct conn *conn);
+	void (*other)(void *ctx, struct conn_pool *pool, struct conn *conn, const struct ip_port *from);
+	size_t body_max; /* of a POST, at most 32 KiB; 0: no body is read */
 };
 
 /* On a socket that listens (taken over). On the loop's thread or before it runs. */

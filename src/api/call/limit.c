@@ -292,6 +292,11 @@ enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const 
 	return is_limited(call, limiter) ? count_wait(call, begin_ms, wait_for_turn(call, &demand, what)) : CODE_OK;
 }
 
+enum code call_limit_key(struct call *call, enum limiter limiter, const char *key, const char *what)
+{
+	return wait_for_turn(call, &(struct demand){ limiter, key, 1, clock_mono_ms() + ATTEMPT_WAIT_MS }, what);
+}
+
 /* A client that repeats one payload waits behind itself. The second stage bounds guesses and the attestors' work.
  * Its queue is short, because the last stage admits only 60 of the calls that pass. With a long queue, a fleet behind
  * one address would hold all anonymous calls, and reach the last stage with no time left. */
