@@ -13,6 +13,7 @@
 	ROW(attest_token)                                                                                              \
 	ROW(attest_x509pop)                                                                                            \
 	ROW(attest_k8s_psat)                                                                                           \
+	ROW(attest_oidc)                                                                                               \
 	ROW(attest_external)                                                                                           \
 	ROW(upstream_disk)                                                                                             \
 	ROW(upstream_spire)                                                                                            \
@@ -36,7 +37,8 @@
 
 #define NOT_BUILT_IN "the plugin is not built in; " BUILD_IT
 #define KEYS_ELSEWHERE NOT_BUILT_IN ", or use KeyManager \"disk\", \"memory\" or \"pkcs11\""
-#define NO_ATTESTOR NOT_BUILT_IN ", remove the block, or use NodeAttestor \"join_token\", \"x509pop\" or \"k8s_psat\""
+#define NO_ATTESTOR                                                                                                    \
+	NOT_BUILT_IN ", remove the block, or use NodeAttestor \"join_token\", \"x509pop\", \"k8s_psat\" or \"oidc\""
 #define NO_UPSTREAM NOT_BUILT_IN ", use UpstreamAuthority \"disk\" or \"spire\", or remove the block"
 
 #define DECLARE(row) extern const struct plugin plugin_##row;

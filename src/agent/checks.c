@@ -18,7 +18,9 @@
 #include "preflight/paths.h"
 #include "preflight/ports.h"
 
+#include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
 #define CANNOT_ATTEST "The agent cannot attest with its current credentials"
 
@@ -139,6 +141,8 @@ static enum code check_credentials(struct preflight *preflight, struct err *err 
 		rc = text_file_read_token(attestor.token_file, arena, &token, &why);
 	else if (attestor.certificate_file != NULL)
 		rc = check_certificate(attestor.certificate_file, &why);
+	else if (attestor.command != NULL && access(attestor.command[0], X_OK) != 0)
+		rc = err_errno(&why, CODE_UNAVAILABLE, errno, "token_command: run", attestor.command[0]);
 	if (preflight_excuse(preflight, rc, &why) != CODE_OK)
 		preflight_warn(preflight, PREFLIGHT_ATTESTATION, CANNOT_ATTEST, "plugin", attestor.name, why.text);
 	return CODE_OK;

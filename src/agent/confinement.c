@@ -3,6 +3,7 @@
  * /proc/PID/exe of a workload nor see the processes that the mount option hidepid hides. */
 #include "agent/confinement.h"
 
+#include "agent/attest/node.h"
 #include "agent/attest/workload.h"
 #include "config/agent.h"
 #include "confine/confine.h"
@@ -32,7 +33,9 @@ static const char *directory_of(const char *path, struct arena *arena)
 /* Returns what prevents the full confinement, or NULL. */
 static const char *confine_agent(const struct config *config, struct arena *arena)
 {
+	bool runs_command = node_attestor_of(config).command != NULL; /* which inherits all other limits */
 	const char *directories[] = {
+		runs_command ? "/dev/null" : NULL,
 		config->data_dir,
 		directory_of(config->agent->keys_path, arena),
 		directory_of(config->log.file, arena),
@@ -43,15 +46,16 @@ static const char *confine_agent(const struct config *config, struct arena *aren
 	for (size_t i = 0; i < config->n_plugins; i++)
 		if (config->plugins[i].enabled && config->plugins[i].cmd != NULL)
 			return "external plugins would inherit the limits";
-	if (!confine_calls(CONFINE_NO_EXEC))
+	if (!confine_calls(runs_command ? CONFINE_SERVER : CONFINE_NO_EXEC))
 		return "seccomp is not available";
 	for (const struct workload_attestor *at = config->agent->workload_attestors; at != NULL; at = at->next)
 		if (at->reads_programs)
 			return "discover_workload_path does not work with Landlock";
 	if (hides_processes())
 		return "/proc is mounted with hidepid, which does not work with Landlock";
-	return confine_writes(directories, sizeof directories / sizeof *directories) ? NULL
-										     : "Landlock is not available";
+	if (!confine_writes(directories, sizeof directories / sizeof *directories))
+		return "Landlock is not available";
+	return runs_command ? "token_command needs the right to run programs" : NULL;
 }
 
 void agent_confine(const struct config *config)

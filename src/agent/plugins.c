@@ -11,6 +11,7 @@
 	ROW(workload_external)                                                                                         \
 	ROW(node_join_token)                                                                                           \
 	ROW(node_k8s_psat)                                                                                             \
+	ROW(node_oidc)                                                                                                 \
 	ROW(node_x509pop)                                                                                              \
 	ROW(workload_k8s)                                                                                              \
 	ROW(workload_docker)                                                                                           \
@@ -24,7 +25,7 @@ HERE(DECLARE)
 
 #define NO_ATTESTOR                                                                                                    \
 	"the agent cannot attest without this plugin; " BUILD_IT                                                       \
-	", or use NodeAttestor \"join_token\", \"x509pop\" or \"k8s_psat\""
+	", or use NodeAttestor \"join_token\", \"x509pop\", \"k8s_psat\" or \"oidc\""
 #define NO_STORE "the agent cannot store SVIDs without this plugin; " BUILD_IT ", or remove the block"
 #define OWN_KEY "the agent does not support external KeyManagers (plugin_cmd); use KeyManager \"disk\" or \"memory\""
 

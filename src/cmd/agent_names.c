@@ -30,14 +30,30 @@ static int by_id(const void *a, const void *b)
 	return strcmp(((const struct row *)a)->id, ((const struct row *)b)->id);
 }
 
+/* The selectors of the built-in NodeAttestor oidc begin with the issuer's name, which is also in the agent's ID. */
+static const char *without_issuer(const Pb__Agent *agent, const char *value)
+{
+	static const char prefix[] = "/spire/agent/oidc/";
+	size_t len = strcspn(value, ":");
+	const char *issuer;
+
+	if (agent->id == NULL || value[len] != ':' || strncmp(agent->id->path, prefix, strlen(prefix)) != 0)
+		return value;
+	issuer = agent->id->path + strlen(prefix);
+	return strncmp(issuer, value, len) == 0 && issuer[len] == '/' ? value + len + 1 : value;
+}
+
 const char *agent_name_in_selectors(const Pb__Agent *agent)
 {
 	static const char *const prefixes[] = { "agent_node_name:", "subject:cn:", "hostname:", "instance-name:" };
 
 	for (size_t k = 0; k < sizeof prefixes / sizeof *prefixes; k++)
-		for (size_t i = 0; i < agent->n_selectors; i++)
-			if (strncmp(agent->selectors[i]->value, prefixes[k], strlen(prefixes[k])) == 0)
-				return agent->selectors[i]->value + strlen(prefixes[k]);
+		for (size_t i = 0; i < agent->n_selectors; i++) {
+			const char *value = without_issuer(agent, agent->selectors[i]->value);
+
+			if (strncmp(value, prefixes[k], strlen(prefixes[k])) == 0)
+				return value + strlen(prefixes[k]);
+		}
 	return "";
 }
 

@@ -137,13 +137,15 @@ static bool is_safe(const char *path)
 }
 
 /* A plugin of SPIRE's that is not built in here may be there as a program, by SPIRE's name (deploy/plugins): it is started as if
- * plugin_cmd named it. */
-static void look_for_program(struct check *c, struct config_plugin *plugin)
+ * plugin_cmd named it. Releases up to 0.3.0 also started a program named oidc, so that program precedes the built-in
+ * attestor. A shared setting never starts a program. */
+static void look_for_program(struct check *c, struct config_plugin *plugin, bool is_in_file)
 {
 	const char *named = c->raw->server.plugin_dir, *dir = named != NULL ? named : default_dir(c->arena), *of_type, *cmd;
 	const struct plugin *here = find(plugin), *external;
+	bool prefers_program = is_in_file && strcmp(plugin->name, "oidc") == 0;
 
-	if ((here != NULL && here->check != NULL) || strchr(plugin->name, '/') != NULL)
+	if ((here != NULL && here->check != NULL && !prefers_program) || strchr(plugin->name, '/') != NULL)
 		return;
 	of_type = arena_printf(c->arena, "%s/%s%s", dir, c->out->agent != NULL ? "Agent" : "", plugin->type);
 	cmd = arena_printf(c->arena, "%s/%s", of_type, plugin->name);
@@ -198,7 +200,7 @@ static enum code add_plugin(struct list *list, const char *type, const struct hc
 	plugin->type = type;
 	TRY(fill_plugin(c, &raw, name, plugin, err));
 	if (raw.plugin_cmd == NULL)
-		look_for_program(c, plugin);
+		look_for_program(c, plugin, item->value->body.data != NULL); /* shared blocks have no source text */
 	if (raw.plugin_cmd != NULL || plugin->cmd != NULL)
 		TRY(fill_external(c, &raw, items, plugin, err));
 	judge(c, plugin, item->keys[0].pos);

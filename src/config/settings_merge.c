@@ -49,6 +49,18 @@ static bool is_needless(const struct hcl_leaf *leaf, const char *block)
 	       (strcmp(leaf->text, "false") == 0 && strcmp(strrchr(leaf->key, '.') ?: "", ".enabled") == 0);
 }
 
+/* A program in plugin_dir can have the name of a built-in plugin. */
+static bool is_external_plugin(const struct config *config, const char *block, struct arena *arena)
+{
+	for (size_t i = 0; i < config->n_plugins; i++) {
+		const struct config_plugin *at = &config->plugins[i];
+
+		if (at->cmd != NULL && strcmp(block, arena_printf(arena, "plugins.%s.%s", at->type, at->name)) == 0)
+			return true;
+	}
+	return false;
+}
+
 static struct file_settings read_file_settings(const struct config *config, struct arena *arena)
 {
 	const struct hcl_leaves leaves = hcl_flatten(config->tree, arena);
@@ -74,6 +86,7 @@ static struct file_settings read_file_settings(const struct config *config, stru
 		block = key.n_parts >= 3 && strcmp(key.parts[0], "plugins") == 0
 				? strings_join(arena, key.parts, 3, ".")
 				: key.unit;
+		key.runs_program |= is_external_plugin(config, block, arena);
 		if (is_needless(last, block) || key.runs_program)
 			add_once(&dropped, block, arena);
 		if (key.runs_program && !is_needless(last, block))

@@ -110,6 +110,8 @@ bool confine_writes(const char *const *directories, size_t n)
 		if (directories[i] == NULL)
 			continue;
 		confine_allow(ruleset, directories[i], CONFINE_WRITE);
+		if (strcmp(directories[i], "/dev/null") == 0) /* but no other device */
+			continue;
 		parent = dirname(arena_strdup(arena, directories[i]));
 		while (access(parent, F_OK) != 0 && strcmp(parent, ".") != 0 && strcmp(parent, "/") != 0)
 			parent = dirname(parent);

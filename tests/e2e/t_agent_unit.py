@@ -1,9 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The agent's attestors work under the restrictions of deploy/trefoil-agent.service."""
+import json
 import shutil
 
+from issuers import Issuer
 from lib import OUR_AGENT, ROOT, SERVER, TD, check, has, same, test, until
 from machine import Machine, Network, needs_machines
+from t_attest_oidc import attestor
 
 SERVER_CONF = """server { bind_address = "127.0.0.1" trust_domain = "%s" data_dir = "/var/lib/server" }
 plugins {
@@ -28,7 +31,15 @@ def agent_unit(w):
     needs_machines()
     shutil.copy(SERVER, w.dir + "/trefoil")
     shutil.copy(OUR_AGENT, w.dir + "/trefoil-agent")
-    w.write("server.conf", SERVER_CONF)
+    issuer = Issuer(w)
+    w.write("jwks.conf", json.dumps(issuer.jwks))
+    w.write("server.conf", SERVER_CONF.replace("plugins {", "plugins {\n" + attestor(
+        'issuer "cloud" { url = "%s" audience = "agents" single_tenant = true path = "/{sub}" '
+        'jwks_file = "/etc/trefoil/jwks.conf" }' % issuer.url)))
+    w.write("token.conf", issuer.token(aud="agents", sub="vm1"))
+    command = 'token_command = ["/bin/sh", "-c", "cat /etc/trefoil/token.conf 2>/dev/null"]'
+    w.write("oidc.conf", AGENT_CONF.replace('NodeAttestor "join_token" { plugin_data {} }', attestor(command))
+            .replace("discover_workload_path = true", ""))
     w.write("agent.conf", AGENT_CONF)
     m = Machine(w, "host", Network(w)).boot()
     try:
@@ -64,5 +75,8 @@ def agent_unit(w):
               lambda: "has not attested yet" in m.run("trefoil-agent status", code=None), 20)
         m.run("trefoil-agent status", code=4)
         has("the unit", m.run("systemctl show trefoil-agent"), "TimeoutStartUSec=15min", "StatusText=Waiting for")
+
+        m.run("cd /etc/trefoil; rm agent.env; cp oidc.conf agent.conf; systemctl restart trefoil-agent")
+        has("the status with token_command", m.run("trefoil-agent status", code=None), "/spire/agent/oidc/cloud/vm1")
     finally:
         m.off()

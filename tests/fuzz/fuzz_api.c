@@ -11,6 +11,10 @@
 
 #include "lib/load_config.h"
 
+static const char issuer_keys[] = "{\"keys\":[{\"kty\":\"EC\",\"crv\":\"P-256\",\"kid\":\"k\","
+				  "\"x\":\"MPE1JKLBB0arHBV2ZIb7IAx7IU9PazSQVs1ngsor7zo\","
+				  "\"y\":\"LzeT7u2rHneKgYUU6n_-7IDgM7Ia3UqOwnHsYGPLvss\"}]}";
+
 static struct api_server *server;
 
 static void close_server(void)
@@ -40,14 +44,18 @@ static void open_server(void)
 	server = api_server_open();
 	h = server->h;
 	kubeconfig = kube_write_config(h->arena);
+	input_write(".", "jwks", input_text(issuer_keys));
 	text = printed("server { " HEAD " } plugins { " MEMORY
+		       "NodeAttestor oidc { plugin_data { issuer a { url = \"https://issuer.invalid\" "
+		       "audience = \"a\" single_tenant = true path = \"/{sub}\" max_token_age = \"900000h\" "
+		       "jwks_file = \"%s/jwks\" } } } "
 		       "NodeAttestor x509pop { plugin_data { ca_bundle_path = \"%s\" } } "
 		       "NodeAttestor k8s_psat { plugin_data { clusters = { a = { "
 		       "service_account_allow_list = [\"ns:sa\"] kube_config_file = \"%s\" } } } } } "
 		       "istio { dns_names = [\"server\"] clusters = { "
 		       "a = { namespaces = [\"ns\"] kube_config_file = \"%s\" } "
 		       "b = { namespaces = [\"other\"] kube_config_file = \"%s\" } } }",
-		       write_file("ca.pem", ROOT_CA, strlen(ROOT_CA)), kubeconfig, kubeconfig, kubeconfig);
+		       test_dir(), write_file("ca.pem", ROOT_CA, strlen(ROOT_CA)), kubeconfig, kubeconfig, kubeconfig);
 	CHECK_CODE(load(text), CODE_OK);
 	CHECK_CODE(config_plugins(&config, arena, &notes, &err), CODE_OK);
 	CHECK_CODE(harness_run(h, harness_local(), start_attestors, NULL, &err), CODE_OK);

@@ -155,6 +155,26 @@ static enum code believe_two(const struct attestor *attestor, struct call *call,
 	return believe(attestor, call, payload, out);
 }
 
+static enum code claim_exchange_id(const struct attestor *attestor __attribute__((unused)), struct call *call,
+				   struct span payload __attribute__((unused)), struct attested *out)
+{
+	return id_parse("spiffe://example.org/spire/exchange/github", call->arena, &out->id, call->err);
+}
+
+TEST(no_attestor_can_give_an_id_of_the_exchange)
+{
+	struct harness *h = harness_open();
+	struct attestor any = { .type = "any", .attest = claim_exchange_id };
+	Pb__X509SVID *svid;
+
+	harness_authorities(h);
+	h->config->attestors = &any;
+	CHECK_CODE(attest(h, "any", "x", &svid), CODE_PERMISSION_DENIED);
+	CHECK_STR(err.text, "failed to attest: IDs below /spire/exchange/ are reserved for the token exchange");
+	h->config->attestors = NULL;
+	harness_close(h);
+}
+
 TEST(in_a_crowd_new_agents_wait_and_known_ones_do_not)
 {
 	struct harness *h = harness_open();

@@ -19,6 +19,7 @@ struct node_attestor {
 	const char *name;
 	const void *keys;
 	const char *token_file, *certificate_file; /* what it presents, for the preflight; either may be NULL */
+	const char *const *command;                /* the argv of a program that `attest` runs, or NULL */
 	/* Before the loop runs; may block. Both may be NULL. */
 	enum code (*open)(const struct config *config, struct node_attestor *attestor, struct err *err);
 	void (*close)(struct node_attestor *attestor);

@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* NodeAttestors "join_token" and "k8s_psat": a token is shown, and nothing is asked. */
+/* NodeAttestors "join_token", "k8s_psat" and "oidc": the agent presents a token, and gets no challenge. */
 #include "agent/attest/node.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
+#include "base/id.h"
 #include "base/json_writer.h"
 #include "base/text_file.h"
 #include "config/agent.h"
+#include "plugin_host/credential_command.h"
 
 #include <string.h>
 
@@ -118,3 +121,85 @@ static enum code check_psat(struct check *c, void *data, struct err *err)
 }
 
 PLUGIN(node_k8s_psat) = { .type = "NodeAttestor", .name = "k8s_psat", .keys = { .size = sizeof(struct psat), .options = psat_options }, .check = check_psat };
+
+enum { TOKEN_COMMAND_MS = 30 * 1000 };
+
+struct token_source {
+	const char *path;
+	struct strings command;
+};
+
+static const struct option oidc_options[] = {
+	OPT(STRING, token_source, path, "token_path", NULL,
+	    "Path to a file with the OIDC token. The agent reads the file for each attempt to attest"),
+	OPT(STRINGS, token_source, command, "token_command", NULL,
+	    "Instead of `token_path`: the absolute path and the arguments of a program that prints the token within 30 "
+	    "seconds. The agent runs the program for each attempt, without a shell, and retries if the program fails"),
+	END,
+};
+
+/* An error page, or another kind of credential, must not reach the server: its rejection would make the agent exit. */
+static enum code take_jwt(const char *output, struct arena *arena, const char **out, struct err *err)
+{
+	const char *token = output + strspn(output, " \t\n");
+	size_t len = id_segment_length(token), dots = 0; /* base64url and dots */
+
+	for (size_t i = 0; i < len; i++)
+		dots += token[i] == '.';
+	if (dots != 2 || token[len + strspn(token + len, " \t\n")] != '\0')
+		return err_set(err, CODE_UNAVAILABLE, "the command must print one JWT and nothing else");
+	*out = arena_strndup(arena, token, len);
+	return CODE_OK;
+}
+
+static enum code run_token_command(const char *const *argv, struct arena *arena, const char **out, struct err *err)
+{
+	OWN_STRUCT(command_output) run = arena_zalloc(arena, sizeof *run);
+	int64_t limit_ms = fault_number("agent.token_command_ms", TOKEN_COMMAND_MS);
+
+	if (command_capture(argv[0], argv, process_environment(NULL, 0, arena), limit_ms, run, err) == CODE_OK &&
+	    take_jwt(buf_text(&run->output), arena, out, err) == CODE_OK)
+		return CODE_OK;
+	command_append_errors(run, arena, err);
+	return err_wrap(err, CODE_UNAVAILABLE, "cannot get a token from token_command");
+}
+
+static enum code attest_oidc(const struct node_attestor *attestor, struct attestation *attestation, struct err *err)
+{
+	const char *token = "";
+
+	if (attestor->command != NULL)
+		TRY(run_token_command(attestor->command, attestation->arena, &token, err));
+	else
+		TRY(read_token(attestor->token_file, attestation->arena, &token, err));
+	return show(attestation, token, err);
+}
+
+static enum code check_oidc(struct check *c, void *data, struct err *err)
+{
+	const struct token_source *source = data;
+	const char **argv = NULL;
+
+	if ((source->path != NULL) == (source->command.n > 0))
+		return WRONG(err, "set exactly one of token_path and token_command");
+	if (source->command.n > 0) {
+		argv = arena_zalloc(c->arena, (source->command.n + 1) * sizeof *argv);
+		memcpy(argv, source->command.items, source->command.n * sizeof *argv);
+		if (argv[0][0] != '/')
+			return WRONG(err, "token_command must begin with an absolute path, as in "
+					  "[\"/usr/bin/curl\", \"-sSf\", \"URL\"]");
+	}
+	node_attestor_set(c, &(struct node_attestor){ .name = "oidc",
+						      .token_file = source->path,
+						      .command = argv,
+						      .reads_files = argv == NULL,
+						      .attest = attest_oidc });
+	return CODE_OK;
+}
+
+PLUGIN(node_oidc) = {
+	.type = "NodeAttestor",
+	.name = "oidc",
+	.keys = { .size = sizeof(struct token_source), .options = oidc_options },
+	.check = check_oidc,
+};

@@ -4,6 +4,8 @@
 
 #include "net/fetch.h"
 
+#include <string.h>
+
 void attest_add(struct check *c, const struct attestor *attestor)
 {
 	struct attestor **end = &c->out->attestors;
@@ -11,6 +13,15 @@ void attest_add(struct check *c, const struct attestor *attestor)
 	while (*end != NULL)
 		end = &(*end)->next;
 	*end = arena_memdup(c->arena, attestor, sizeof *attestor);
+}
+
+const struct attestor *attest_find_builtin(const struct config *config, const char *type)
+{
+	const struct attestor *at = config->attestors;
+
+	while (at != NULL && (at->external || strcmp(at->type, type) != 0))
+		at = at->next;
+	return at;
 }
 
 enum code attest_open(const struct config *config, struct attestor *attestor, struct err *err)

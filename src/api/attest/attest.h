@@ -16,6 +16,7 @@ struct attested {
 	Pb__Selector **selectors;
 	size_t n_selectors;
 	bool can_reattest;
+	bool must_be_new; /* the ID may attest only while it has no record */
 	uint8_t token_hash[32];
 	bool by_token;
 };
@@ -35,6 +36,8 @@ struct attestor {
 	struct attestor *next;
 };
 void attest_add(struct check *c, const struct attestor *attestor); /* copied */
+
+const struct attestor *attest_find_builtin(const struct config *config, const char *type); /* or NULL */
 
 /* For `run`, and for `validate`, which closes it at once. The text of an error is SPIRE's: "failed to configure plugin ...". */
 enum code attest_open(const struct config *config, struct attestor *attestor, struct err *err);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.Status, Cluster.BackupOverview and Cluster.Led: the members and their health (peers.md "Status as JSON"). */
 #include "api/cluster/cluster_status.h"
+#include "api/attest/attest.h"
 #include "api/attest/oidc.h"
 
 #include "api/auth/may_sign.h"
@@ -224,13 +225,18 @@ static void add_warnings(struct call *call, Pb__ClusterStatus *out, const char *
 /* These are only warnings, because a pod or an issuer can cause one, and the Raft cluster is not affected. */
 static void add_certificate_problems(struct call *call, Pb__ClusterStatus *out)
 {
+	const struct attestor *attestor = attest_find_builtin(call->server->config, "oidc");
+	const struct oidc *verifiers[] = { call->server->exchange, attestor != NULL ? attestor->self : NULL };
+
 	add_warnings(call, out, "pod_certificates",
 		     pod_certificates_problems(call->server->pod_certificates, call->arena),
 		     "Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
 		     "requirements and permissions.");
-	add_warnings(call, out, "issuer_keys", oidc_problems(call->server->exchange, call->arena),
-		     "Remove the cause; the node keeps retrying. Its cached keys last for 24 hours, or until it "
-		     "restarts.");
+	for (size_t i = 0; i < sizeof verifiers / sizeof *verifiers; i++)
+		add_warnings(
+			call, out, "issuer_keys", oidc_problems(verifiers[i], call->arena),
+			"Remove the cause; the node keeps retrying. Its cached keys last for 24 hours, or until it "
+			"restarts.");
 }
 
 static enum code describe_single(struct call *call, Pb__ClusterStatus *out)

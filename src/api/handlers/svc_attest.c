@@ -15,6 +15,7 @@
 #include "base/utf8.h"
 #include "ca/csr.h"
 #include "ca/x509.h"
+#include "config/oidc.h"
 #include "server/server.h"
 #include "store/store.h"
 
@@ -25,6 +26,11 @@ enum {
 	ALONE_SHARE = 3, /* without a leader an SVID is renewed in the last third of its life */
 	CLOCK_OFF_MS = 60 * 1000,
 };
+
+#define ATTESTED_BEFORE                                                                                                \
+	"nodeattestor(%s): this instance has already attested, and may attest only once; if its agent's SVID was "     \
+	"lost or has expired, run `" NAME " agent evict -spiffeID %s`; if another process took this ID, ban the "      \
+	"agent instead; if machines share this ID, correct the issuer's path"
 
 /* Not valid before `least_s`. */
 static enum code agent_svid(struct call *call, const char *agent_id, ProtobufCBinaryData csr_der, int64_t least_s, struct signed_x509 *svid)
@@ -136,6 +142,9 @@ static enum code check_agent(struct call *call, const struct attested *who)
 
 	if (strcmp(who->id.text, call->server->server_id) == 0)
 		return err_set(call->err, CODE_INTERNAL, "agent ID cannot collide with the server ID");
+	if (strncmp(who->id.path, EXCHANGE_PARENT, strlen(EXCHANGE_PARENT)) == 0)
+		return err_set(call->err, CODE_PERMISSION_DENIED,
+			       "failed to attest: IDs below " EXCHANGE_PARENT " are reserved for the token exchange");
 	TRY(call_view(call, &view));
 	do {
 		rc = view_agent(view, who->id.text, call->arena, &record, call->err);
@@ -145,6 +154,8 @@ static enum code check_agent(struct call *call, const struct attested *who)
 			return err_wrap(call->err, CODE_INTERNAL, "failed to fetch agent");
 		if (record.serial[0] == '\0')
 			rc = err_set(call->err, CODE_PERMISSION_DENIED, "failed to attest: agent is banned");
+		else if (who->must_be_new)
+			rc = err_set(call->err, CODE_PERMISSION_DENIED, ATTESTED_BEFORE, who->type, who->id.text);
 	} while (rc == CODE_PERMISSION_DENIED && call_look_again(call, &view, &rc));
 	return rc;
 }
@@ -192,6 +203,7 @@ static enum code write_record(struct call *call, struct attested *who, const str
 	attest.attestation_type = who->type;
 	attest.svid = &written;
 	attest.can_reattest = who->can_reattest;
+	attest.must_be_new = who->must_be_new;
 	attest.n_selectors = kept;
 	attest.selectors = who->selectors;
 	if (who->by_token)
@@ -294,7 +306,12 @@ enum code agent_attest(struct call *call)
 	if (rc != CODE_OK && has_token)
 		call_refund_attestation(call);
 	TRY(rc);
-	TRY(write_record(call, &who, &svid.svid));
+	rc = write_record(call, &who, &svid.svid);
+	if (rc == CODE_PERMISSION_DENIED && who.must_be_new) { /* the stored refusal names neither a ban nor a remedy */
+		TRY(check_agent(call, &who));
+		return err_set(call->err, CODE_UNAVAILABLE, "failed to attest: the agent's record has just changed");
+	}
+	TRY(rc);
 	return send_result(call, &who, &svid);
 }
 

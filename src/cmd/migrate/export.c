@@ -2,6 +2,7 @@
 /* `export spire` (docs/deploy/migrate-from-spire.md). A datastore has its name only when it is whole. */
 #include "takeover/export.h"
 
+#include "api/attest/attest.h"
 #include "base/file.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
@@ -134,6 +135,10 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 			   config->registrar != NULL ? " registrar {}" : "", config->istio != NULL ? " istio {}" : "",
 			   config->pod_certificates != NULL ? " pod_certificates {}" : "",
 			   config->exchange != NULL ? " exchange {}" : "");
+	if (attest_find_builtin(config, "oidc") != NULL)
+		move_print(out, "Attestor",
+			   "remove NodeAttestor \"oidc\", which SPIRE does not have; its agents can renew "
+			   "their SVIDs, but cannot attest again");
 	move_print(out, "Next",
 		   "start SPIRE on the exported datastore. After that, do not start any " NAME
 		   " node on its old data directory");
