@@ -68,6 +68,11 @@ const char *agent_name_in_alias(const Pb__Entry *entry)
 
 	if (entry->n_selectors != 1 || strcmp(entry->selectors[0]->type, "spiffe_id") != 0 || entry->spiffe_id == NULL)
 		return NULL;
+	/* Under any other parent the selector has no effect, and a role could use it to name other people's agents. */
+	if (entry->parent_id == NULL ||
+	    (strcmp(entry->parent_id->path, "/spire/server") != 0 &&
+	     strcmp(entry->parent_id->path, strstr(entry->selectors[0]->value, "/spire/agent/") ?: "/") != 0))
+		return NULL;
 	return entry->spiffe_id->path + (strncmp(entry->spiffe_id->path, AGENT_NAME_PREFIX, len) == 0 ? len : 0);
 }
 
@@ -92,7 +97,7 @@ static enum code search_aliases(struct cli *cli, const struct rows *rows, Pb__SP
 	Pb__ListEntriesResponse *page;
 	struct list_reader list = { cli, RPC(ListEntries, &request, &page) };
 
-	mask.spiffe_id = mask.selectors = true;
+	mask.spiffe_id = mask.parent_id = mask.selectors = true;
 	filter.by_parent_id = parent;
 	request.filter = &filter;
 	request.output_mask = &mask;

@@ -80,11 +80,16 @@ def in_entries(w):
         planned = s.cli("diff", "-f", path, "-set", "a", **WARNINGS)[2]
         has("the plan", planned, "Warning: /%s cannot be issued: " % name, says)
         check(token not in planned, "a warning shows an unused token")
-        same("entry create", create(s, name, parent, *selectors), planned)
-        same("entry edit", s.cli("entry", "edit", "-entryID", name, "-hint", "a", **WARNINGS)[2], planned)
+        created = create(s, name, parent, *selectors)
+        edited = s.cli("entry", "edit", "-entryID", name, "-hint", "a", **WARNINGS)[2]
+        texts = {re.sub(r"\w+ ago", "", text) for text in (planned, created, edited)}
+        check(len(texts) == 1, "the warnings differ: %s" % texts)
         status, text = explain(s, name)
         same("the exit status of explain: " + text, status, 1)
         has("explain", text, says)
+    agent_id = re.search(r"spiffe://\S+", agent_table(s))[0]
+    create(s, "imposter", "/host/web1", "spiffe_id:" + agent_id)
+    same("an alias under another parent", s.cli("agent", "ban", "-spiffeID", "/imposter", code=None)[0], 1)
     os.symlink(SERVER, w.dir + "/spire-server")
     same("under SPIRE's name", create(s, "quiet", "/host/web01", "unix:usr:a", binary=w.dir + "/spire-server"), "")
 
