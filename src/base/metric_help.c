@@ -34,7 +34,7 @@ static const char table[] =
 	METRIC(NAME "_registrar_seen_timestamp_seconds", gauge, "cluster kind=pods,nodes",
 	       "Unix time of the last response that the registrar received from the Kubernetes API server.")
 	METRIC(NAME "_oidc_keys_failing", gauge, "issuer use=attestor,exchange",
-	       "1 if this node failed to refresh the keys of the OIDC issuer, and otherwise 0.")
+	       "1 if this node's latest refresh of the OIDC issuer's keys has failed or is unfinished, else 0.")
 	METRIC(NAME "_pod_certificates_pending", gauge, "cluster",
 	       "Number of pending requests for Pod Certificates that this node has tried and failed to answer.")
 	METRIC(NAME "_pod_certificates_api_failing", gauge,

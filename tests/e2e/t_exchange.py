@@ -79,6 +79,7 @@ def invalid_tokens(w):
     s.stop()
     has("the log", s.log(), "the claim repository_owner_id is")
     record = next(line for line in s.log().splitlines() if "ExchangeX509SVID" in line and "status=success" in line)
+    check("status_code=Unauthenticated" not in s.log(), "an invalid token has an audit record")
     has("the audit record", record, "issuer=github", "jti=id-1", "entry_id=" + entry_id, "repo:acme/web", "serial_num")
     check(claims[:40] not in s.log() and good[-40:] not in s.log(), "the log has a token")
 
@@ -96,7 +97,8 @@ def rules(w):
     text = certificate(s, main)
     check("DNS:deploy.test, URI:%s/deploy" % ID in text and "ignored" not in text, text)
     has("the wait of a rotation", s.cli("ca", "rotate", "-dry-run"), "3h for clients of the token exchange")
-    same("the template beside an entry", x509(s, main, "?spiffe_id=/github/99")[0], 403)
+    same("the template beside an entry", identity(s, main, "?spiffe_id=/github/99"), "/github/99")
+    same("another repository's ID", x509(s, main, "?spiffe_id=/github/98")[0], 403)
     same("another branch", identity(s, issuer.token(ref="x")), "/github/99")
     has("the nearest entry", explain(s, issuer.token(ref="x"), "/deploy")[1], "lacks oidc:ref:refs/heads/main")
     until("another issuer's entries do not count", lambda: x509(s, other.token())[0] == 403, 20)
@@ -135,6 +137,8 @@ def rules(w):
     team = role_caller(w, s, "team", "-allow", "entries:write", "-path", "/team/", "-parent", "/spire/exchange/github")
     rule(team, "team/ci", "repository_id:7")
     has("a role's own entry", team.cli("explain", "/team/ci"), "is issued")
+    said = team.cli("explain", "-tokenFile", w.write("old", issuer.token(exp=1)), code=1)
+    check("the token expired" in said and "/deploy" not in said, said)
     same("a role's rule", identity(s, issuer.token(repository_id="7")), "/team/ci")
 
 
@@ -208,9 +212,12 @@ def configuration(w):
             (issuer.block(OWNER + ' path = "/spire/agent/{a}"'), "other than /spire"),
             (issuer.block(OWNER + ' path = "/ci/{a}"') + "\n" + Issuer(w, "b").block(OWNER + ' path = "/ci/b"'),
              "can produce the same path"),
-            (issuer.block(OWNER + ' jwks_file = "%s"' % w.write("weak", json.dumps(issuer.jwks))), "RSA-2048")):
+            (issuer.block(OWNER + ' jwks_file = "%s"' % w.write("list", "[]")), "expected a JWKS document")):
         status, out, err = run([SERVER, "validate", "-config", exchange_server(w, blocks).conf])
         check(status == 1 and says in out + err, "%s: %s" % (says, out + err))
+    weak = exchange_server(w, issuer.block(OWNER + ' jwks_file = "%s"' % w.write("weak", json.dumps(issuer.jwks))))
+    weak.start().wait_log("has no ECDSA or RSA-2048 signing key", 20)
+    weak.stop()
     plain = w.server(top="exchange { %s }" % good)
     has("without https_web", run([SERVER, "validate", "-config", plain.conf])[2], "with the profile https_web")
 

@@ -31,6 +31,7 @@ enum {
 	FIRST_RETRY_MS = 500, /* while there are no keys */
 	KEEP_MS = 24 * 3600 * 1000,
 	WAIT_MS = 3000, /* for one fetch, by all callers together */
+	STUCK_MS = 3 * FETCH_MS,
 	POLL_MS = 10,
 	WARN_EVERY_MS = 10 * 60 * 1000,
 };
@@ -137,14 +138,23 @@ static enum code read_keys(const struct oidc_keys *keys, struct key_set *out, st
 
 /* --- the refresh task --- */
 
+static void set_failing(const struct oidc_keys *keys, bool is_failing)
+{
+	const struct metric_label *labels = METRIC_LABELS({ "issuer", keys->issuer->name }, { "use", keys->use });
+
+	metric_set(metric_get(METRIC_GAUGE, NAME "_oidc_keys_failing", labels), is_failing);
+}
+
 static void refresh(struct oidc_keys *keys, int64_t *retry_ms)
 {
 	int64_t pause_ms = fault_number("oidc.pause_ms", PAUSE_MS);
 	int64_t every_ms = fault_number("oidc.refresh_ms", keys->issuer->jwks_file ? REFRESH_FILE_MS : REFRESH_MS);
 	OWN_KEY_SET set = { arena_new() };
 	struct err why = { 0 };
-	enum code rc = read_keys(keys, &set, &why);
+	enum code rc;
 
+	set_failing(keys, true); /* in advance, because reading a file has no timeout */
+	rc = read_keys(keys, &set, &why);
 	if (task_cancelled())
 		return;
 	*retry_ms = rc == CODE_OK ? pause_ms : MIN(2 * *retry_ms, pause_ms);
@@ -162,9 +172,7 @@ static void refresh(struct oidc_keys *keys, int64_t *retry_ms)
 		keys->allowed_ms = clock_mono_ms() + pause_ms;
 	keys->is_requested = false;
 	pthread_mutex_unlock(&keys->lock);
-	metric_set(metric_get(METRIC_GAUGE, NAME "_oidc_keys_failing",
-			      METRIC_LABELS({ "issuer", keys->issuer->name }, { "use", keys->use })),
-		   rc != CODE_OK);
+	set_failing(keys, rc != CODE_OK);
 	if (rc != CODE_OK && log_is_due(&keys->warned_ms, WARN_EVERY_MS))
 		log_warn("Cannot refresh the keys of an OIDC issuer; cached keys are used for at most 24 hours",
 			 KV("issuer", keys->issuer->name), KV("use", keys->use), KV("error", why.text));
@@ -204,7 +212,7 @@ enum code oidc_keys_open(const struct config_issuer *issuer, const char *use, st
 				    .expires_ms = clock_boot_ms() + KEEP_MS };
 	pthread_mutex_init(&keys->lock, NULL);
 	condition_init(&keys->wanted);
-	if (read_keys(keys, &keys->set, err) == CODE_OK)
+	if (read_keys(keys, &keys->set, err) == CODE_OK || err->code == CODE_NOT_FOUND) /* a refresh reports that */
 		return CODE_OK;
 	oidc_keys_close(TAKE(*out));
 	return err_wrap(err, CODE_INVALID_ARGUMENT, "issuer \"%s\"", issuer->name);
@@ -304,6 +312,9 @@ const char *oidc_keys_problem(struct oidc_keys *keys, struct arena *arena)
 	if (keys->failure.code != CODE_OK)
 		text = arena_printf(arena, "cannot refresh the keys of issuer \"%s\": %s", keys->issuer->name,
 				    keys->failure.text);
+	else if (keys->loop != NULL && clock_mono_ms() - keys->due_ms > STUCK_MS)
+		text = arena_printf(arena, "reading the ca_file or jwks_file of issuer \"%s\" hangs",
+				    keys->issuer->name);
 	pthread_mutex_unlock(&keys->lock);
 	return text;
 }

@@ -29,7 +29,6 @@ enum { LISTED_MAX = 8 };
 struct matches {
 	struct call *call;
 	const char *wanted;
-	bool any;         /* even if it is not the wanted one */
 	Pb__Entry *first; /* the oldest */
 	const char *ids[LISTED_MAX];
 	size_t n_ids;
@@ -44,7 +43,6 @@ static enum code add_match(const struct entry_row *row, void *ctx, struct err *e
 	TRY(pb_parse(&pb__entry__descriptor, row->blob, arena, (void **)&entry, err));
 	if (entry->expires_at != 0 && entry->expires_at <= call_now_s(m->call))
 		return CODE_OK;
-	m->any = true;
 	if ((m->wanted != NULL && strcmp(m->wanted, row->spiffe_id) != 0) || m->n_ids == LISTED_MAX ||
 	    strings_have(&(struct strings){ m->ids, m->n_ids }, row->spiffe_id))
 		return CODE_OK;
@@ -61,7 +59,7 @@ static enum code use_template(struct call *call, struct view *view, const struct
 	bool has_role;
 
 	if (token->issuer->path == NULL)
-		return DENY(call, "no entry matches the token's claims");
+		return DENY(call, "no entry matches the token's claims and any requested SPIFFE ID");
 	TRY(oidc_path(token, call->arena, &path, call->err));
 	TRY(id_from_parts(call->server->td, path, call->arena, &out->id, call->err));
 	TRY(view_is_role_member(view, out->id.text, &has_role, call->err));
@@ -96,9 +94,9 @@ static enum code decide(struct call *call, struct view *view, const struct oidc_
 	out->entry = m.first;
 	if (m.first != NULL)
 		TRY(id_parse(m.ids[0], call->arena, &out->id, call->err));
-	else if (!m.any)
+	else /* also beside an unwanted entry, with which one role could otherwise block the jobs of all teams */
 		TRY(use_template(call, view, token, out));
-	if (out->entry == NULL || (wanted != NULL && strcmp(wanted, out->id.text) != 0))
+	if (wanted != NULL && strcmp(wanted, out->id.text) != 0)
 		return DENY(call, "no entry with the requested SPIFFE ID matches the token's claims");
 	TRY(view_caller_rights(view, out->id.text, &admin, &downstream, call->err));
 	if (admin || downstream || admin_ids_have(call->server, out->id.text))
@@ -146,7 +144,7 @@ static enum code begin(struct exchange *x, const char *token)
 	return exchange_decide(call, &x->token, x->wanted_id, &x->grant);
 }
 
-/* Anyone can send other tokens than ours, so those get only a line in the log, which has a quota. */
+/* Anyone can send invalid or expired tokens, so those get only a line in the log, which has a quota. */
 static enum code finish(struct exchange *x, enum code rc)
 {
 	struct call *call = x->call;
@@ -162,7 +160,7 @@ static enum code finish(struct exchange *x, enum code rc)
 			    KV("entry_id", x->grant.entry != NULL ? x->grant.entry->id : NULL),
 			    KV("spiffe_id", x->grant.id.text), KV("serial_num", x->serial), KV("audience", x->audience),
 			    KV("expires_at", rc == CODE_OK ? audit_time(call->arena, x->expires_s) : NULL));
-	if (x->token.is_ours)
+	if (x->token.is_ours && rc != CODE_UNAUTHENTICATED)
 		call_audit_item(call, rc, call->err->text, fields);
 	if (rc == CODE_OK) {
 		log_await_records(call->deadline_ms);

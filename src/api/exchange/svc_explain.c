@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The tokens of CI jobs often expire before somebody can look at them, so an expired token still gets a decision. */
+/* The tokens of CI jobs often expire before somebody can look at them, so an expired token still gets a decision.
+ * A scoped role learns only what the exchange itself would answer. */
 #include "api/exchange/exchange.h"
 #include "exchange.pb-c.h"
 #include "server/server.h"
@@ -35,7 +36,7 @@ enum code exchange_explain(struct call *call, const void *request, void *reply)
 	out->issuer = token.issuer != NULL ? token.issuer->name : "";
 	out->selectors = token.selectors;
 	out->n_selectors = token.n_selectors;
-	if (!token.is_ours)
+	if (!token.is_ours || (out->token_error[0] != '\0' && !roles_see_all(call->caller->roles)))
 		return CODE_OK;
 	if (exchange_decide(call, &token, in->spiffe_id, &grant) != CODE_OK) {
 		out->error = error_text(call);
