@@ -100,16 +100,16 @@ static const struct json *member_of(const struct json *object, const char *name)
 /* --- the header --- */
 
 /* RFC 7515, section 4.1.9: `typ` is a media type, so case and the prefix do not matter. */
-static bool is_jwt_type(const char *type)
+static bool is_jwt_type(const char *type, const char *also)
 {
 	static const char prefix[] = "application/";
 
 	if (strncasecmp(type, prefix, strlen(prefix)) == 0)
 		type += strlen(prefix);
-	return strcasecmp(type, "JWT") == 0 || strcasecmp(type, "JOSE") == 0;
+	return strcasecmp(type, "JWT") == 0 || strcasecmp(type, "JOSE") == 0 || strcasecmp(type, also) == 0;
 }
 
-static enum code check_parameters(const struct json *header, struct err *err)
+static enum code check_parameters(const struct json *header, const char *other_type, struct err *err)
 {
 	const struct json *encoded = member_of(header, "b64");
 	const char *type;
@@ -119,13 +119,13 @@ static enum code check_parameters(const struct json *header, struct err *err)
 	if (encoded != NULL && (encoded->kind != JSON_BOOL || !encoded->truth))
 		return bad(err, "unencoded payloads (\"b64\") are not supported");
 	if (member_of(header, "typ") != NULL &&
-	    (jwk_string(header, "typ", &type, NULL) != CODE_OK || !is_jwt_type(type)))
+	    (jwk_string(header, "typ", &type, NULL) != CODE_OK || !is_jwt_type(type, other_type)))
 		return bad(err, "the header \"typ\" must be \"JWT\" or \"JOSE\"");
 	return CODE_OK;
 }
 
-static enum code read_header(struct buf *text, struct arena *arena, const struct algorithm **out, const char **kid,
-			     struct err *err)
+static enum code read_header(struct buf *text, const char *other_type, struct arena *arena,
+			     const struct algorithm **out, const char **kid, struct err *err)
 {
 	const struct json *header;
 	const char *name;
@@ -134,7 +134,7 @@ static enum code read_header(struct buf *text, struct arena *arena, const struct
 	    jwk_string(header, "alg", &name, NULL) != CODE_OK || jwk_string(header, "kid", kid, NULL) != CODE_OK)
 		return bad(err, "cannot parse the header");
 	TRY(check_json(header, arena, err));
-	TRY(check_parameters(header, err));
+	TRY(check_parameters(header, other_type, err));
 	for (size_t i = 0; i < sizeof algorithms / sizeof algorithms[0]; i++)
 		if (strcmp(algorithms[i].name, name) == 0) {
 			*out = &algorithms[i];
@@ -189,25 +189,30 @@ bool jws_is_signed_by(const struct jws *jws, EVP_PKEY *key)
 	return good;
 }
 
-static enum code read_parts(const char *token, struct buf parts[PARTS], struct arena *arena, struct jws *out,
-			    struct err *err)
+static enum code read_parts(const char *token, const char *other_type, struct buf parts[PARTS], struct arena *arena,
+			    struct jws *out, struct err *err)
 {
 	*out = (struct jws){ .text = { .data = (const uint8_t *)token } };
 	TRY(split(token, parts, &out->text.len, err));
-	TRY(read_header(&parts[0], arena, &out->algorithm, &out->kid, err));
+	TRY(read_header(&parts[0], other_type, arena, &out->algorithm, &out->kid, err));
 	out->claims = (struct span){ arena_memdup(arena, parts[1].data, parts[1].len), parts[1].len };
 	out->signature = (struct span){ arena_memdup(arena, parts[2].data, parts[2].len), parts[2].len };
 	return CODE_OK;
 }
 
-enum code jws_read(const char *token, struct arena *arena, struct jws *out, struct err *err)
+enum code jws_read_as(const char *token, const char *other_type, struct arena *arena, struct jws *out, struct err *err)
 {
 	struct buf parts[PARTS] = { 0 };
-	enum code rc = read_parts(token, parts, arena, out, err);
+	enum code rc = read_parts(token, other_type, parts, arena, out, err);
 
 	for (int i = 0; i < PARTS; i++)
 		buf_done(&parts[i]);
 	return rc;
+}
+
+enum code jws_read(const char *token, struct arena *arena, struct jws *out, struct err *err)
+{
+	return jws_read_as(token, "JWT", arena, out, err);
 }
 
 /* --- the claims --- */

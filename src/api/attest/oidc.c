@@ -217,7 +217,8 @@ enum code oidc_verify(const struct oidc *oidc, const char *token, int64_t now_s,
 	*out = (struct oidc_token){ 0 };
 	if (strnlen(token, TOKEN_MAX + 1) > TOKEN_MAX)
 		return REFUSE(err, "the token exceeds %d KiB", TOKEN_MAX >> 10);
-	if (jws_read(token, arena, &jws, err) != CODE_OK || jws_claims(&jws, arena, &claims, err) != CODE_OK)
+	if (jws_read_as(token, "at+jwt", arena, &jws, err) != CODE_OK ||
+	    jws_claims(&jws, arena, &claims, err) != CODE_OK)
 		return err->code = CODE_UNAUTHENTICATED;
 	TRY(choose_issuer(oidc, claims, arena, &at, err));
 	TRY(oidc_keys_verify(oidc->keys[at], &jws, err));
