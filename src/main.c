@@ -3,6 +3,7 @@
  * these tables. After a change, record the page again: RECORD=1 tests/e2e/run help-page */
 #include "cli/command.h"
 #include "cmd/commands.h"
+#include "cmd/login/token_exchange.h"
 #include "cmd/run/run_flags.h"
 #include "cmd/short_forms.h"
 
@@ -696,6 +697,11 @@ static const struct term environment[] = {
 	{ "TREFOIL_SVID, TREFOIL_KEY, TREFOIL_BUNDLE",
 	  "Defaults for -svid, -key and -bundle. TREFOIL_SVID is enough if it is a directory written by `x509 mint "
 	  "-write`." },
+	{ "TREFOIL_EXCHANGE_URL", "Comma-separated URLs at which each command exchanges an OIDC token for its "
+				  "X509-SVID. Needs -server, and overrides TREFOIL_SVID and the current context." },
+	{ "TREFOIL_OIDC_TOKEN, TREFOIL_OIDC_TOKEN_FILE", "The token to exchange, or its file (- for standard input)." },
+	{ "TREFOIL_EXCHANGE_ID", "SPIFFE ID to request, if the token matches several entries." },
+	{ "TREFOIL_EXCHANGE_CA", "File with the CA of the exchange's web certificate, instead of the system's roots." },
 	{ "TREFOIL_JOIN_TOKEN",
 	  "Cluster token for the first `run` of a new node. It overrides join_token_file, and -join overrides it." },
 	{ "TREFOIL_FLAGS", "Additional flags for `run`. The systemd unit reads this variable; the program does not." },
@@ -798,6 +804,7 @@ int main(int argc, char **argv)
 		return 127;
 	}
 	cli_expand_ids = short_forms_expand;
+	credentials_exchange = token_exchange_credentials;
 	output_filter_install();
 	return command_main(&program, argc, argv);
 }

@@ -56,7 +56,7 @@ enum code client_run(struct client *client, client_task_fn *task, void *arg, str
 	return job.rc;
 }
 
-static void prepare_process(void)
+void client_prepare_process(void)
 {
 	struct rlimit files;
 	int fd;
@@ -108,7 +108,7 @@ enum code client_open(const struct client_options *options, struct client **out,
 		.window = WINDOW,
 	};
 
-	pthread_once(&once, prepare_process);
+	pthread_once(&once, client_prepare_process);
 	client->arena = arena_new();
 	client->loop = loop_new_private("client");
 	if (client->loop == NULL)

@@ -24,6 +24,8 @@ struct client_options {
 	int64_t connect_timeout_ms; /* 0: 20 s, as in grpc-go */
 };
 
+void client_prepare_process(void); /* for a command that creates a loop before its first client_open */
+
 /* Connects, and copies what it needs of `options`. If the connection is lost, the next call connects again. */
 enum code client_open(const struct client_options *options, struct client **out, struct err *err);
 void client_close(struct client *client); /* NULL is fine */

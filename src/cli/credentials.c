@@ -23,6 +23,8 @@
 
 enum { CLOCK_TOLERANCE_S = 20 }; /* a smaller error can pass while the command retries */
 
+credentials_exchange_fn *credentials_exchange;
+
 /* --- an X509-SVID --- */
 
 static enum code read_certs(const char *flag, const char *path, struct arena *arena, const struct span **out, size_t *n,
@@ -110,7 +112,7 @@ static enum code fetch_identity(const struct cli_flags *flags, struct arena *are
 	return CODE_OK;
 }
 
-static const char *variable(const char *name)
+const char *env_text(const char *name)
 {
 	const char *text = getenv(name);
 
@@ -122,9 +124,9 @@ static struct cli_flags find_identity(struct cli_flags flags, struct arena *aren
 {
 	struct stat st;
 
-	flags.svid = flags.svid[0] != '\0' ? flags.svid : variable(CLI_SVID_VARIABLE);
-	flags.key = flags.key[0] != '\0' ? flags.key : variable(CLI_KEY_VARIABLE);
-	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : variable(CLI_BUNDLE_VARIABLE);
+	flags.svid = flags.svid[0] != '\0' ? flags.svid : env_text(CLI_SVID_VARIABLE);
+	flags.key = flags.key[0] != '\0' ? flags.key : env_text(CLI_KEY_VARIABLE);
+	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : env_text(CLI_BUNDLE_VARIABLE);
 	if (stat(flags.svid, &st) != 0 || !S_ISDIR(st.st_mode))
 		return flags;
 	flags.key = flags.key[0] != '\0' ? flags.key : path_join(arena, flags.svid, "key.pem");
@@ -133,23 +135,48 @@ static struct cli_flags find_identity(struct cli_flags flags, struct arena *aren
 	return flags;
 }
 
+bool credentials_use_exchange(const struct cli_flags *flags)
+{
+	return credentials_exchange != NULL && env_text(CLI_EXCHANGE_VARIABLE)[0] != '\0' && flags->svid[0] == '\0' &&
+	       flags->workload_socket[0] == '\0';
+}
+
 bool credentials_name_svid(const struct cli_flags *flags)
 {
-	return flags->svid[0] != '\0' || flags->workload_socket[0] != '\0' || variable(CLI_SVID_VARIABLE)[0] != '\0';
+	return flags->svid[0] != '\0' || flags->workload_socket[0] != '\0' || env_text(CLI_SVID_VARIABLE)[0] != '\0' ||
+	       credentials_use_exchange(flags);
 }
 
 /* The servers are those of the trust domain of the SVID. */
+static enum code use_svid(const char *source, struct arena *arena, struct credentials *out, struct x509_facts *facts,
+			  struct err *err)
+{
+	struct spiffe_id id;
+
+	TRY(x509_read(out->options.chain[0], arena, facts, err));
+	if (facts->n_uris != 1 || id_parse(facts->uri, arena, &id, err) != CODE_OK)
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s: not an X509-SVID", source);
+	out->options.key = out->key;
+	out->options.server_id = id_of_server(id.td, arena);
+	out->spiffe_id = id.text;
+	return CODE_OK;
+}
+
 enum code credentials_of_svid(const struct cli_flags *flags, struct arena *arena, struct credentials *out,
 			      struct err *err)
 {
 	struct client_options *options = &out->options;
 	const struct cli_flags files = find_identity(*flags, arena);
 	struct x509_facts facts;
-	struct spiffe_id id;
 	char time[GO_TIME_MAX];
 
 	if (flags->workload_socket[0] != '\0')
 		return fetch_identity(flags, arena, out, err);
+	out->exchanged = credentials_use_exchange(flags);
+	if (out->exchanged) {
+		TRY(credentials_exchange(flags->timeout_ns / 1000000, arena, out, err));
+		return use_svid("the response of the token exchange", arena, out, &facts, err);
+	}
 	if (files.svid[0] == '\0' || files.key[0] == '\0' || files.bundle[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-server requires an admin X509-SVID or a login: run `" NAME
@@ -160,15 +187,10 @@ enum code credentials_of_svid(const struct cli_flags *flags, struct arena *arena
 	TRY(read_certs("svid", files.svid, arena, &options->chain, &options->n_chain, err));
 	TRY(read_certs("bundle", files.bundle, arena, &options->roots, &options->n_roots, err));
 	TRY(read_key(files.key, arena, &out->key, err));
-	options->key = out->key;
-	TRY(x509_read(options->chain[0], arena, &facts, err));
-	if (facts.n_uris != 1 || id_parse(facts.uri, arena, &id, err) != CODE_OK)
-		return err_set(err, CODE_INVALID_ARGUMENT, "-svid %s: not an X509-SVID", files.svid);
+	TRY(use_svid(arena_printf(arena, "-svid %s", files.svid), arena, out, &facts, err));
 	if (facts.not_after_s <= clock_wall_s())
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s expired at %s; " NEW_SVID, files.svid,
 			       go_time_rfc3339(facts.not_after_s, time));
-	options->server_id = id_of_server(id.td, arena);
-	out->spiffe_id = id.text;
 	out->svid_path = files.svid;
 	out->bundle_path = files.bundle;
 	return CODE_OK;
@@ -206,6 +228,11 @@ static enum code explain_handshake(const struct credentials *credentials, const 
 {
 	if (err->reason == REASON_WRONG_PROTOCOL)
 		return err_set(err, CODE_PERMISSION_DENIED, "%s", err->text);
+	if (credentials->exchanged && (err->reason == REASON_UNVERIFIED || err->reason == REASON_REJECTED))
+		return err_wrap(err, CODE_PERMISSION_DENIED,
+				"the exchanged SVID does not work at %s (check the address and this machine's clock; "
+				"after a CA rotation or the SVID's expiry, run the command again)",
+				address);
 	if (credentials->svid_path != NULL && err->reason == REASON_UNVERIFIED)
 		return err_wrap(err, CODE_PERMISSION_DENIED,
 				"%s lacks the CA that the server at %s uses now (" NEW_SVID

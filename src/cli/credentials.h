@@ -7,8 +7,10 @@
 #include "cli/client.h"
 #include "cli/context.h"
 
-/* What a command presents to a server over TCP, and how it verifies the server: an admin X509-SVID from files or from
- * an agent, or a login. */
+#define CLI_EXCHANGE_VARIABLE "TREFOIL_EXCHANGE_URL"
+
+/* What a command presents to a server over TCP, and how it verifies the server: an X509-SVID from files, an agent or
+ * the token exchange, or a login. */
 struct credentials {
 	struct client_options options;
 	const struct context *context; /* NULL: an SVID */
@@ -17,7 +19,15 @@ struct credentials {
 	const char *svid_path, *bundle_path; /* NULL unless the SVID is from files */
 	EVP_PKEY *key;
 	struct own_svid *svid; /* from an agent */
+	bool exchanged;
 };
+
+/* Sets out->key, and the chain and roots in out->options. Only the server's program has one: it needs libcurl. */
+typedef enum code credentials_exchange_fn(int64_t timeout_ms, struct arena *arena, struct credentials *out,
+					  struct err *err);
+extern credentials_exchange_fn *credentials_exchange;
+bool credentials_use_exchange(const struct cli_flags *flags);
+const char *env_text(const char *name); /* empty if the variable is not set */
 
 /* Whether the flags or the environment name an SVID. */
 bool credentials_name_svid(const struct cli_flags *flags);

@@ -73,16 +73,9 @@ enum code reach_split(const char *list, struct arena *arena, struct strings *out
 	return CODE_OK;
 }
 
-static const char *variable(const char *name)
-{
-	const char *text = getenv(name);
-
-	return text == NULL ? "" : text;
-}
-
 const char *reach_default_context(struct arena *arena)
 {
-	return variable(CLI_CONTEXT_VARIABLE)[0] != '\0' ? variable(CLI_CONTEXT_VARIABLE) : context_current(arena);
+	return env_text(CLI_CONTEXT_VARIABLE)[0] != '\0' ? env_text(CLI_CONTEXT_VARIABLE) : context_current(arena);
 }
 
 const char *reach_overriding_variable(void)
@@ -91,7 +84,7 @@ const char *reach_overriding_variable(void)
 					     CLI_SOCKET_VARIABLE };
 
 	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
-		if (variable(names[i])[0] != '\0')
+		if (env_text(names[i])[0] != '\0')
 			return names[i];
 	return NULL;
 }
@@ -119,7 +112,7 @@ static const char *server_list(const struct cli_flags *flags)
 		return flags->servers;
 	if (names_a_socket(flags) || flags->instance[0] != '\0' || flags->context[0] != '\0')
 		return "";
-	return variable(CLI_SERVERS_VARIABLE);
+	return env_text(CLI_SERVERS_VARIABLE);
 }
 
 /* The context that applies without -context. Scripts that call spire-server never get one by default. */
@@ -127,8 +120,8 @@ static const char *default_context(const struct reach *reach, const struct cli_f
 {
 	if (reach->n == 0 && (types_a_socket(flags) || flags->instance[0] != '\0'))
 		return CONTEXT_LOCAL;
-	if (variable(CLI_CONTEXT_VARIABLE)[0] != '\0')
-		return variable(CLI_CONTEXT_VARIABLE);
+	if (env_text(CLI_CONTEXT_VARIABLE)[0] != '\0')
+		return env_text(CLI_CONTEXT_VARIABLE);
 	return flags_are_spires() || (reach->n == 0 && !reach->searched) ? CONTEXT_LOCAL
 									 : context_current(reach->arena);
 }
@@ -155,7 +148,7 @@ static enum code check_default_context(const struct reach *reach, const struct c
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-svid and -workloadSocket require -server; without them, the context '%s' is used",
 			       name);
-	if (variable(CLI_CONTEXT_VARIABLE)[0] == '\0' && access(CLI_SERVICE_SOCKET, F_OK) == 0 &&
+	if (env_text(CLI_CONTEXT_VARIABLE)[0] == '\0' && access(CLI_SERVICE_SOCKET, F_OK) == 0 &&
 	    !atomic_flag_test_and_set(&said))
 		terminal_say("Note: using the context '%s', not the server on this machine", printable(name));
 	return CODE_OK;
@@ -176,6 +169,11 @@ static enum code choose_credentials(struct reach *reach, const struct cli_flags 
 				err, CODE_INVALID_ARGUMENT,
 				"this command works only on a node's socket; run it on the node, without -context");
 	} else if (name[0] == '\0') {
+		/* A job must not fall back to a login or a socket that its runner happens to have. */
+		if (reach->n == 0 && credentials_use_exchange(flags) && flags->scope != SCOPE_SOCKET &&
+		    !types_a_socket(flags) && flags->instance[0] == '\0')
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       CLI_EXCHANGE_VARIABLE " also needs the API's address in " CLI_SERVERS_VARIABLE);
 		name = reach->n > 0 && credentials_name_svid(flags) ? CONTEXT_LOCAL : default_context(reach, flags);
 		if (reach->n == 0 && flags->scope != SCOPE_CLUSTER && strcmp(name, CONTEXT_LOCAL) != 0) {
 			reach->unused = arena_printf(reach->arena, "the context '%s'", name);
@@ -213,9 +211,9 @@ static const char *usual_socket(bool quiet)
 /* spire-operation.md 2.1. "": nobody names one. */
 static enum code named_socket(const struct cli_flags *flags, struct arena *arena, const char **out, struct err *err)
 {
-	const char *template = variable(CLI_TEMPLATE_VARIABLE), *place;
+	const char *template = env_text(CLI_TEMPLATE_VARIABLE), *place;
 
-	*out = types_a_socket(flags) ? flags->socket_path : variable(CLI_OWN_SOCKET_VARIABLE);
+	*out = types_a_socket(flags) ? flags->socket_path : env_text(CLI_OWN_SOCKET_VARIABLE);
 	if (!names_a_socket(flags) && flags->instance[0] != '\0') {
 		if (template[0] == '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT,
@@ -226,7 +224,7 @@ static enum code named_socket(const struct cli_flags *flags, struct arena *arena
 		*out = arena_printf(arena, "%.*s%s%s", (int)(place - template), template, flags->instance, place + 2);
 	}
 	if ((*out)[0] == '\0')
-		*out = variable(CLI_SOCKET_VARIABLE);
+		*out = env_text(CLI_SOCKET_VARIABLE);
 	return CODE_OK;
 }
 
@@ -332,6 +330,9 @@ void reach_advise_restore(struct reach *reach)
 
 const char *reach_advice(const struct reach *reach, struct arena *arena)
 {
+	if (reach->denied && reach->credentials.exchanged)
+		return arena_printf(arena, "%s has no role for this command. Give it one with `" NAME " role set`",
+				    printable(reach->credentials.spiffe_id));
 	if (reach->denied)
 		return arena_printf(
 			arena,

@@ -13,12 +13,17 @@ class Web:
 
             def do_GET(self):
                 web.hits.append(self.path)
+                web.last_headers = self.headers
                 status, body, headers = web.answers.get(self.path, (404, b"", {}))
                 self.send_response(status)
                 for key, value in dict(headers, **{"Content-Length": str(len(body))}).items():
                     self.send_header(key, value)
                 self.end_headers()
                 self.wfile.write(body)
+
+            def do_POST(self):
+                self.rfile.read(int(self.headers["Content-Length"]))
+                self.do_GET()
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler)
         self.server.daemon_threads = True
