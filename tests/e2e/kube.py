@@ -9,9 +9,10 @@ CORE, ROLES, TYPES = "/api/v1/", "/apis/rbac.authorization.k8s.io/v1/", {"PATCH"
 
 
 class Kube:
-    """`admin` may do everything; kubeconfigs are w.dir/NAME.kubeconfig. address: where it listens."""
+    """`admin` may do everything; kubeconfigs are w.dir/NAME.kubeconfig. address: where it listens.
+    discoverable: its tokens name its own URL as the issuer."""
 
-    def __init__(self, w, address="127.0.0.1", flags=()):
+    def __init__(self, w, address="127.0.0.1", flags=(), discoverable=False):
         self.world, self.admin, self.port = w, os.urandom(16).hex(), free_port()
         self.address, self.idle, self.lock = address, [], threading.Lock()
         program = peer_tool("kube")
@@ -26,7 +27,8 @@ class Kube:
         self.process = Process(w, "kube-apiserver", [
             program, "--etcd-servers=" + etcd, "--bind-address=" + address, "--advertise-address=" + address, "--secure-port=%d" % self.port,
             "--cert-dir=certs", "--allow-privileged", "--token-auth-file=tokens", "--authorization-mode=RBAC", "--endpoint-reconciler-type=none",
-            "--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file=sa.pub",
+            "--service-account-issuer=" + (self.url if discoverable else "https://kubernetes.default.svc"),
+            "--service-account-key-file=sa.pub",
             "--service-account-signing-key-file=sa.key", "--service-cluster-ip-range=10.96.0.0/16", *flags])
         self.ca = w.dir + "/certs/apiserver.crt"
         self.start()

@@ -3,9 +3,10 @@
 import os
 import socket
 
+from console import Console
 from issuers import Issuer, exchange_server, rule, web_files
 from jobs import JOB, ci_job, entry_file, give_role, web_url
-from lib import SERVER, Process, check, free_port, has, run, same, test
+from lib import SERVER, Process, check, free_port, has, run, same, test, until
 from web import Web
 
 URL, CA, ID = ("TREFOIL_EXCHANGE_" + name for name in ("URL", "CA", "ID"))
@@ -38,6 +39,9 @@ def commands(w):
     has("the history", s.cli("history").split("\n")[1], JOB)
     check(token[-20:] not in job.error(*apply, env=stdin, stdin=token), "the error quotes the token")
     has("the entries", job.cli("entry", "show"), "/ns/payments/web")
+    console = Console(w, env=job.env)  # exchanges the token on several threads
+    until("the console has the entry", lambda: "/ns/payments/web" in console.request("/api/entries")[2], 10)
+    console.stop()
     check(not os.path.exists(job.home), "the job has left files")
 
     s.cli("ca", "rotate", "-kind", "x509", "-emergency", "-yes")

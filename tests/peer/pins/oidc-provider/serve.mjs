@@ -17,7 +17,7 @@ const provider = new Provider(`https://localhost:${port}`, {
     resourceIndicators: { getResourceServerInfo: (_, audience) => ({ audience, scope: '', accessTokenFormat: 'jwt' }) },
   },
   ttl: { ClientCredentials: 3600 },
-  formats: { customizers: { jwt: (request, _, jwt) => Object.assign(jwt.payload, JSON.parse(request.get('X-Claims'))) } },
+  formats: { customizers: { jwt: (ctx, _, jwt) => Object.assign(jwt.payload, JSON.parse(ctx.get('X-Claims'))) } },
 });
 createServer({ cert: readFileSync(cert), key: readFileSync(key) }, provider.callback())
   .listen(port, '127.0.0.1', () => console.log('listening'));
