@@ -19,7 +19,7 @@ static const struct option issuer_options[] = {
 	    "Only your own organization can get tokens from this issuer"),
 	OPT(STRING, config_issuer, path, "path", NULL,
 	    "Template for the path of the SPIFFE ID, such as `/github/{repository_id}`. The exchange uses it only if "
-	    "no entry matches"),
+	    "no entry matches. For a claim that is no valid path segment, write `{sha256:CLAIM}`"),
 	OPT(NODE, config_issuer, raw_claims, "claims", NULL,
 	    "Names for nested claims, each with its list of keys, such as "
 	    "`{ namespace = [\"kubernetes.io\", \"namespace\"] }`"),
@@ -85,9 +85,10 @@ static enum code read_template(struct check *c, struct config_issuer *issuer, st
 	*out = (struct strings){ arena_alloc(c->arena, strlen(issuer->path) * sizeof *out->items) };
 	while (rest != NULL) {
 		char *segment = strsep(&rest, "/");
-		size_t len = strlen(segment);
-		bool is_claim =
-			len > 2 && segment[0] == '{' && strcmp(segment + 1 + strcspn(segment + 1, "{}:"), "}") == 0;
+		size_t len = strlen(segment),
+		       name = strstr(segment, HASHED_CLAIM) == segment ? strlen(HASHED_CLAIM) : 1;
+		bool is_claim = len > name + 1 && segment[0] == '{' &&
+				strcmp(segment + name + strcspn(segment + name, "{}:"), "}") == 0;
 
 		if (issuer->path[0] != '/' || (!is_claim && (len == 0 || id_check_segment(segment, err) != CODE_OK)))
 			return INVALID(err,

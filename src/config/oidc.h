@@ -9,6 +9,7 @@
 /* The parent of the entries that are rules of the exchange. The name of an issuer follows. */
 #define EXCHANGE_PARENT "/spire/exchange/"
 #define OIDC_SELECTOR "oidc"
+#define HASHED_CLAIM "{sha256:" /* in a path, for a value such as an ARN */
 
 /* A map from the names of claims to lists. */
 struct claim_list {
@@ -27,7 +28,7 @@ struct config_issuer {
 
 	/* Derived values. */
 	const struct claim_list *require, *claims;
-	struct strings segments; /* of `path`; one that begins with '{' has the name of a claim after it */
+	struct strings segments; /* of `path`; one that begins with '{' is a placeholder without its '}' */
 	int64_t max_age_s;
 };
 

@@ -223,7 +223,7 @@ def config(w):
         has("validate", out + err, message)
         same("its exit status", status, code)
 
-    for path in "", "/fixed", "/{instance}/{jti}":
+    for path in "", "/fixed", "/{instance}/{jti}", "/{sha256:jti}":
         s = w.server(plugins=attestor(issuer.block('single_tenant = true path = "%s"' % path)))
         validate(SERVER, s, 1, "needs a path that names one instance")
     s = exchange_server(w, issuer.block(), plugins=attestor(issuer.block(INSTANCE)))

@@ -89,7 +89,7 @@ def rules(w):
     issuer, other = Issuer(w), Issuer(w, "other")
     s = history.recording(exchange_server(
         w, issuer.block(OWNER + ' path = "/github/{repository_id}" claims = { ns = ["kubernetes.io", "namespace"] }'),
-        other.block(), server='admin_ids = ["%s/github/boss"]' % ID).start())
+        other.block(OWNER + ' path = "/aws/{sha256:arn}"'), server='admin_ids = ["%s/github/boss"]' % ID).start())
     main = issuer.token()
     ready(s, main)
     same("the template", identity(s, main), "/github/99")
@@ -102,6 +102,8 @@ def rules(w):
     same("another branch", identity(s, issuer.token(ref="x")), "/github/99")
     has("the nearest entry", explain(s, issuer.token(ref="x"), "/deploy")[1], "lacks oidc:ref:refs/heads/main")
     until("another issuer's entries do not count", lambda: x509(s, other.token())[0] == 403, 20)
+    arn = "arn:aws:ec2:eu-north-1:1:instance/i-1"
+    same("a hashed claim", identity(s, other.token(arn=arn)), "/aws/" + hashlib.sha256(arn.encode()).hexdigest())
 
     rule(s, "deploy", "repository_id:99", "jti:id-1")
     rule(s, "expired", "repository_id:99", more=("-entryExpiry", "1"))

@@ -6,6 +6,7 @@
 #include "base/id.h"
 #include "proto/pb.h"
 
+#include <openssl/sha.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -127,12 +128,15 @@ enum code oidc_path(const struct oidc_token *token, struct arena *arena, const c
 	OWN_BUF path = { 0 };
 
 	for (size_t i = 0; i < segments->n; i++) {
-		const char *segment = segments->items[i],
-			   *value = segment[0] == '{' ? claim_text(token, segment + 1) : segment;
+		const char *segment = segments->items[i], *colon = strchr(segment, ':'), *name = (colon ?: segment) + 1;
+		const char *value = segment[0] == '{' ? claim_text(token, name) : segment;
+		uint8_t digest[SHA256_DIGEST_LENGTH];
 
+		if (colon != NULL && value != NULL && value[0] != '\0') /* HASHED_CLAIM */
+			value = arena_hex(arena, SHA256((const uint8_t *)value, strlen(value), digest), sizeof digest);
 		if (value == NULL || value[0] == '\0' || id_check_segment(value, err) != CODE_OK)
 			return err_set(err, CODE_PERMISSION_DENIED,
-				       "the claim %s is missing, or is not one valid segment of a path", segment + 1);
+				       "the claim %s is missing, or is not one valid segment of a path", name);
 		buf_printf(&path, "/%s", value);
 	}
 	if (path.len > TEMPLATE_PATH_MAX)
