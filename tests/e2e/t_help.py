@@ -90,7 +90,8 @@ def help_page(w):
     variables = set()
     for path in glob.glob(ROOT + "/src/**/*.[ch]", recursive=True):
         with open(path) as f:
-            variables.update(re.findall(r'(?:getenv\(|setting\(|variable\(|env_text\(|_VARIABLE )"([A-Z_0-9]+)"', f.read()))
+            variables.update(re.findall(r'(?:(?:getenv|setting|variable|env_text)\(|_VARIABLE )"([A-Z_0-9]+)"',
+                                        f.read()))
     same("undocumented environment variables", sorted(name for name in variables if "`%s`" % name not in text), [])
 
 

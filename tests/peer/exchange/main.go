@@ -41,7 +41,8 @@ func verify(chainFile, bundleFile string) {
 
 func exchange(url, audience string) {
 	ctx := context.Background()
-	client := must(tokenexchange.NewTokenExchanger(ctx, url, tokenexchange.WithStaticTokenEndpoint(url, url+"/token")))
+	endpoint := tokenexchange.WithStaticTokenEndpoint(url, url+"/token")
+	client := must(tokenexchange.NewTokenExchanger(ctx, url, endpoint))
 	response := must(tokenexchange.ExchangeToken(ctx, client, string(must(io.ReadAll(os.Stdin))), oidc.JWTTokenType,
 		"", "", nil, []string{audience}, nil, oidc.JWTTokenType))
 	fmt.Println(string(must(json.Marshal(response))))
