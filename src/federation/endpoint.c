@@ -214,8 +214,7 @@ static void start_http1_request(struct endpoint *e, const struct http_request *h
 	if (pending == NULL)
 		return;
 	http_on_release(deferred, release_request, pending);
-	pending_request_append(pending, http->body);
-	pending_request_end(pending);
+	pending_request_append(pending, http->body, true);
 }
 
 static void serve_http1(void *ctx, const struct http_request *request, struct http_answer *answer)
@@ -278,10 +277,9 @@ static void respond(struct h2_stream *stream, const struct page *page, bool with
 
 static void respond_h2(void *stream, struct http_answer *answer)
 {
-	const struct page page = { answer->status, answer->content_type, buf_span(&answer->body), false,
-				   answer->headers };
-
-	respond(stream, &page, false);
+	respond(stream,
+		&(struct page){ answer->status, answer->content_type, buf_span(&answer->body), false, answer->headers },
+		false);
 }
 
 static void *start_h2_request(struct session *session, struct h2_stream *stream, const char *path,
@@ -320,13 +318,13 @@ static void *h2_begin(void *ctx, struct h2_stream *stream, struct arena *arena, 
 /* An answered stream gets no data. A stream's first window is larger than the largest body, so it needs no update. */
 static void h2_data(void *pending, const uint8_t *data, size_t len)
 {
-	pending_request_append(pending, (struct span){ data, len });
+	pending_request_append(pending, (struct span){ data, len }, false);
 }
 
 static void h2_request_ended(void *pending)
 {
 	if (pending != &answered)
-		pending_request_end(pending);
+		pending_request_append(pending, (struct span){ 0 }, true);
 }
 
 static void h2_nothing(void *ctx __attribute__((unused)))
@@ -431,11 +429,6 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 	return CODE_OK;
 }
 
-void endpoint_set_service(struct endpoint *e, struct endpoint_service *service)
-{
-	e->service = service;
-}
-
 static void serve_port(struct endpoint *e)
 {
 	struct http_options http = {
@@ -485,11 +478,17 @@ static bool is_open(void *ctx)
 	return ((struct endpoint *)ctx)->http != NULL;
 }
 
-enum code endpoint_start(struct endpoint *e, struct key_manager *keys, struct err *err)
+enum code endpoint_start(struct endpoint *e, struct key_manager *keys, const struct endpoint_service *service,
+			 struct err *err)
 {
 	char hint[GO_DURATION_MAX];
 
 	TRY(replica_reader(e->server->replica, &e->reader, err));
+	if (service != NULL) {
+		e->service = xmemdup(service, sizeof *service);
+		e->service->api = (struct api_loop){ e->server, e->loop, e->reader };
+		turns_init_per_group(&e->service->starts, 1, 1);
+	}
 	if (e->listener != NULL)
 		serve_port(e);
 	uv_timer_init(loop_uv(e->loop), &e->sweep);
@@ -546,6 +545,9 @@ void endpoint_free(struct endpoint *e)
 	webcert_free(e->webcert);
 	webacme_free(e->webacme);
 	shown_done(&e->shown);
+	if (e->service != NULL)
+		turns_done(&e->service->starts);
+	free(e->service);
 	reader_close(e->reader);
 	buf_done(&e->bundle.body);
 	buf_done(&e->roots.body);

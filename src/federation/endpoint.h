@@ -16,11 +16,10 @@ struct endpoint_service;
  * configuration. */
 enum code endpoint_bind(struct server *server, struct endpoint **out, struct err *err);
 
-/* Before endpoint_start: also serves the paths of `service`, and `/bundle.pem`. `service` must outlive the endpoint. */
-void endpoint_set_service(struct endpoint *endpoint, struct endpoint_service *service);
-
-/* Serves from here on. The state must be there. `keys`: for a certificate by ACME; stays until endpoint_free. */
-enum code endpoint_start(struct endpoint *endpoint, struct key_manager *keys, struct err *err);
+/* Serves from here on. The state must be there. `keys`: for a certificate by ACME; stays until endpoint_free.
+ * Unless `service` is NULL, the endpoint also serves its paths and `/bundle.pem`. */
+enum code endpoint_start(struct endpoint *endpoint, struct key_manager *keys, const struct endpoint_service *service,
+			 struct err *err);
 
 /* From another thread, once it has started: the port, while its thread goes on (availability.md V1). With a cluster {} block it is closed
  * after endpoint_bind; without, open after endpoint_start. Closing hangs up on everybody; what cannot be opened is said in the log and

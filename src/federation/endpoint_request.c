@@ -89,21 +89,16 @@ struct pending_request *pending_request_start(struct endpoint_service *service, 
 	return pending;
 }
 
-void pending_request_append(struct pending_request *pending, struct span data)
+void pending_request_append(struct pending_request *pending, struct span data, bool is_last)
 {
 	if (pending->complete.done)
 		return;
-	if (pending->request.body.len + data.len <= ENDPOINT_BODY_MAX) {
+	if (pending->request.body.len + data.len > ENDPOINT_BODY_MAX)
+		pending->request.refusal = 413;
+	else
 		buf_append(&pending->request.body, data.data, data.len);
-		return;
-	}
-	pending->request.refusal = 413;
-	wait_done(&pending->complete);
-}
-
-void pending_request_end(struct pending_request *pending)
-{
-	wait_done(&pending->complete);
+	if (is_last || pending->request.refusal != 0)
+		wait_done(&pending->complete);
 }
 
 void pending_request_release(struct pending_request *pending)

@@ -8,7 +8,6 @@
 
 #include <assert.h>
 #include <ctype.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -73,28 +72,22 @@ static void hang_up(struct http_connection *c, bool flush)
 
 static const char *reason(int status)
 {
-	static const struct {
-		int status;
-		const char *text;
-	} reasons[] = {
-		{ 200, "OK" },
-		{ 400, "Bad Request" },
-		{ 401, "Unauthorized" },
-		{ 403, "Forbidden" },
-		{ 404, "Not Found" },
-		{ 405, "Method Not Allowed" },
-		{ 408, "Request Timeout" },
-		{ 411, "Length Required" },
-		{ 413, "Content Too Large" },
-		{ 429, "Too Many Requests" },
-		{ 431, "Request Header Fields Too Large" },
-		{ 503, "Service Unavailable" },
+	static const char *const reasons[600] = {
+		[200] = "OK",
+		[400] = "Bad Request",
+		[401] = "Unauthorized",
+		[403] = "Forbidden",
+		[404] = "Not Found",
+		[405] = "Method Not Allowed",
+		[408] = "Request Timeout",
+		[411] = "Length Required",
+		[413] = "Content Too Large",
+		[429] = "Too Many Requests",
+		[431] = "Request Header Fields Too Large",
+		[503] = "Service Unavailable",
 	};
 
-	for (size_t i = 0; i < sizeof reasons / sizeof *reasons; i++)
-		if (reasons[i].status == status)
-			return reasons[i].text;
-	return "Internal Server Error";
+	return reasons[status] ?: "Internal Server Error";
 }
 
 static void send_answer(struct http_connection *c, const struct http_answer *answer, bool without_body)

@@ -201,11 +201,11 @@ def flood(w):
                 for stream in [client.post(forged) for _ in range(40)]:
                     check(client.code(stream) in (400, 429), client.headers[stream])
     s, _, token = start(w, "audit_log_enabled = true")
-    forged = form(token[:-20] + "A" * 20)
+    began, forged = time.monotonic(), form(token[:-20] + "A" * 20)
     with concurrent.futures.ThreadPoolExecutor(16) as pool:
         senders = [pool.submit(send_forged, n) for n in range(1, 17)]
         try:
-            until("the flood runs", lambda: counted(s, "invalid_token") > 5000, 20)
+            until("the flood runs", lambda: counted(s, "invalid_token") > 2000, 20)
             for _ in range(5):
                 same("a valid token", x509(s, token)[0], 200)
                 same("the bundle", statuses(connect(s), LAST), [200])
@@ -214,4 +214,5 @@ def flood(w):
             s.stop()
     for sender in senders:
         sender.result()
-    check(s.log().count("\n") < 2500, "the flood filled the log")
+    seconds = time.monotonic() - began
+    check(s.log().count("\n") < 400 + 20 * seconds, "the flood filled the log")

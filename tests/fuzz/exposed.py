@@ -17,6 +17,7 @@ TARGETS = {
     "handshake": "net/tls api/auth/auth_tls api/auth/auth_login ca/login_keys ca/svid raft/link/peer_key",
     "agent_api": "agent/serve/rpc agent/serve/workload_api agent/serve/sds agent/serve/validate_jwt",
     "web": "federation/endpoint cmd/console/routes base/host_name",
+    "exchange": "net/http federation/endpoint_request api/exchange/http api/exchange/exchange api/attest/oidc",
     "key_requests": "keys/requests keys/approval",  # the key process does not trust the server
     "message": "proto/pb",
     "h2": "grpc/h2 grpc/h2_request grpc/server",
@@ -42,7 +43,7 @@ LISTENERS = [
     ("api/serve listener_accept", "proxy handshake spki certs id h2 frame message api json jws csr x509pop"),
     ("api/serve listener_accept", None),  # whoever can open the UNIX socket is an administrator
     ("raft/link/link listener_accept", "handshake spki peer_port message"),
-    ("federation/endpoint http_serve", "handshake http web"),
+    ("federation/endpoint http_serve", "handshake http web exchange json jws csr"),
     ("cmd/console/console http_serve", "http web"),
     # The handlers for health and metrics only compare the path.
     ("api/monitoring/pages http_listen", "http"),

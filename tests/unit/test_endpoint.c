@@ -56,7 +56,7 @@ static void start(struct fixture *f)
 {
 	begin(f);
 	CHECK_CODE(endpoint_bind(f->h->server, &f->endpoint, &err), CODE_OK);
-	CHECK_CODE(endpoint_start(f->endpoint, NULL, &err), CODE_OK);
+	CHECK_CODE(endpoint_start(f->endpoint, NULL, NULL, &err), CODE_OK);
 }
 
 static void stop(struct fixture *f)

@@ -292,9 +292,9 @@ enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const 
 	return is_limited(call, limiter) ? count_wait(call, begin_ms, wait_for_turn(call, &demand, what)) : CODE_OK;
 }
 
-enum code call_limit_key(struct call *call, enum limiter limiter, const char *key, const char *what)
+enum code call_limit_key(struct call *call, enum limiter limiter, const char *key)
 {
-	return wait_for_turn(call, &(struct demand){ limiter, key, 1, clock_mono_ms() + ATTEMPT_WAIT_MS }, what);
+	return wait_for_turn(call, &(struct demand){ limiter, key, 1, clock_mono_ms() + ATTEMPT_WAIT_MS }, key);
 }
 
 /* A client that repeats one payload waits behind itself. The second stage bounds guesses and the attestors' work.

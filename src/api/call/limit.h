@@ -25,7 +25,7 @@ enum code limiters_take(struct limiters *limiters, enum limiter limiter, const c
 void limiters_leave(struct limiters *limiters, enum limiter limiter, const char *key, unsigned n);
 
 /* Like call_limit, for one token of the bucket `key` and a call without a route. Waits for at most two seconds. */
-enum code call_limit_key(struct call *call, enum limiter limiter, const char *key, const char *what);
+enum code call_limit_key(struct call *call, enum limiter limiter, const char *key);
 
 /* The semaphore for proposing `n` commands of a request with `bytes` bytes. NULL: a small write needs none. */
 struct turns *limiters_write_turns(struct limiters *limiters, size_t n, size_t bytes);

@@ -9,9 +9,7 @@
 #include "base/json_writer.h"
 #include "base/task.h"
 #include "base/url.h"
-#include "federation/endpoint_request.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #define GRANT_TYPE "urn:ietf:params:oauth:grant-type:token-exchange"
@@ -20,13 +18,7 @@
 #define RETRY_AFTER NO_STORE "Retry-After: 5\r\n"
 #define INVALID(call, ...) err_set((call)->err, CODE_INVALID_ARGUMENT, __VA_ARGS__)
 
-enum { CALL_MS = 30 * 1000, PARAMETERS_MAX = 64, STARTS_AT_ONCE = 2 };
-
-struct exchange_http {
-	struct endpoint_service service; /* first, for the cast in handle_request */
-	struct api_loop api;
-	struct turns starts;
-};
+enum { CALL_MS = 30 * 1000, PARAMETERS_MAX = 64, PENALTY_MS = 2000 };
 
 /* The rows with a text are refusals, which are found by their status. The last row is the default. */
 static const struct outcome {
@@ -143,15 +135,15 @@ static enum code serve_token(struct call *call, struct endpoint_request *request
 
 /* After the rate limit, the networks take turns. Each request yields once while it holds its turn, so the loop serves
  * its connections after every few verifications. The turn ends before the exchange, which can wait for an issuer. */
-static enum code wait_for_start(struct exchange_http *http, struct call *call, enum limiter limiter)
+static enum code wait_for_start(struct turns *starts, struct call *call, enum limiter limiter)
 {
 	enum code rc;
 
-	TRY(call_limit_key(call, limiter, arena_printf(call->arena, "exchange %s", call->caller->ip), "exchange"));
-	TRY(turns_take(&http->starts, call->deadline_ms));
-	rc = task_sleep(0);
-	turns_give(&http->starts);
+	TRY(call_limit_key(call, limiter, arena_printf(call->arena, "exchange %s", call->caller->ip)));
 	task_limit(call->deadline_ms);
+	TRY(turns_take(starts, call->deadline_ms));
+	rc = task_sleep(0);
+	turns_give(starts);
 	return rc;
 }
 
@@ -162,16 +154,14 @@ static void write_answer(const struct outcome *outcome, bool is_oauth, const cha
 	answer->content_type = is_oauth ? "application/json" : "application/pem-certificate-chain";
 	if (outcome->code == CODE_OK)
 		return;
-	answer->body.len = 0;
+	buf_done(&answer->body);
 	if (!is_oauth) {
 		answer->content_type = "text/plain; charset=utf-8";
 		buf_printf(&answer->body, "%d %s\n", outcome->status, text);
 		return;
 	}
-	if (outcome->status == 401 || outcome->status == 403) { /* RFC 8693, section 2.2.2 */
-		answer->status = 400;
-		answer->headers = NO_STORE;
-	}
+	if (outcome->status == 401 || outcome->status == 403) /* RFC 8693, section 2.2.2 */
+		*answer = (struct http_answer){ 400, answer->content_type, NO_STORE };
 	json_write_object(&answer->body, J_STR("error", outcome->oauth_error ?: "invalid_request"),
 			  J_STR("error_description", text));
 }
@@ -179,20 +169,18 @@ static void write_answer(const struct outcome *outcome, bool is_oauth, const cha
 static void handle_request(struct endpoint_service *service, struct endpoint_request *request,
 			   struct http_answer *answer)
 {
-	struct exchange_http *http = (struct exchange_http *)service;
 	int refusal = strcmp(request->method, "POST") == 0 ? request->refusal : 405;
 	bool is_jwt = strcmp(request->path, "/token") == 0;
 	char network[IP_PORT_TEXT], address[IP_PORT_TEXT];
 	OWN_STRUCT(arena) arena = arena_new();
 	struct caller caller = { .address = address, .ip = ip_port_network(&request->from, network) };
-	struct call call = { http->api.server, &http->api, .arena = arena, .caller = &caller, .request_id = "" };
+	struct call call = { service->api.server, &service->api, .arena = arena, .caller = &caller, .request_id = "" };
 	const struct outcome *outcome;
 	enum code rc = CODE_OK;
 
-	http->api.loop = loop_self();
 	ip_port_text(&request->from, address);
 	call.deadline_ms = clock_mono_ms() + CALL_MS;
-	if (refusal == 0 && wait_for_start(http, &call, is_jwt ? LIMITER_JSR : LIMITER_CSR) != CODE_OK)
+	if (refusal == 0 && wait_for_start(&service->starts, &call, is_jwt ? LIMITER_JSR : LIMITER_CSR) != CODE_OK)
 		refusal = 429;
 	if (refusal == 0)
 		rc = (is_jwt ? serve_token : serve_x509)(&call, request, &answer->body);
@@ -202,6 +190,9 @@ static void handle_request(struct endpoint_service *service, struct endpoint_req
 			      METRIC_LABELS({ "type", is_jwt ? "jwt" : "x509" },
 					    { "result", task_cancelled() ? "canceled" : outcome->result })),
 		   1);
+	/* Pending requests are limited, so late responses slow down a flood from any number of addresses. */
+	if (rc == CODE_UNAUTHENTICATED && call_limit_key(&call, LIMITER_GUESS, "invalid tokens") != CODE_OK)
+		task_sleep(PENALTY_MS);
 }
 
 static bool has_path(const char *path)
@@ -209,23 +200,4 @@ static bool has_path(const char *path)
 	return strcmp(path, "/x509") == 0 || strcmp(path, "/token") == 0;
 }
 
-enum code exchange_http_open(struct server *server, struct endpoint *endpoint, struct exchange_http **out,
-			     struct err *err)
-{
-	struct exchange_http http = { { has_path, handle_request }, { server } };
-
-	TRY(replica_reader(server->replica, &http.api.reader, err));
-	*out = xmemdup(&http, sizeof http);
-	turns_init_per_group(&(*out)->starts, STARTS_AT_ONCE, STARTS_AT_ONCE);
-	endpoint_set_service(endpoint, &(*out)->service);
-	return CODE_OK;
-}
-
-void exchange_http_close(struct exchange_http *http)
-{
-	if (http == NULL)
-		return;
-	reader_close(http->api.reader);
-	turns_done(&http->starts);
-	free(http);
-}
+const struct endpoint_service exchange_service = { has_path, handle_request };

@@ -121,7 +121,6 @@ struct run {
 	struct serve *serve;
 	struct pages *pages;
 	struct endpoint *endpoint;
-	struct exchange_http *exchange;
 	struct deputy *deputy;
 	struct pod *pod;
 	struct reloader *reloader;
@@ -423,10 +422,8 @@ static enum code serve_until_stopped(struct run *run)
 	TRY(initial_entries_write(server, run->initial_entries, &run->err));
 	oidc_run(server->exchange, run->loop);
 	TRY(serve_start(run->serve, &run->err));
-	if (server->exchange != NULL)
-		TRY(exchange_http_open(server, run->endpoint, &run->exchange, &run->err));
 	if (run->endpoint != NULL)
-		TRY(endpoint_start(run->endpoint, run->keys, &run->err));
+		TRY(endpoint_start(run->endpoint, run->keys, server->exchange ? &exchange_service : NULL, &run->err));
 	refresher_start(server->refresher);
 	registrar_start(server->registrar);
 	pod_certificates_start(server->pod_certificates);
@@ -483,7 +480,6 @@ static void take_down(struct run *run)
 
 	deputy_close(run->deputy); /* not in a task: its loop ends here */
 	endpoint_free(run->endpoint);
-	exchange_http_close(run->exchange);
 	external_unserve();
 	upstream_close(&run->config);
 	rotation_free(server->rotation);
