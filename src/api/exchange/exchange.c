@@ -209,7 +209,7 @@ static enum code issue_x509(struct exchange *x, const char *token, struct span b
 	if (sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, &chain, call->err) !=
 	    CODE_OK)
 		return call_sign_failed(call, "failed to sign X509-SVID");
-	x->serial = chain.svid.serial;
+	x->serial = arena_strdup(call->arena, chain.svid.serial);
 	x->expires_s = chain.svid.not_after_s;
 	pem_write(chain_pem, "CERTIFICATE", chain.svid.cert);
 	for (size_t i = 0; i < chain.n_above; i++)
