@@ -292,6 +292,7 @@ static void *start_h2_request(struct session *session, struct h2_stream *stream,
 
 	if (pending != NULL && strcasecmp(header_find(headers, "expect") ?: "", "100-continue") == 0)
 		h2_continue(stream);
+	h2_expect(stream, SIZE_MAX); /* so that a body that is too large can end */
 	return pending ?: &answered;
 }
 
@@ -315,10 +316,9 @@ static void *h2_begin(void *ctx, struct h2_stream *stream, struct arena *arena, 
 	return &answered;
 }
 
-/* An answered stream gets no data. A stream's first window is larger than the largest body, so it needs no update. */
 static void h2_data(void *pending, const uint8_t *data, size_t len)
 {
-	pending_request_append(pending, (struct span){ data, len }, false);
+	pending_request_append(pending, (struct span){ data, len }, false); /* an answered stream gets no data */
 }
 
 static void h2_request_ended(void *pending)

@@ -46,7 +46,7 @@ static void run_request(void *arg)
 
 	task_set_owner(account_owner(pending->account->parent));
 	if (task_wait(&pending->complete, clock_mono_ms() + BODY_MS) != CODE_OK)
-		pending->request.refusal = 408;
+		pending->request.refusal = pending->request.refusal ?: 408;
 	answer_request(pending);
 	pending->task = NULL;
 	if (pending->respond == NULL)
@@ -97,7 +97,7 @@ void pending_request_append(struct pending_request *pending, struct span data, b
 		pending->request.refusal = 413;
 	else
 		buf_append(&pending->request.body, data.data, data.len);
-	if (is_last || pending->request.refusal != 0)
+	if (is_last) /* also for a refusal: curl 7 drops a response that interrupts its upload */
 		wait_done(&pending->complete);
 }
 

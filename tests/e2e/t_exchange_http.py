@@ -12,6 +12,7 @@ import types
 import urllib.parse
 
 import h2
+from cluster import Cluster
 from issuers import Issuer, csr_pem, endpoint, exchange_server, rule, web_files, x509
 from lib import TD, check, claims, free_port, has, same, test, tool, until
 from t_metrics import scrape
@@ -101,6 +102,7 @@ def table_of_statuses(w):
         curl(200, "/x509?spiffe_id=" + second, *bearer(both))
         curl(200, "/x509", *bearer(token, csr_pem(w).ljust(32 << 10, "\n")))
         curl(413, "/x509", *bearer(token, csr_pem(w).ljust((32 << 10) + 1, "\n")), says=["32 kib"])
+        curl(413, "/x509", *bearer(token, "@" + w.write("large", "a" * 200_000)))
         curl(401, "/x509", *bearer(foreign), says=["www-authenticate: bearer"])
         curl(401, "/x509", "-d", "x", says=["authorization: bearer"])
         curl(403, "/x509", *bearer(unmatched))
@@ -179,6 +181,31 @@ def pending(w):
     with Client(s) as client:
         client.code(client.post(expect="100-continue"))
         s.stop()
+
+
+@test("exchange-http-port-closes", slow=True)
+def port_closes(w):
+    """A node goes out of service with requests in flight, and serves again later."""
+    def is_served():
+        with contextlib.suppress(OSError):
+            return x509(node, token)[0] == 200
+    issuer, ports = Issuer(w), {"n%d" % n: free_port() for n in (1, 2, 3)}
+    c = Cluster(w, 3, server=lambda name: endpoint(w, ports[name]), top="exchange { %s }" % issuer.block(),
+                cluster='max_staleness = "5s"')
+    rule(c.leader(), "job", "repository_id:99")
+    node, *others = c.nodes
+    node.web_port, token = ports[node.name], issuer.token()
+    until("the node serves", is_served, 20)
+    for other in others:
+        other.kill()
+    with contextlib.suppress(OSError), Client(node) as client:
+        for _ in range(10):
+            same("a request without a body", client.code(client.post()), 408)
+    until("the port is closed", lambda: not is_served(), 20)
+    for other in others:
+        other.start()
+    until("the node serves again", is_served, 30)
+    node.stop()
 
 
 @test("exchange-http-rate")
