@@ -154,7 +154,7 @@ static const char *split_request_line(char *line, struct arena *arena, struct ht
 }
 
 /* The parser tolerates bare LFs, folded lines and odd field names. A proxy could read such a head differently, and then
- * disagree about where the body ends (RFC 9112, section 11.2). `text` has been parsed, so it has no NUL. */
+ * disagree about the body's length (RFC 9112, section 11.2). `text` has been parsed, so it has no NUL. */
 static bool is_strict_head(struct span text)
 {
 	for (size_t i = 1; i < text.len; i++) {

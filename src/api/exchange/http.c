@@ -134,7 +134,7 @@ static enum code serve_token(struct call *call, struct endpoint_request *request
 }
 
 /* After the rate limit, the networks take turns. Each request yields once while it holds its turn, so the loop serves
- * its connections after every few verifications. The turn ends before the exchange, which can wait for an issuer. */
+ * its connections after every few verifications. The exchange holds no turn, because it can wait for an issuer. */
 static enum code wait_for_start(struct turns *starts, struct call *call, enum limiter limiter)
 {
 	enum code rc;
