@@ -18,7 +18,7 @@ from page_text import PageText, compare
 
 STAYS = re.compile(r"^[^#\n]*\b(trefoil|trefoil agent|trefoil-agent|spire-agent|spire-server) run |openssl s_server")
 READS = re.compile(r"(trefoil|trefoil-agent|spire-agent|spire-server)( [a-z0-9]+)* "
-                   r"(status|show|list|count|explain|healthcheck|fetch)\b|curl |journalctl |systemctl status ")
+                   r"(status|show|list|count|explain|healthcheck|fetch|refusals)\b|curl |journalctl |systemctl status ")
 UP = "network=tcp", "Starting Workload and SDS APIs", "ACCEPT"
 RECORD = os.environ.get("RECORD") == "1"
 

@@ -97,13 +97,17 @@ def cli_same_answers(w):
     ca = w.pop_authority()
     s.stock_cli("bundle", "set", "-id", "spiffe://other.org", "-path", ca)
     s.cli("bundle", "set", "-id", "spiffe://third.org", "-path", ca)
+    as_spire = w.dir + "/spire-server"
+    os.symlink(SERVER, as_spire)
     for command in ("entry show", "entry show -spiffeID spiffe://example.org/w1", "entry show -selector a:b", "entry show -entryID e0", "entry count",
                     "agent list", "agent count", "agent show -spiffeID " + agent, "bundle show", "bundle show -format spiffe", "bundle list", "bundle count",
                     "bundle list -id spiffe://other.org", "entry show -entryID none", "agent show -spiffeID " + agent + "x", "entry delete -entryID none",
                     "bundle delete -id spiffe://none.org", "healthcheck", "healthcheck -verbose"):
         for output in ([], ["-output", "json"]) if "healthcheck" not in command else ([],):
             args = command.split() + output
-            stock, ours = s.stock_cli(*args, code=None), s.cli(*args, code=None)
+            stock, ours = s.stock_cli(*args, code=None), s.cli(*args, code=None, binary=as_spire)
+            status, out, _ = s.cli(*args, code=None)
+            same("the status and output under our name", (status, out.rstrip()), (stock[0], stock[1].rstrip()))
             check(stock == ours, lambda: "%s:\nstock: %r\nours:  %r" % (" ".join(args), stock, ours))
     same("entries", json.loads(s.stock_cli("entry", "count", "-output", "json")), {"count": 4})
 
