@@ -62,7 +62,7 @@ static enum code attest(const struct attestor *attestor, struct call *call, stru
 /* With a claim that differs in each token, one machine could attest any number of agents, and escape a ban. */
 static bool can_name_instance(const char *path)
 {
-	static const char *const per_token[] = { "{jti}", HASHED_CLAIM "jti}", "{iat}", "{nbf}", "{exp}" };
+	static const char *const per_token[] = { "{jti}", ":jti}", "{iat}", "{nbf}", "{exp}" };
 
 	for (size_t i = 0; i < sizeof per_token / sizeof *per_token; i++)
 		if (strstr(path, per_token[i]) != NULL)

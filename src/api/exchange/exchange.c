@@ -67,19 +67,19 @@ static enum code use_template(struct call *call, struct view *view, const struct
 	if (has_role || n_entries > 0 || (agents != NULL && strncmp(path, agents, strlen(agents)) == 0))
 		return DENY(call, "%s has entries or rights, so only a matching entry can give it to a token",
 			    out->id.text);
-	out->entry = pb_new(&pb__entry__descriptor, call->arena);
 	return CODE_OK;
 }
 
 static enum code decide(struct call *call, struct view *view, const struct oidc_token *token, const char *wanted,
 			struct exchange_grant *out)
 {
+	static const Pb__Entry no_entry = PB__ENTRY__INIT;
 	Pb__SelectorMatch claims = PB__SELECTOR_MATCH__INIT;
 	struct entry_filter filter = { .selectors = &claims };
 	struct matches m = { call, wanted };
 	bool admin, downstream;
 
-	*out = (struct exchange_grant){ 0 };
+	*out = (struct exchange_grant){ .entry = &no_entry };
 	claims.match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET;
 	claims.selectors = token->selectors;
 	claims.n_selectors = token->n_selectors;
@@ -91,7 +91,7 @@ static enum code decide(struct call *call, struct view *view, const struct oidc_
 		return err_set(call->err, CODE_FAILED_PRECONDITION,
 			       "the token matches several SPIFFE IDs; choose one with spiffe_id: %s",
 			       strings_join(call->arena, m.ids, m.n_ids, " "));
-	out->entry = m.first;
+	out->entry = m.first ?: &no_entry;
 	if (m.first != NULL)
 		TRY(id_parse(m.ids[0], call->arena, &out->id, call->err));
 	else /* also beside an unwanted entry, with which one role could otherwise block the jobs of all teams */

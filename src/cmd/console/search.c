@@ -114,7 +114,7 @@ static struct row without_tokens(const struct row *row, const struct listing *ag
 		join_tokens_hide(texts, text, is_attested, agents);
 		buf_put(texts, '\0');
 	}
-	visible.texts = (const char *)texts->data;
+	visible.texts = buf_text(texts);
 	return visible;
 }
 
