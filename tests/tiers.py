@@ -58,9 +58,10 @@ MORE_WITH_STOCK = "recover-quorum-lost restore-new-cluster"
 UNDER_ASAN = "key-process-killed key-process-recipient " \
              "abuse config-hostile config-broken-state kill9-writers agent-join-token agent-x509pop agent-as-stock " \
              "agent-told agent-caller-dies federation-hostile federation-endpoint-abuse trust-go-spiffe-reads " \
-             "samedomain-broken-into pod-certificates-versions pod-certificates-config pod-identities"
+             "samedomain-broken-into pod-certificates-versions pod-certificates-config pod-identities " \
+             "exchange-invalid-tokens mistakes-report-limits"
 UNDER_TSAN = "key-process-killed " \
-             "days-kills plugin-killed pod-certificates-versions pod-identities"
+             "days-kills plugin-killed pod-certificates-versions pod-identities exchange-keys"
 # The soak tier adds these.
 MORE_UNDER_ASAN = "config kill-and-go-on"
 MORE_UNDER_TSAN = "cluster-leader-killed cluster-members states-alone"

@@ -16,12 +16,13 @@ var (
 
 // exchange trades a token for X509-SVIDs, each on a new connection with HTTP/1.1 or (-mode h2) HTTP/2.
 // With -mode flood, each worker keeps a connection from its own loopback address, and expects the status 401.
+// With -mode reconnect, such a worker opens a connection for each request.
 func exchange() error {
 	csr, err := os.ReadFile(*csrFile)
 	if err != nil {
 		return err
 	}
-	flood := *mode == "flood"
+	flood := *mode == "flood" || *mode == "reconnect"
 	clients := make([]http.Client, *workers)
 	for w := range clients {
 		dialer := &net.Dialer{}
@@ -32,7 +33,7 @@ func exchange() error {
 			DialContext:       dialer.DialContext,
 			TLSClientConfig:   &tls.Config{InsecureSkipVerify: true},
 			ForceAttemptHTTP2: *mode == "h2",
-			DisableKeepAlives: !flood,
+			DisableKeepAlives: *mode != "flood",
 		}
 	}
 	r := newRow("exchange")
