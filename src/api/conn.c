@@ -17,6 +17,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/rand.h"
+#include "base/urgency.h"
 #include "monitor/monitor.h"
 #include "server/admin_ids.h"
 #include "store/read_cache.h"
@@ -288,6 +289,16 @@ static enum code check_quota(struct grpc_conn *grpc, enum resource resource, str
 	return err_set(err, CODE_RESOURCE_EXHAUSTED, "too much request data is queued on this connection");
 }
 
+/* Administrators, roles and downstream servers pass the fleet. Authorization comes later, so the same holds for every
+ * other certificate that is not an agent's. Such a caller still gets only its own time slice. */
+static void await_admission(struct grpc_conn *grpc)
+{
+	const struct api_conn *conn = (struct api_conn *)grpc;
+
+	if (conn->is_agent || kind_of(conn) == QUOTA_ANONYMOUS)
+		task_await_admission(urgency_of_expiry(conn->shared.caller.not_after_s));
+}
+
 static void on_charged(struct grpc_conn *grpc, ptrdiff_t bytes)
 {
 	struct api_conn *conn = (struct api_conn *)grpc;
@@ -381,9 +392,10 @@ static struct grpc_server tcp_server, local_server; /* shared by all loops */
 
 static void register_routes(void)
 {
-	tcp_server = (struct grpc_server){ &dispatch_hooks,
-					   { check_quota, on_charged, on_opened, on_closed, on_release, is_memory_tight,
-					     .may_stay = may_stay, .heard = on_heard } };
+	tcp_server =
+		(struct grpc_server){ &dispatch_hooks,
+				      { check_quota, on_charged, on_opened, on_closed, on_release, is_memory_tight,
+					.may_stay = may_stay, .heard = on_heard, .await_admission = await_admission } };
 	local_server = tcp_server;
 	for (const struct route *route = routes; route < routes + n_routes; route++) {
 		enum grpc_type type = route->stream != NULL ? GRPC_BIDI_STREAM : GRPC_UNARY;

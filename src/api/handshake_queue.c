@@ -8,7 +8,8 @@
  *               +------(the lanes are empty)-------------^
  *
  * The lanes take turns. So a flood from one address delays only that address, and a fleet does not lock the
- * administrator out. Anybody can claim to be interactive, but that gains a flood no more than one lane. */
+ * administrator out. Anybody can claim to be interactive, but that gains a flood no more than one lane. Within a
+ * lane, agents go first if their ClientHello says that their SVIDs expire soon. */
 #include "api/handshake_queue.h"
 
 #include "base/sum.h"
@@ -32,9 +33,9 @@ enum {
 enum code handshake_queue_init(struct handshake_queue *queue, struct err *err)
 {
 	*queue = (struct handshake_queue){ .watcher = epoll_create1(EPOLL_CLOEXEC) };
-	list_init(&queue->unsorted);
+	urgency_queue_init(&queue->unsorted);
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
-		list_init(&queue->lanes[i]);
+		urgency_queue_init(&queue->lanes[i]);
 	if (queue->watcher < 0)
 		return err_errno(err, CODE_RESOURCE_EXHAUSTED, errno, "cannot start an API thread (check `ulimit -Hn`)",
 				 NULL);
@@ -50,19 +51,19 @@ void handshake_queue_done(struct handshake_queue *queue)
 bool handshake_queue_is_empty(const struct handshake_queue *queue)
 {
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
-		if (!list_empty(&queue->lanes[i]))
+		if (!list_empty(&queue->lanes[i].all))
 			return false;
-	return list_empty(&queue->unsorted);
+	return list_empty(&queue->unsorted.all);
 }
 
-static struct waiting_socket *socket_at(struct link *link)
+static struct waiting_socket *oldest(const struct urgency_queue *lane)
 {
-	return LIST_ITEM(link, struct waiting_socket, link);
+	return LIST_ITEM(lane->all.next, struct waiting_socket, item.link);
 }
 
-static int64_t delay_ms(const struct link *list, int64_t now_ms)
+static int64_t delay_ms(const struct urgency_queue *lane, int64_t now_ms)
 {
-	return list_empty(list) ? 0 : now_ms - socket_at(list->next)->came_ms;
+	return list_empty(&lane->all) ? 0 : now_ms - oldest(lane)->came_ms;
 }
 
 int64_t handshake_queue_delay_ms(const struct handshake_queue *queue, bool only_first, int64_t now_ms)
@@ -83,7 +84,7 @@ void handshake_queue_add(struct handshake_queue *queue, struct waiting_socket *w
 	waiting->socket.is_first = source->n_waiting++ == 0 && source->crowded_until_ms < now_ms + CROWDED_MS;
 	waiting->came_ms = now_ms;
 	waiting->is_interactive = waiting->is_watched = false;
-	list_push(&queue->unsorted, &waiting->link);
+	urgency_queue_add(&queue->unsorted, &waiting->item, 0);
 }
 
 static struct waiting_socket *take(struct handshake_queue *queue, struct waiting_socket *waiting, int64_t now_ms)
@@ -95,64 +96,73 @@ static struct waiting_socket *take(struct handshake_queue *queue, struct waiting
 		source->crowded_until_ms = until_ms;
 	source->n_waiting--;
 	source->n_interactive -= waiting->is_interactive;
-	list_remove(&waiting->link);
+	urgency_queue_remove(&waiting->item);
 	if (waiting->is_watched)
 		epoll_ctl(queue->watcher, EPOLL_CTL_DEL, waiting->socket.fd, NULL);
 	return waiting;
 }
 
-static bool claims_to_be_interactive(int fd)
+static void move(struct waiting_socket *waiting, struct urgency_queue *lane)
+{
+	urgency_queue_remove(&waiting->item);
+	urgency_queue_add(lane, &waiting->item, 0);
+}
+
+static struct urgency_queue *usual_lane(struct handshake_queue *queue, const struct waiting_socket *waiting)
+{
+	return &queue->lanes[waiting->socket.is_first ? LANE_FIRST : LANE_FURTHER];
+}
+
+static void read_claims(struct handshake_queue *queue, struct waiting_socket *waiting)
 {
 	uint8_t hello[HELLO_BYTES];
-	ssize_t len = recv(fd, hello, sizeof hello, MSG_PEEK | MSG_DONTWAIT);
+	ssize_t len = recv(waiting->socket.fd, hello, sizeof hello, MSG_PEEK | MSG_DONTWAIT);
+	const uint8_t *urgent;
 
-	return len > 0 && memmem(hello, (size_t)len, TLS_INTERACTIVE, strlen(TLS_INTERACTIVE)) != NULL;
-}
-
-static void move(struct handshake_queue *queue, struct waiting_socket *waiting, enum handshake_lane lane)
-{
-	list_remove(&waiting->link);
-	list_push(&queue->lanes[lane], &waiting->link);
-}
-
-static void promote_if_interactive(struct handshake_queue *queue, struct waiting_socket *waiting)
-{
-	if (waiting->is_interactive || waiting->source->n_interactive >= INTERACTIVE_MAX ||
-	    !claims_to_be_interactive(waiting->socket.fd))
+	if (len <= 0 || waiting->is_interactive)
+		return;
+	urgent = memmem(hello, (size_t)len - 1, TLS_URGENT, strlen(TLS_URGENT)); /* a digit follows */
+	if (urgent != NULL)
+		urgency_queue_change(usual_lane(queue, waiting), &waiting->item,
+				     (unsigned)(urgent[strlen(TLS_URGENT)] - '0'));
+	if (waiting->source->n_interactive >= INTERACTIVE_MAX ||
+	    memmem(hello, (size_t)len, TLS_INTERACTIVE, strlen(TLS_INTERACTIVE)) == NULL)
 		return;
 	waiting->is_interactive = true;
 	waiting->source->n_interactive++;
-	move(queue, waiting, LANE_INTERACTIVE);
+	move(waiting, &queue->lanes[LANE_INTERACTIVE]);
 }
 
 /* The watcher reports each arrival of data once. If it has no room, the socket only misses the sweeps. */
 static void sort(struct handshake_queue *queue, int64_t now_ms)
 {
 	while (delay_ms(&queue->unsorted, now_ms) >= SORT_MS) {
-		struct waiting_socket *waiting = socket_at(queue->unsorted.next);
+		struct waiting_socket *waiting = oldest(&queue->unsorted);
 		struct epoll_event event = { EPOLLIN | EPOLLRDHUP | EPOLLET, { .ptr = waiting } };
 
-		move(queue, waiting, waiting->socket.is_first ? LANE_FIRST : LANE_FURTHER);
+		move(waiting, usual_lane(queue, waiting));
 		waiting->is_watched = epoll_ctl(queue->watcher, EPOLL_CTL_ADD, waiting->socket.fd, &event) == 0;
-		promote_if_interactive(queue, waiting);
+		read_claims(queue, waiting);
 	}
 }
 
 struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, bool only_interactive, int64_t now_ms)
 {
-	struct link *interactive = &queue->lanes[LANE_INTERACTIVE];
+	const struct urgency_queue *interactive = &queue->lanes[LANE_INTERACTIVE];
 
 	sort(queue, now_ms);
 	if (only_interactive)
-		return list_empty(interactive) ? NULL : take(queue, socket_at(interactive->next), now_ms);
+		return list_empty(&interactive->all) ? NULL : take(queue, oldest(interactive), now_ms);
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++) {
-		struct link *lane = &queue->lanes[queue->turn++ % HANDSHAKE_LANES];
+		struct urgency_queue *lane = &queue->lanes[queue->turn++ % HANDSHAKE_LANES];
 		bool newest_first = now_ms < queue->overloaded_until_ms && delay_ms(lane, now_ms) >= BEHIND_MS;
 
-		if (!list_empty(lane))
-			return take(queue, socket_at(newest_first ? lane->prev : lane->next), now_ms);
+		if (!list_empty(&lane->all))
+			return take(queue,
+				    LIST_ITEM(urgency_queue_take(lane, newest_first), struct waiting_socket, item),
+				    now_ms);
 	}
-	return list_empty(&queue->unsorted) ? NULL : take(queue, socket_at(queue->unsorted.next), now_ms);
+	return list_empty(&queue->unsorted.all) ? NULL : take(queue, oldest(&queue->unsorted), now_ms);
 }
 
 /* A client that leaves at once, such as the health check of a load balancer, is no sign of overload. */
@@ -175,11 +185,11 @@ bool handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (
 		if (events[i].events & ~(uint32_t)EPOLLIN)
 			drop(take_unserved(queue, events[i].data.ptr, now_ms));
 		else
-			promote_if_interactive(queue, events[i].data.ptr);
+			read_claims(queue, events[i].data.ptr);
 	}
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
 		for (; n < HANDSHAKE_DROPS_MAX && delay_ms(&queue->lanes[i], now_ms) >= LONGEST_WAIT_MS; n++)
-			drop(take_unserved(queue, socket_at(queue->lanes[i].next), now_ms));
+			drop(take_unserved(queue, oldest(&queue->lanes[i]), now_ms));
 	return n < HANDSHAKE_DROPS_MAX;
 }
 
@@ -187,6 +197,6 @@ struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, bool 
 {
 	for (enum handshake_lane lane = LANE_FURTHER; lane != LANE_INTERACTIVE; lane--)
 		if (delay_ms(&queue->lanes[lane], now_ms) >= (even_if_new ? SORT_MS : BEHIND_MS))
-			return take_unserved(queue, socket_at(queue->lanes[lane].next), now_ms);
+			return take_unserved(queue, oldest(&queue->lanes[lane]), now_ms);
 	return NULL;
 }

@@ -3,7 +3,7 @@
 #define API_HANDSHAKE_QUEUE_H
 
 #include "api/conn.h"
-#include "base/list.h"
+#include "base/urgency.h"
 
 /* The accepted TCP connections of one API loop that wait for their TLS handshake. Times are by clock_mono_ms. */
 
@@ -26,14 +26,14 @@ struct waiting_socket {
 	struct api_socket socket;
 
 	/* Private. */
-	struct link link;
+	struct urgency_item item;
 	int64_t came_ms;
 	struct handshake_source *source;
 	bool is_interactive, is_watched;
 };
 
 struct handshake_queue { /* private */
-	struct link unsorted, lanes[HANDSHAKE_LANES];
+	struct urgency_queue unsorted, lanes[HANDSHAKE_LANES];
 	int watcher; /* an epoll instance with the sockets of all lanes */
 	unsigned turn;
 	int64_t overloaded_until_ms; /* until then, a lane that is behind serves its newest socket first */

@@ -39,6 +39,7 @@
 enum { LOOPS_MAX = 64, LOCAL_LOOPS_MAX = 8, STOP_POLL_MS = 10, PROXY_MS = 5000, PROXIED_MAX = 256 /* of a loop */, ANONYMOUS_MIN = 64 /* of a loop */, CLOSED_AT_ONCE = 4 };
 enum {
 	LET_IN_A_ROUND = 4,
+	BACKLOGGED_ROUNDS = 8, /* while calls wait, one round of this many starts handshakes */
 	LET_IN_AT_DRAIN = 128,
 	QUEUED_WHEN_FULL = 16,
 	SWEEP_MS = 50,
@@ -59,6 +60,7 @@ struct serving {
 	unsigned n_proxied;  /* connections of balancers that have not said whom they are from */
 	struct handshake_queue queue; /* of handovers */
 	int64_t swept_ms;
+	unsigned backlogged_rounds;
 	uv_idle_t door;      /* active while there are any */
 	uv_timer_t pause;    /* active instead of `door` while writes are behind */
 };
@@ -256,9 +258,11 @@ static void on_round(uv_idle_t *door)
 {
 	struct serving *serving = door->data;
 	bool must_pause = first_writes_are_behind(serving->api.first_writes, clock_mono_ms());
+	bool must_skip = tasks_are_backlogged() && ++serving->backlogged_rounds % BACKLOGGED_ROUNDS != 0;
 	bool is_empty;
 
-	take_queued(serving, (size_t)fault_number("serve.handshakes_in_a_round", LET_IN_A_ROUND), must_pause);
+	take_queued(serving, (size_t)fault_number("serve.handshakes_in_a_round", LET_IN_A_ROUND),
+		    must_pause || must_skip);
 	is_empty = handshake_queue_is_empty(&serving->queue);
 	if (is_empty || must_pause)
 		uv_idle_stop(door);

@@ -88,7 +88,8 @@ static bool has_work_in_this_turn(struct loop *loop)
 
 static bool has_work(struct loop *loop)
 {
-	return has_work_in_this_turn(loop) || !list_empty(&loop->tasks.deferred);
+	return has_work_in_this_turn(loop) || !list_empty(&loop->tasks.deferred) ||
+	       !list_empty(&loop->tasks.backlog.all);
 }
 
 static bool has_jobs(struct loop *loop)
@@ -111,6 +112,7 @@ static void turn(struct loop *loop)
 	atomic_store_explicit(&loop->last_turn_ms, now, memory_order_relaxed);
 	tasks_expire(&loop->tasks, now);
 	tasks_begin_turn(&loop->tasks);
+	tasks_admit(&loop->tasks);
 	for (int pass = 0; pass < PASSES; pass++) {
 		stopping = atomic_load_explicit(&loop->stopping,
 						memory_order_acquire); /* before what it follows is taken */

@@ -6,6 +6,7 @@
 #include "base/loop.h"
 #include "base/stack.h"
 #include "base/task.h"
+#include "base/urgency.h"
 
 #include <stddef.h>
 
@@ -21,6 +22,8 @@ struct loop_tasks {
 	struct link all;   /* struct task .all */
 	struct link ready; /* .ready: to be entered at the next pass */
 	struct link deferred; /* .ready: their owner's slice is over, so they wait for the next turn */
+	struct urgency_queue backlog; /* see task_await_admission */
+	int64_t turn_began_us;
 	struct slice slices[SLICE_OWNERS];
 	size_t n_slices;
 	int64_t entered_us; /* of the running task */
@@ -39,8 +42,9 @@ void tasks_done(struct loop_tasks *tasks); /* when all have ended */
 
 void tasks_begin_turn(struct loop_tasks *tasks); /* gives every owner a new time slice */
 
-/* The one place that enters tasks: each that is ready now, once. */
+/* Enters each task that is ready now, once. */
 void tasks_run(struct loop_tasks *tasks);
+void tasks_admit(struct loop_tasks *tasks); /* once in each turn: enters tasks of the backlog for one time slice */
 
 void tasks_expire(struct loop_tasks *tasks, int64_t now_ms);
 int64_t tasks_next_deadline(const struct loop_tasks *tasks); /* INT64_MAX: none */

@@ -25,4 +25,10 @@ bool task_slice_is_over(void);
  * the task is pinned. */
 void task_yield_slice(void);
 
+/* Before new work, of which thousands of owners may bring some at once. If the turn has already lasted for a slice, the
+ * task waits in the loop's backlog (urgency.h), even if it is canceled. Turns therefore stay short under any load, and
+ * tasks that do not call this function pass the backlog. */
+void task_await_admission(unsigned urgency);
+bool tasks_are_backlogged(void); /* on this thread's loop */
+
 #endif

@@ -26,6 +26,7 @@ enum { SPARE_MAX = 512, NOT_IN_HEAP = -1, SLICE_US = 2000 };
 
 struct task {
 	struct link all, ready;
+	struct urgency_item backlog;
 	struct task *next_spare;
 	struct stack *stack;
 	struct loop *loop;
@@ -182,10 +183,26 @@ void task_yield_slice(void)
 	stack_switch(self->stack, &loop_tasks(self->loop)->home, false);
 }
 
+bool tasks_are_backlogged(void)
+{
+	return !list_empty(&loop_tasks(loop_self())->backlog.all);
+}
+
+void task_await_admission(unsigned urgency)
+{
+	struct loop_tasks *t = loop_tasks(self->loop);
+
+	if (list_empty(&t->backlog.all) && t->entered_us - t->turn_began_us < SLICE_US)
+		return;
+	urgency_queue_add(&t->backlog, &self->backlog, urgency);
+	stack_switch(self->stack, &t->home, false);
+}
+
 /* The deferred tasks go first, so that the later tasks of their owners do not overtake them. */
 void tasks_begin_turn(struct loop_tasks *t)
 {
 	t->n_slices = 0;
+	t->turn_began_us = clock_mono_us();
 	list_move_all(&t->ready, &t->deferred);
 	list_move_all(&t->deferred, &t->ready);
 }
@@ -239,6 +256,16 @@ void tasks_run(struct loop_tasks *t)
 		list_remove(next);
 		enter(t, LIST_ITEM(next, struct task, ready));
 	} while (next != last);
+}
+
+void tasks_admit(struct loop_tasks *t)
+{
+	if (list_empty(&t->backlog.all))
+		return;
+	stack_home(&t->home);
+	do
+		enter(t, LIST_ITEM(urgency_queue_take(&t->backlog, false), struct task, backlog));
+	while (!list_empty(&t->backlog.all) && clock_mono_us() - t->turn_began_us < SLICE_US);
 }
 
 struct task *task_spawn(struct loop *loop, const char *name, void (*run)(void *arg), void *arg)
@@ -413,6 +440,7 @@ void tasks_init(struct loop_tasks *t)
 	list_init(&t->all);
 	list_init(&t->ready);
 	list_init(&t->deferred);
+	urgency_queue_init(&t->backlog);
 }
 
 void tasks_done(struct loop_tasks *t)

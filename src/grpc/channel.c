@@ -17,6 +17,7 @@
 #include "base/rand.h"
 #include "base/reason.h"
 #include "base/span_text.h"
+#include "base/urgency.h"
 #include "net/dialing.h"
 #include "net/lookup.h"
 
@@ -57,6 +58,7 @@ struct channel {
 	unsigned first; /* the endpoint to try first, modulo their number */
 	size_t n_endpoints;
 	int64_t handshake_ms;  /* see channel_set_handshake_timeout */
+	int64_t not_after_s;   /* see channel_set_expiry */
 	int64_t timed_out_ms;  /* the sum of the attempts that have failed since the last connection */
 	bool connects_slowly;  /* the last connection took long, so the next one skips the short attempts */
 	bool identity_changed; /* during the handshake of `pending` */
@@ -243,6 +245,7 @@ static void handshake(struct channel *channel, const struct endpoint *endpoint, 
 
 	if (channel->tls != NULL) {
 		dialing_split(endpoint->target, host, port);
+		tls_offer_protocols(channel->tls, urgency_of_expiry(channel->not_after_s));
 		conn.tls = channel->tls;
 		conn.server_name = host;
 		conn.peer = (void *)options->server;
@@ -476,6 +479,11 @@ static struct identity *get_identity(void *ctx)
 	const struct channel *channel = ctx;
 
 	return channel->identity != NULL ? identity_ref(channel->identity) : NULL;
+}
+
+void channel_set_expiry(struct channel *channel, int64_t not_after_s)
+{
+	channel->not_after_s = not_after_s;
 }
 
 void channel_set_identity(struct channel *channel, struct identity *identity)

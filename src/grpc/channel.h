@@ -60,6 +60,9 @@ OWNABLE_STRUCT(channel, channel_free)
  * 5 s, the channel also skips its short attempts. */
 void channel_set_handshake_timeout(struct channel *channel, int64_t timeout_ms);
 
+/* For an agent. Shortly before its SVID expires, the channel asks overloaded servers for priority (TLS_URGENT). */
+void channel_set_expiry(struct channel *channel, int64_t not_after_s);
+
 /* Replaces the addresses for later connections, and copies them. Those after the first `n_preferred` are resolved and
  * dialed only if no preferred address answers. */
 void channel_set_addresses(struct channel *channel, const char *const *addresses, size_t n, size_t n_preferred);

@@ -308,6 +308,8 @@ static void run(void *arg)
 
 	task_set_owner(account_owner(conn->account));
 	task_yield_slice();
+	if (conn->server->conn.await_admission != NULL && !task_cancelled())
+		conn->server->conn.await_admission(conn);
 	rc = grpc_await_room(call, call->deadline_ms);
 	conn->n_starting--;
 	start_queued(conn);

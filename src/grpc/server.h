@@ -100,6 +100,7 @@ struct grpc_conn_hooks { /* all are optional */
 	bool (*may_read)(struct grpc_conn *conn);              /* false postpones a read until the next poll */
 	bool (*may_stay)(struct grpc_conn *conn);              /* see h2_events */
 	void (*heard)(struct grpc_conn *conn);                 /* see h2_events */
+	void (*await_admission)(struct grpc_conn *conn);       /* in the task of a call, before its handler */
 };
 
 struct grpc_server { /* read-only once it has connections, so loops can share it */

@@ -217,13 +217,15 @@ enum code tls_check_pq(struct err *err)
 		OpenSSL_version(OPENSSL_VERSION_STRING));
 }
 
-static void offer_protocols(const struct tls_context *context)
+void tls_offer_protocols(const struct tls_context *context, unsigned urgency)
 {
 	OWN_BUF list = { 0 };
 
 	buf_append(&list, context->alpn, 1u + context->alpn[0]);
 	if (context->options.is_interactive)
 		buf_printf(&list, "%c%s", (int)strlen(TLS_INTERACTIVE), TLS_INTERACTIVE);
+	if (urgency > 0)
+		buf_printf(&list, "%c%s%u", (int)strlen(TLS_URGENT) + 1, TLS_URGENT, urgency);
 	SSL_CTX_set_alpn_protos(context->ssl, buf_span(&list).data, (unsigned)list.len);
 }
 
@@ -245,7 +247,7 @@ static enum code set_up(struct tls_context *context, struct err *err)
 	if (context->options.policy != NULL)
 		TRY(tls_policy_apply(ssl, context->options.policy, context->options.only_pq, err));
 	if (context->options.client)
-		offer_protocols(context);
+		tls_offer_protocols(context, 0);
 	else
 		SSL_CTX_set_alpn_select_cb(ssl, on_alpn, context);
 	if (context->options.acme != NULL)

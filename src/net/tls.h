@@ -22,6 +22,8 @@ typedef enum code tls_verify_fn(void *peer, X509 *leaf, STACK_OF(X509) * chain, 
 
 /* A second ALPN name, which no server selects. It shows an overloaded server that somebody waits for this handshake. */
 #define TLS_INTERACTIVE NAME "-interactive"
+/* Another such name, followed by a digit: the client is an agent with that urgency (base/urgency.h). */
+#define TLS_URGENT NAME "-urgent-"
 
 struct tls_options {
 	bool client;
@@ -53,6 +55,7 @@ struct tls_context;
 enum code tls_context_new(const struct tls_options *options, struct tls_context **out, struct err *err);
 void tls_context_free(struct tls_context *context); /* no session may be left; NULL is fine */
 OWNABLE_STRUCT(tls_context, tls_context_free)
+void tls_offer_protocols(const struct tls_context *context, unsigned urgency); /* for a client's later sessions */
 
 /* FAILED_PRECONDITION: the OpenSSL that we run with has no post-quantum key exchange. With one that has it, it is what peers
  * that know it, too, get. */

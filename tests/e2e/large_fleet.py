@@ -23,6 +23,8 @@ ENTRIES = 10  # of each agent
 HALF_LIFE_S = 1800
 ALWAYS_REPLACED = 900  # as in src/api/conn_age.c
 GAP_MS, EXPECTED_MAX, AWAY_MAX = 20, 32, 64  # as in src/api/handlers/news_pace.c
+URGENT_EVERY = 100  # agents, of which one returns with an SVID that expires soon
+GAUGES = "settled", "caught_up", "urgent_caught_up"
 LONGEST_S = 1800  # of one phase
 
 
@@ -41,11 +43,14 @@ class Administrator:
         began = time.monotonic()
         status, out, err = self.cli(*name.split(), *flags, code=None)
         self.seconds[name].append(time.monotonic() - began)
+        if os.environ.get("VERBOSE") and self.seconds[name][-1] > 0.7:
+            print("at %.1f, %s took %.2f s (%s)" % (began, name, self.seconds[name][-1], self.cli.__qualname__),
+                  file=sys.stderr, flush=True)
         if status != 0 and (name != "status" or not out):  # `status` also fails to report a problem
             self.failures.append("%s: %s" % (name, err.strip()))
         self.stop.wait(self.pause_s)
 
-    def work(self, agent_id):
+    def work(self, agent_id, banned_id):
         while not self.seconds or not self.stop.is_set():
             entry = uuid.uuid4().hex
             self.timed("entry create", "-entryID", entry, "-spiffeID", "spiffe://%s/%s" % (TD, entry),
@@ -55,6 +60,7 @@ class Administrator:
             self.timed("entry delete", "-entryID", entry)
             self.timed("agent show", "-spiffeID", agent_id)
             self.timed("agent count")
+            self.timed("agent ban", "-spiffeID", banned_id)
             self.timed("status")
 
     def longest(self):
@@ -85,6 +91,7 @@ class LargeFleet:
         self.laptop = Laptop(world).login(self.nodes[0])
         first = self.nodes[0].call("Agent.ListAgents", {"page_size": 1})["agents"][0]
         self.agent_id = "spiffe://%s%s" % (TD, first["id"]["path"])
+        _, self.banned_id = world.attest(self.nodes[0], "banned")
         for node in self.nodes:
             with open(node.conf) as f:
                 world.write(node.conf, f.read().replace(NO_LIMITS, ""))
@@ -124,12 +131,26 @@ class LargeFleet:
 
     def await_agents(self, what, **least):
         """Until the simulators' counters have reached these values."""
+        self.watch(what, lambda totals: all(totals[key] >= value for key, value in least.items()))
+
+    def milestones(self, **goals):
+        """Each goal is a counter and a value. Returns the seconds until each was reached."""
+        def note(totals):
+            for name, (key, value) in goals.items():
+                if totals[key] >= value:
+                    reached.setdefault(name, time.monotonic() - began)
+            return len(reached) == len(goals)
+        reached, began = {}, time.monotonic()
+        self.watch("the agents return", note)
+        return reached
+
+    def watch(self, what, condition):
         def is_done():
             totals = self.totals()
             if os.environ.get("VERBOSE") and time.monotonic() > shown[0] + 5:
                 shown[0] = time.monotonic()
                 print(what, {key: round(value) for key, value in totals.items()}, file=sys.stderr, flush=True)
-            return all(totals[key] >= value for key, value in least.items())
+            return condition(totals)
         shown = [0]
         until(what, is_done, LONGEST_S / lib.PATIENCE)
 
@@ -140,7 +161,7 @@ class LargeFleet:
                   "login": Administrator(self.laptop.cli, self.pause_s)} if administered else {}
         before, result = self.totals(), {}
         with concurrent.futures.ThreadPoolExecutor(2) as pool:
-            running = [pool.submit(admin.work, self.agent_id) for admin in admins.values()]
+            running = [pool.submit(admin.work, self.agent_id, self.banned_id) for admin in admins.values()]
             try:
                 yield result
                 after = self.totals()
@@ -149,7 +170,7 @@ class LargeFleet:
                     admin.stop.set()
             for future in running:
                 future.result()
-        result.update({key: after[key] - before[key] for key in after if key not in ("settled", "caught_up")})
+        result.update({key: after[key] - before[key] for key in after if key not in GAUGES})
         result["admin_failures"] = [text for admin in admins.values() for text in admin.failures]
         for name, admin in admins.items():
             result[name + "_s"], result[name + "_command"] = admin.longest()
@@ -199,13 +220,27 @@ class LargeFleet:
 
     def return_after_outage(self):
         """All nodes are killed. When they are back, every SVID of every agent is due."""
+        self.tell("urgent %d" % URGENT_EVERY)
         self.restart(lambda: self.tell("renew 0"))
         with self.phase() as result:
-            began = time.monotonic()
-            self.await_agents("half of the agents return", caught_up=self.n // 2)
-            result["half_s"] = time.monotonic() - began
-            self.await_agents("all agents return", caught_up=self.n)
+            result.update(self.milestones(urgent_s=("urgent_caught_up", self.n // URGENT_EVERY),
+                                          half_s=("caught_up", self.n // 2), all_s=("caught_up", self.n)))
+        self.tell("urgent 0")
         self.await_agents("all agents are connected", settled=self.n)  # each reconnects to use its new SVID
+        return result
+
+    def poll(self, interval_s, seconds):
+        """From now on, the agents make the calls of spire-agent with that sync_interval."""
+        self.tell("poll %d" % interval_s)
+        with self.phase() as result:
+            time.sleep(seconds)  # the measurement
+        return result
+
+    def return_polling(self, interval_s, share):
+        """Like return_after_outage, until that share is done. The last agents back off for up to eight minutes."""
+        self.restart(lambda: (self.tell("renew 0"), self.tell("poll %d" % interval_s)))
+        with self.phase() as result:
+            result.update(self.milestones(half_s=("caught_up", self.n // 2), share_s=("caught_up", share * self.n)))
         return result
 
     def rotate_cas(self):

@@ -18,3 +18,9 @@ def large_fleet(w):
     before_rotation = totals["signed"] - phases[-1]["signed"]
     check(before_rotation >= AGENTS * (2 * ENTRIES + 1), "the return did not replace every SVID")
     check(phases[-1]["signed"] >= AGENTS * (ENTRIES + 1), "the rotation did not replace every SVID")
+    fleet.poll(1, 0)
+    fleet.await_agents("the agents poll like spire-agent", polls=3 * AGENTS)
+    signed = fleet.totals()["signed"]
+    same("failed admin commands", fleet.return_polling(2, share=1)["admin_failures"], [])
+    check(fleet.totals()["signed"] - signed >= AGENTS * (ENTRIES + 1), "polling agents did not replace every SVID")
+    same("denied calls of polling agents", fleet.denials(), 0)

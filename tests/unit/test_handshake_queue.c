@@ -216,3 +216,30 @@ TEST(a_flood_is_shed_first_and_an_administrator_never)
 	CHECK(handshake_queue_shed(&queue, false, 2000) == NULL);
 	CHECK_NUM(next(2000), administrator);
 }
+
+TEST(agents_whose_svids_expire_soonest_get_their_handshakes_first)
+{
+	static const char *const hellos[] = { "hello",        "hello",        TLS_URGENT,     TLS_URGENT "9",
+					      TLS_URGENT "/", TLS_URGENT "1", TLS_URGENT "5", TLS_URGENT "2" };
+	static const int order[] = { 0, 6, 7, 5, 1, 2, 3, 4, -1 };
+
+	reset();
+	for (size_t i = 0; i < sizeof hellos / sizeof hellos[0]; i++)
+		arrive(FLOOD, hellos[i], 1000);
+	for (size_t i = 0; i < sizeof order / sizeof order[0]; i++)
+		CHECK_NUM(next(1100), order[i]);
+}
+
+TEST(a_flood_that_claims_to_be_urgent_starves_nobody)
+{
+	int neighbor, other;
+
+	reset();
+	arrive(FLOOD, "hello", 1000);
+	neighbor = arrive(FLOOD, "hello", 1000);
+	for (int i = 0; i < 90; i++)
+		arrive(FLOOD, TLS_URGENT "5", 1000);
+	other = arrive(OTHER, "hello", 1000);
+	assert_in_range(turns_until(other, 1100), 1, 4);
+	assert_in_range(turns_until(neighbor, 1100), 1, 4);
+}

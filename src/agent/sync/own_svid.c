@@ -55,6 +55,8 @@ static enum code set_svid(struct agent *agent, const struct span *chain, size_t 
 	warn_if_too_short(agent, own.spiffe_id, NULL, own.not_after_s - own.not_before_s);
 	agent->renews_alone = false;
 	uplink_set_next_identity(agent->uplink, identity);
+	channel_set_expiry(uplink_channel(agent->uplink), own.not_after_s);
+	channel_set_expiry(uplink_channel(agent->stranger), own.not_after_s);
 	return CODE_OK;
 }
 

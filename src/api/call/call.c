@@ -272,7 +272,7 @@ static enum code propose_in_turn(struct call *call, Pb__Command **commands, size
 	struct turns *turns = limiters_write_turns(call->server->limiters, n, call->request.len);
 	enum code rc;
 
-	if (turns == NULL)
+	if (turns == NULL && !task_cancelled())
 		return propose_now(call, commands, n, outs);
 	rc = task_cancelled() ? CODE_CANCELLED : turns_take(turns, call->deadline_ms);
 	if (rc != CODE_OK)

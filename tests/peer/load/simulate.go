@@ -67,6 +67,7 @@ type plan struct {
 	madeAt      time.Time
 	renewWithin time.Duration
 	caughtUp    atomic.Int64 // the agents that have been settled at least once with this plan
+	urgent      atomic.Int64 // the urgent ones among them
 }
 
 // A probe is a new entry on its way to an agent.
@@ -82,8 +83,10 @@ type simulation struct {
 	csr, publicKey []byte
 	bundles        sync.Map
 	currentPlan    atomic.Pointer[plan]
+	syncInterval   atomic.Int64 // a time.Duration; 0: the agents use the calls of trefoil-agent
+	urgentEvery    atomic.Int64
 
-	settled, handshakes, abandoned, signed, expired, revoked atomic.Int64
+	settled, handshakes, abandoned, signed, expired, revoked, polls atomic.Int64
 
 	mu       sync.Mutex
 	failures map[string]int
@@ -135,7 +138,7 @@ func newSimulation() (*simulation, error) {
 		// All agents have attested within minutes. At half-life, they would all renew during some phase.
 		renewAt := leaf.NotAfter.Add(-leaf.NotAfter.Sub(leaf.NotBefore) / 10)
 		s.agents = append(s.agents, &simulatedAgent{
-			simulation: s, agent: self, trust: bootstrap, server: n, allowance: leastAllowance,
+			simulation: s, agent: self, trust: bootstrap, number: int64(n), server: n, allowance: leastAllowance,
 			source: net.IPv4(127, byte(16+n>>16), byte(n>>8), byte(n)), // each agent has its own address
 			own:    lifetime{bootstrap.issuerOf(leaf.Raw), renewAt, leaf.NotAfter}})
 	}
@@ -156,6 +159,10 @@ func (s *simulation) start() {
 
 func (s *simulation) renew(within time.Duration) {
 	s.currentPlan.Store(&plan{madeAt: time.Now(), renewWithin: within})
+	s.wake()
+}
+
+func (s *simulation) wake() {
 	for _, a := range s.agents {
 		if conn := a.waiting.Load(); conn != nil {
 			conn.SetReadDeadline(time.Now())
@@ -208,10 +215,12 @@ func (s *simulation) report(r *row) {
 	r.add("settled", s.settled.Load())
 	if latest := s.currentPlan.Load(); latest != nil {
 		r.add("caught_up", latest.caughtUp.Load())
+		r.add("urgent_caught_up", latest.urgent.Load())
 	}
 	r.add("handshakes", s.handshakes.Load())
 	r.add("abandoned", s.abandoned.Load())
 	r.add("signed", s.signed.Load())
+	r.add("polls", s.polls.Load())
 	r.add("expired", s.expired.Load())
 	r.add("revoked", s.revoked.Load())
 	r.add("client_s", ownCPU())
@@ -233,12 +242,17 @@ func simulate() error {
 			go s.start()
 		case "renew":
 			s.renew(time.Duration(n) * time.Second)
+		case "urgent":
+			s.urgentEvery.Store(int64(n))
+		case "poll":
+			s.syncInterval.Store(int64(time.Duration(n) * time.Second))
+			s.wake()
 		case "probe":
 			err = s.probe(n, r)
 		case "report":
 			s.report(r)
 		default:
-			err = fmt.Errorf("unknown command %q: use start, renew, probe or report", command)
+			err = fmt.Errorf("unknown command %q: use start, renew, urgent, poll, probe or report", command)
 		}
 		r.print()
 	}

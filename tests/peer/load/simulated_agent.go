@@ -49,6 +49,7 @@ type item struct {
 type simulatedAgent struct {
 	*simulation
 	*agent
+	number int64
 	source net.IP
 	own    lifetime
 	items  []*item
@@ -113,6 +114,8 @@ func (a *simulatedAgent) serve() error {
 		now, due := time.Now(), a.dueItems()
 		var err error
 		switch {
+		case a.syncInterval.Load() > 0:
+			a.runStock()
 		case a.conn.draining:
 			return errGoAway
 		case !now.Before(a.own.renewAt):
@@ -143,6 +146,9 @@ func (a *simulatedAgent) settle(isSettled bool) {
 	if isSettled && a.met != a.plan {
 		a.met = a.plan
 		a.plan.caughtUp.Add(1)
+		if a.isUrgent() {
+			a.plan.urgent.Add(1)
+		}
 	}
 }
 
@@ -239,9 +245,20 @@ func (a *simulatedAgent) handshakeTimeout() time.Duration {
 
 func (a *simulatedAgent) connect() error {
 	awaitTurn()
-	tcp := &searchingConn{agent: a}
+	if a.isUrgent() {
+		return a.handshake(&searchingConn{agent: a}, "h2", "trefoil-urgent-1")
+	}
+	return a.handshake(&searchingConn{agent: a}, "h2")
+}
+
+func (a *simulatedAgent) isUrgent() bool {
+	every := a.urgentEvery.Load()
+	return every > 0 && a.number%every == 0
+}
+
+func (a *simulatedAgent) handshake(tcp net.Conn, protocols ...string) error {
 	secure := tls.Client(tcp, &tls.Config{
-		NextProtos: []string{"h2"}, Certificates: []tls.Certificate{a.cert},
+		NextProtos: protocols, Certificates: []tls.Certificate{a.cert},
 		CurvePreferences:   []tls.CurveID{tls.X25519},
 		InsecureSkipVerify: true, VerifyPeerCertificate: a.trust.verifyServer})
 	conn, err := newLightConn(secure), secure.Handshake()
@@ -316,7 +333,7 @@ func (a *simulatedAgent) idle() error {
 		pingDeadline = a.conn.pingedAt.Add(max(a.allowance*7/10, a.news.pingEvery/8) + 100*time.Millisecond)
 	}
 	a.conn.SetReadDeadline(a.nextEvent(pingDeadline))
-	if a.plan != a.currentPlan.Load() {
+	if a.plan != a.currentPlan.Load() || a.syncInterval.Load() > 0 {
 		return nil
 	}
 	err := a.conn.step()

@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The order of work on an overloaded server. The audit log shows that order."""
+import os
+import signal
+import socket
+
+import h2
+import lib
+from lib import TD, check, same, test, until
+from t_shares import NO_RATE_LIMITS, Agent, Client, await_no_tasks, start
+
+ADMIN = "spiffe://%s/admin" % TD
+SETTINGS = '%s audit_log_enabled = true admin_ids = ["%s"] agent_ttl = "10m"' % (NO_RATE_LIMITS, ADMIN)
+AGENTS, BATCH = 40, 10
+SIGN = "SVID.BatchNewX509SVID"
+
+
+def set_agent_ttl(w, s, ttl):
+    s.stop()
+    with open(s.conf) as f:
+        w.write(s.conf, f.read().replace('agent_ttl = "10m"', 'agent_ttl = "%s"' % ttl))
+    s.start()
+
+
+def connect(s, identity):
+    client = Client(s, identity)
+    client.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    client.catch_up()
+    client.catch_up()
+    return client
+
+
+def first_records(s, mark, ids):
+    """Those callers that have an audit record, in the order of their first one."""
+    records = "\n".join(line for line in s.log(mark).splitlines() if "type=audit" in line)
+    return sorted((one for one in ids if one in records), key=records.index)
+
+
+@test("priorities-calls", 240)
+def calls(w):
+    """An administrator and an agent whose SVID expires soon pass a fleet whose calls arrived earlier."""
+    s = start(w, 1, server=SETTINGS)
+    urgent, admin = Agent(w, s, "urgent"), w.mint(s, "admin", ADMIN)
+    set_agent_ttl(w, s, "1h")
+    agents = [Agent(w, s, "a%d" % i) for i in range(AGENTS)] + [urgent]
+    clients, admin_client = [connect(s, agent.identity) for agent in agents], connect(s, admin)
+    mark, ids = s.mark(), [agent.id for agent in agents] + [ADMIN]
+    s.freeze()
+    for agent, client in zip(agents, clients):
+        client.burst(SIGN, {"params": [agent.item] * BATCH}, 1)
+    admin_client.burst("Entry.CountEntries", {}, 1)
+    os.kill(s.pid, signal.SIGCONT)
+    until("all callers are served", lambda: len(first_records(s, mark, ids)) == len(ids), 30)
+    order = first_records(s, mark, ids)
+    places = order.index(ADMIN), order.index(urgent.id)
+    check(places[0] < places[1] < AGENTS // 2, "the administrator had place %d, and the urgent agent %d" % places)
+
+
+@test("priorities-caller-left", 240)
+def caller_left(w):
+    """The server does not sign for waiting calls that were canceled, or whose connections were closed."""
+    s = start(w, 1, server=SETTINGS)
+    agents = [Agent(w, s, "a%d" % i) for i in range(AGENTS)]
+    for leave in Client.close, lambda client: client.send(h2.frame(h2.RST, 0, 1, bytes([0, 0, 0, 8]))):
+        clients, mark = [connect(s, agent.identity) for agent in agents], s.mark()
+        s.freeze()
+        for agent, client in zip(agents, clients):
+            client.burst(SIGN, {"params": [agent.item] * BATCH}, 1)
+            if agent is not agents[-1]:
+                leave(client)
+        os.kill(s.pid, signal.SIGCONT)
+        until("the remaining agent is served", lambda: first_records(s, mark, [agents[-1].id]), 30)
+        await_no_tasks(s, "BatchNewX509SVID")
+        served = len(first_records(s, mark, [agent.id for agent in agents]))
+        check(served < AGENTS // 2, "the server worked for %d of %d callers" % (served, AGENTS))
+
+
+def hello_after_outage(w, s, name):
+    agent = w.agent(s, name, binary=lib.OUR_AGENT).start(s.cli("token", "generate").split()[1])
+    s.stop()
+    with socket.create_server(("127.0.0.1", s.port)) as listener:
+        listener.settimeout(120)
+        with listener.accept()[0] as sock:
+            hello = sock.recv(int.from_bytes(sock.recv(5, socket.MSG_WAITALL)[3:], "big"), socket.MSG_WAITALL)
+    agent.stop()
+    s.start()
+    return hello
+
+
+@test("priorities-agent-asks", 240)
+def agent_asks(w):
+    """trefoil-agent asks for an early handshake only if its SVID expires soon."""
+    s = w.server(server=SETTINGS).start()
+    check(b"trefoil-urgent-" in hello_after_outage(w, s, "short"), "an agent with ten minutes left did not ask")
+    set_agent_ttl(w, s, "1h")
+    same("an agent with an hour left asks", b"trefoil-urgent-" in hello_after_outage(w, s, "long"), False)
