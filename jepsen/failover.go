@@ -95,19 +95,22 @@ func runFailover(ctx context.Context, o *grayOptions, cases []grayCase) (bool, e
 	}); err != nil {
 		return false, err
 	}
-	fmt.Print("| Fault of the leader | System | p50 | p99 | Maximum |\n|---|---|--:|--:|--:|\n")
+	fmt.Print("| Fault of the leader | System | p50 | p90 | Maximum |\n|---|---|--:|--:|--:|\n")
+	named := figures{"trials": o.trials}
 	for i, g := range cases {
-		system, figures := "Trefoil", "not measured | |"
-		if g.etcd {
-			system = "etcd"
+		fmt.Printf("| %s | %s |", g.fault.Title, g.system.title)
+		for _, percent := range []int{50, 90, 100} {
+			cell := "not measured"
+			if failures[i] == nil {
+				took := percentile(times[i], percent)
+				cell = liveness.Millis(took)
+				named[fmt.Sprintf("%s.%s.p%d_ms", g.fault.Name, g.system.name, percent)] = took.Milliseconds()
+			}
+			fmt.Printf(" %s |", cell)
 		}
-		if failures[i] == nil {
-			figures = fmt.Sprintf("%s | %s | %s", liveness.Millis(percentile(times[i], 50)),
-				liveness.Millis(percentile(times[i], 99)), liveness.Millis(percentile(times[i], 100)))
-		}
-		fmt.Printf("| %s | %s | %s |\n", g.fault.Title, system, figures)
+		fmt.Println()
 	}
 	fmt.Printf("\nThe time until writes resume, in %d trials each, with a resolution of %v. "+
 		"Trefoil used its default timers.%s\n", o.trials, failoverResolution, etcd)
-	return errors.Join(failures...) != nil, nil
+	return errors.Join(failures...) != nil, named.emit()
 }

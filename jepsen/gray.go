@@ -28,6 +28,7 @@ type grayOptions struct {
 	jobs, trials           int
 	normal, hold, recovery time.Duration
 	untimed, verbose, keep bool
+	alone                  bool
 }
 
 // livenessCommand is a subcommand of jepsen/run.
@@ -59,7 +60,7 @@ func (c livenessCommand) flags(name string, o *grayOptions) *flag.FlagSet {
 	flags.IntVar(&o.jobs, "j", 3, "Cases that run side by side")
 	flags.BoolVar(&o.keep, "keep", false, "Keep the nodes' disks and configuration files")
 	if c.etcd {
-		flags.StringVar(&o.etcd, "etcd", "", "The etcd program, or \"none\" (default: from tests/peer/tool)")
+		flags.BoolVar(&o.alone, "alone", false, "Leave out etcd")
 	}
 	if name == "failover" {
 		flags.IntVar(&o.trials, "trials", 100, "Trials of each case")
@@ -91,7 +92,7 @@ func (c livenessCommand) cases(patterns []string, withEtcd bool) ([]grayCase, er
 	used := map[string]bool{}
 	for _, fault := range c.faults {
 		for _, place := range fault.AllPlaces() {
-			g, wanted := grayCase{fault: fault, place: place}, len(patterns) == 0
+			g, wanted := grayCase{fault: fault, place: place, system: trefoil}, len(patterns) == 0
 			for _, pattern := range patterns {
 				whole, _ := path.Match(pattern, g.name())
 				if short, _ := path.Match(pattern, fault.Name); whole || short {
@@ -103,7 +104,7 @@ func (c livenessCommand) cases(patterns []string, withEtcd bool) ([]grayCase, er
 			} else if wanted {
 				cases = append(cases, g)
 				if withEtcd && !fault.Needs.Plugin {
-					cases = append(cases, grayCase{fault, place, true})
+					cases = append(cases, grayCase{fault, place, defaultEtcd}, grayCase{fault, place, tunedEtcd})
 				}
 			}
 		}
@@ -151,7 +152,7 @@ func findEtcd() (string, error) {
 	tool.Stderr = os.Stderr
 	out, err := tool.Output()
 	if err != nil {
-		return "", fmt.Errorf("tests/peer/tool etcd: %w; pass -etcd PROGRAM or -etcd none", err)
+		return "", fmt.Errorf("tests/peer/tool etcd: %w; pass -alone to leave out etcd", err)
 	}
 	return strings.TrimSpace(string(out)), nil
 }
@@ -160,12 +161,12 @@ func (c livenessCommand) main(ctx context.Context, name string, args []string) (
 	var o grayOptions
 	flags := c.flags(name, &o)
 	flags.Parse(args)
-	withEtcd := c.etcd && o.etcd != "none"
+	withEtcd := c.etcd && !o.alone
 	cases, err := c.cases(flags.Args(), withEtcd)
 	if err := errors.Join(err, o.check(name, flags)); err != nil {
 		return false, err
 	}
-	if withEtcd && o.etcd == "" {
+	if withEtcd {
 		if o.etcd, err = findEtcd(); err != nil {
 			return false, err
 		}
@@ -214,7 +215,7 @@ func judgeAll(ctx context.Context, o *grayOptions, cases []grayCase, out io.Writ
 	})
 	failed := 0
 	for i, v := range verdicts {
-		if len(v.Violations) > 0 && !cases[i].etcd {
+		if len(v.Violations) > 0 && !cases[i].system.isEtcd() {
 			failed++
 		}
 	}

@@ -27,9 +27,9 @@ const (
 
 // grayCase is one fault at one place of one system.
 type grayCase struct {
-	fault nemesis.Gray
-	place nemesis.Place
-	etcd  bool
+	fault  nemesis.Gray
+	place  nemesis.Place
+	system system
 }
 
 func (g grayCase) name() string {
@@ -37,8 +37,8 @@ func (g grayCase) name() string {
 	if g.place != nemesis.Everywhere {
 		name += "/" + string(g.place)
 	}
-	if g.etcd {
-		return "etcd/" + name
+	if g.system.isEtcd() {
+		return g.system.name + "/" + name
 	}
 	return name
 }
@@ -61,8 +61,8 @@ func (o *grayOptions) folder(g grayCase) string {
 func newBench(ctx context.Context, o *grayOptions, g grayCase, signs bool) (*bench, error) {
 	b := &bench{ctx: ctx, folder: o.folder(g)}
 	program, options := o.server, g.fault.Needs
-	if options.Etcd = g.etcd; g.etcd {
-		program = o.etcd
+	if g.system.isEtcd() {
+		program, options.Etcd, options.EtcdTimers = o.etcd, true, g.system.timers
 	}
 	err := os.RemoveAll(b.folder)
 	if err != nil {
@@ -161,7 +161,7 @@ func (b *bench) endure(o *grayOptions, g grayCase) (v liveness.Verdict, err erro
 		return v, err
 	}
 	r.Truth, r.Injecting = g.fault.Truth(target), b.now()
-	if g.etcd { // only Trefoil promises that such a fault does not even harm the node that has it
+	if g.system.isEtcd() { // only Trefoil promises that such a fault does not even harm the node that has it
 		r.Truth.Sick = append(r.Truth.Sick, r.Truth.MayName...)
 	}
 	undo, err := g.fault.Inject(target)
@@ -243,7 +243,7 @@ func (b *bench) save(o *grayOptions, heading string) error {
 }
 
 func (g grayCase) run(ctx context.Context, o *grayOptions) (v liveness.Verdict) {
-	b, err := newBench(ctx, o, g, !g.etcd)
+	b, err := newBench(ctx, o, g, !g.system.isEtcd())
 	if err != nil {
 		v.Fail("harness", "%v", err)
 		return v

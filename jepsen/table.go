@@ -8,8 +8,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
-	"trefoil.example/jepsen/cluster"
 	"trefoil.example/jepsen/liveness"
 	"trefoil.example/jepsen/nemesis"
 )
@@ -26,40 +26,46 @@ func runTable(ctx context.Context, o *grayOptions, cases []grayCase) (bool, erro
 	if err != nil {
 		return false, err
 	}
-	fmt.Printf("%s\nEach fault lasted %v, and %d cases ran side by side. Trefoil used its default timers.%s\n",
-		faultTable(cases, verdicts), o.hold, o.jobs, etcd)
-	return failed > 0, nil
+	lines, named := faultTable(cases, verdicts)
+	named["table"], named["hold_s"], named["jobs"] = lines, o.hold.Seconds(), o.jobs
+	fmt.Printf("%s\n\nEach fault lasted %v, and %d cases ran side by side. Trefoil used its default timers.%s\n",
+		strings.Join(lines, "\n"), o.hold, o.jobs, etcd)
+	return failed > 0, named.emit()
 }
 
-func describeEtcd(o *grayOptions) (string, error) {
-	if o.etcd == "none" {
-		return "", nil
-	}
-	version, err := cluster.EtcdVersion(o.etcd)
-	return fmt.Sprintf("\netcd %s ran with pre-vote and its default timers: "+
-		"a heartbeat of %v and an election timeout of %v.",
-		version, cluster.EtcdHeartbeat, cluster.EtcdElection), err
-}
-
-// faultTable expects each case of etcd directly after the same case of Trefoil.
-func faultTable(cases []grayCase, verdicts []liveness.Verdict) string {
-	text := "| Fault | Where | Trefoil: pause, median, elections | etcd: pause, median, elections | " +
-		"Trefoil's status and signing |\n|---|---|---|---|---|\n"
-	var ours, theirs, status tally
+// faultTable returns the lines of the table, and each system's totals. It expects the cases of a row in the order of
+// `systems`.
+func faultTable(cases []grayCase, verdicts []liveness.Verdict) ([]string, figures) {
+	lines := []string{"| Fault | Where | Trefoil | etcd | Tuned etcd | Reported by Trefoil |",
+		"|---|---|---|---|---|---|"}
+	totals := make([]tally, len(systems))
 	for i, g := range cases {
-		if g.etcd {
+		if g.system.isEtcd() {
 			continue
 		}
-		etcd := "not measured"
-		if i+1 < len(cases) && cases[i+1].etcd {
-			etcd = theirs.count(writesCell(verdicts[i+1]))
-		} else if g.fault.Needs.Plugin {
-			etcd = "does not apply"
+		cells := []string{g.fault.Title, g.where()}
+		for k, s := range systems {
+			switch {
+			case s.isEtcd() && g.fault.Needs.Plugin:
+				cells = append(cells, "does not apply")
+			case i+k >= len(cases) || cases[i+k].system != s || verdicts[i+k].Violates("harness"):
+				cells = append(cells, "not measured")
+			default:
+				totals[k].count(g.fault, verdicts[i+k])
+				cells = append(cells, writesCell(verdicts[i+k]))
+			}
 		}
-		text += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", g.fault.Title, g.where(),
-			ours.count(writesCell(verdicts[i])), etcd, status.count(statusCell(verdicts[i])))
+		lines = append(lines, "| "+strings.Join(append(cells, statusCell(verdicts[i])), " | ")+" |")
 	}
-	return text + fmt.Sprintf("| **Cases passed** | | %v | %v | %v |\n", ours, theirs, status)
+	named, last := figures{}, "| **Cases passed** | |"
+	for k, s := range systems {
+		t := totals[k]
+		named[s.name+".measured"], named[s.name+".passed"] = t.measured, t.passed
+		named[s.name+".only_latency"], named[s.name+".copied_disk"] = t.onlyLatency, t.copiedDisk
+		named[s.name+".pause_s"] = t.longestPause.Round(100 * time.Millisecond).Seconds()
+		last += fmt.Sprintf(" %d of %d |", t.passed, t.measured)
+	}
+	return append(lines, last+" |"), named
 }
 
 func (g grayCase) where() string {
@@ -72,49 +78,52 @@ func (g grayCase) where() string {
 	return "between followers"
 }
 
-type tally struct{ passed, measured int }
-
-func (t tally) String() string { return fmt.Sprintf("%d of %d", t.passed, t.measured) }
-
-// count adds the violated rules to a cell's figures. A cell without figures was not measured.
-func (t *tally) count(figures string, violated []string) string {
-	if figures == "" {
-		return "not measured"
-	}
-	t.measured++
-	if len(violated) > 0 {
-		return fmt.Sprintf("%s; **fails: %s**", figures, strings.Join(violated, ", "))
-	}
-	t.passed++
-	return figures
+// tally sums up the cases of one system. onlyLatency and copiedDisk count two kinds of failed cases.
+type tally struct {
+	measured, passed, onlyLatency, copiedDisk int
+	longestPause                              time.Duration
 }
 
-func violated(v liveness.Verdict, ofStatus bool) []string {
+func (t *tally) count(fault nemesis.Gray, v liveness.Verdict) {
+	t.measured++
+	t.longestPause = max(t.longestPause, v.Pause)
+	switch {
+	case len(v.Violations) == 0:
+		t.passed++
+	case fault.Name == "restored" || fault.Name == "cloned":
+		t.copiedDisk++
+	case !slices.ContainsFunc(v.Violations, func(one liveness.Violation) bool { return one.Rule != "latency" }):
+		t.onlyLatency++
+	}
+}
+
+// violated returns the end of a cell, which lists either the violated status rules or the other violated rules.
+func violated(v liveness.Verdict, ofStatus bool) string {
 	var rules []string
 	for _, one := range v.Violations {
-		if slices.Contains(statusRules, one.Rule) == ofStatus {
+		if slices.Contains(statusRules, one.Rule) == ofStatus && !slices.Contains(rules, one.Rule) {
 			rules = append(rules, one.Rule)
 		}
 	}
-	return rules
-}
-
-func writesCell(v liveness.Verdict) (string, []string) {
-	if v.Violates("harness") {
-		return "", nil
+	if len(rules) == 0 {
+		return ""
 	}
-	return fmt.Sprintf("%s, %s, %d", liveness.Seconds(v.Pause), liveness.Millis(v.Latency), v.Elections),
-		violated(v, false)
+	return "; **fails: " + strings.Join(rules, ", ") + "**"
 }
 
-func statusCell(v liveness.Verdict) (string, []string) {
+func writesCell(v liveness.Verdict) string {
+	return fmt.Sprintf("%s, %s, %d%s", liveness.Seconds(v.Pause), liveness.Millis(v.Latency), v.Elections,
+		violated(v, false))
+}
+
+func statusCell(v liveness.Verdict) string {
 	switch {
 	case v.Violates("harness"):
-		return "", nil
+		return "not measured"
 	case v.Named != liveness.Never:
-		return "named after " + liveness.Seconds(v.Named), violated(v, true)
+		return "after " + liveness.Seconds(v.Named) + violated(v, true)
 	case v.Violates("named"):
-		return "not named", violated(v, true)
+		return "not reported" + violated(v, true)
 	}
-	return "nothing to name", violated(v, true)
+	return "no problem to report" + violated(v, true)
 }

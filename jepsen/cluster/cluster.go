@@ -43,6 +43,8 @@ type Options struct {
 	Plugin   bool // the KeyManager is an external plugin
 	Upstream bool // the nodes share an upstream CA
 	Etcd     bool // the program is etcd
+
+	EtcdTimers EtcdTimers
 }
 
 // Status is what `cluster status -output json` says.

@@ -10,8 +10,12 @@ import (
 	"time"
 )
 
-// etcd's default timers.
-const EtcdHeartbeat, EtcdElection = 100 * time.Millisecond, time.Second
+// EtcdTimers are etcd's heartbeat interval and election timeout.
+type EtcdTimers struct{ Heartbeat, Election time.Duration }
+
+func (t EtcdTimers) String() string {
+	return fmt.Sprintf("a heartbeat of %v and an election timeout of %v", t.Heartbeat, t.Election)
+}
 
 // etcdCommand gives etcd the ports of a Trefoil node, so the same faults and connections work for both.
 func (n *Node) etcdCommand() []string {
@@ -25,8 +29,8 @@ func (n *Node) etcdCommand() []string {
 		"--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
 		"--listen-peer-urls", peerURL(n.Host), "--initial-advertise-peer-urls", peerURL(n.advertised()),
 		"--initial-cluster", strings.Join(members, ","), "--pre-vote=true",
-		"--heartbeat-interval", fmt.Sprint(EtcdHeartbeat.Milliseconds()),
-		"--election-timeout", fmt.Sprint(EtcdElection.Milliseconds())}
+		"--heartbeat-interval", fmt.Sprint(n.cluster.options.EtcdTimers.Heartbeat.Milliseconds()),
+		"--election-timeout", fmt.Sprint(n.cluster.options.EtcdTimers.Election.Milliseconds())}
 }
 
 // foundEtcd starts all members. They elect a leader afterwards.
