@@ -84,6 +84,7 @@ OWN = [
     Step("named", "tests/named", single=True),
     Step("links", "tests/links", single=True),
     Step("words", "tests/words"),
+    Step("published", "tests/peer/publish -check"),
     RELEASE,
     Step("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE),
     Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE),

@@ -9,6 +9,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
 from console import Console
 from lib import TD, World, answer
+from named_figures import emit
 
 ENTRIES, BATCH, REQUESTS = 100_000, 500, 20
 
@@ -30,8 +31,10 @@ def report(what, console, action, times=REQUESTS):
     began, cpu_before = time.monotonic(), cpu_seconds(console)
     for _ in range(times):
         action()
+    elapsed_ms = (time.monotonic() - began) * 1000 / times
     print("%s: %.0f ms, with %.0f ms of the console's CPU" % (
-        what, (time.monotonic() - began) * 1000 / times, (cpu_seconds(console) - cpu_before) * 1000 / times))
+        what, elapsed_ms, (cpu_seconds(console) - cpu_before) * 1000 / times))
+    return elapsed_ms
 
 
 def measure(world):
@@ -40,11 +43,14 @@ def measure(world):
     for first in range(0, ENTRIES, BATCH):
         answer(link.call("Entry.BatchCreateEntry", [{"entries": [entry(n) for n in range(first, first + BATCH)]}]))
     console = Console(world, "-socketPath", server.sock)
-    report("first listing", console, lambda: console.data("entries", lambda page: page["total"] == ENTRIES), times=1)
-    report("first check", console, lambda: console.data("entries", lambda page: page.get("checked", True)), times=1)
+    emit("list_ms", report("first listing", console,
+                           lambda: console.data("entries", lambda page: page["total"] == ENTRIES), times=1))
+    emit("check_ms", report("first check", console,
+                            lambda: console.data("entries", lambda page: page.get("checked", True)), times=1))
     report("status", console, lambda: console.get("status"))
-    for query in {"offset": ENTRIES - 50}, {"q": "service-77777"}, {"q": "team-7 node-7"}, {"q": "absent"}:
-        report(query, console, lambda: console.get("entries", **query))
+    queries = {"offset": ENTRIES - 50}, {"q": "service-77777"}, {"q": "team-7 node-7"}, {"q": "absent"}
+    emit("search_ms", max(report(query, console, lambda: console.get("entries", **query)) for query in queries))
+    emit("mib", console.rss() / 1024)
     print("memory of the console: %d MiB" % (console.rss() // 1024))
 
 

@@ -159,6 +159,11 @@ def descendants(pid, name=None):
     return found
 
 
+def resident_kib(pid, peak):
+    with open("/proc/%d/status" % pid) as f:
+        return next(int(line.split()[1]) for line in f if line.startswith("VmHWM" if peak else "VmRSS"))
+
+
 class Process:
     """A child with its output in a file."""
 
@@ -236,8 +241,11 @@ class Process:
 
     def rss(self, peak=False):
         """Resident memory in KiB; peak: the most that it ever was."""
-        with open("/proc/%d/status" % self.pid) as f:
-            return next(int(line.split()[1]) for line in f if line.startswith("VmHWM" if peak else "VmRSS"))
+        return resident_kib(self.pid, peak)
+
+    def total_rss(self, peak=False):
+        """The same with all descendants, such as the key process."""
+        return sum(resident_kib(pid, peak) for pid in [self.pid, *descendants(self.pid)])
 
     def descriptors(self):
         return len(os.listdir("/proc/%d/fd" % self.pid))

@@ -323,7 +323,7 @@ def measure(name, kill_after):
         world.note = "the rotation took %d s" % rotate_with_login(world, kill_after, defaults=True)
 
 
-if os.environ.get("MEASURE"):  # for docs/reference/performance.md
+if os.environ.get("MEASURE"):  # see tests/peer/README.md
     measure("plain", None)
     measure("early-kill", "Prepared CA")
     measure("late-kill", "Revoked 3 JWT keys")

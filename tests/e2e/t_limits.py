@@ -7,6 +7,7 @@ from cluster import *
 from fleet import Balancer
 from h2 import *
 from lib import *
+from named_figures import emit
 
 ATTEST = "/" + wire.METHODS["Agent.AttestAgent"][0]
 EVIL = ("127.0.0.2", "127.0.0.3")
@@ -256,6 +257,9 @@ def besieged(w, s, goes_on):
     for name, server in ("besieged", s), ("calm", calm):
         print("     entry count, %s: %d times, median %.0f ms, 99 of 100 within %.0f, all within %.0f" % (
             name, len(took[server]), *(1000 * quantile(took[server], part) for part in (0.5, 0.99, 0.9999))))
+        for percent in 50, 99:
+            emit("%s.p%d_ms" % (name, percent), 1000 * quantile(took[server], percent / 100))
+    emit("peak_mib", s.total_rss(peak=True) / 1024)
     print("     memory %d MiB at most, %d renewals" % (peak >> 10, agent.log().count(rotated) - renewals))
     check(SANITIZED or peak < 400 << 10, "memory: %d MiB" % (peak >> 10))
     same("attestations", agent.log().count("Node attestation was successful"), 1)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """One client uses up as much as it can of one resource of the server, and other clients are still served.
 
-With MEASURE=1, the tests also print how long another agent waits for an SVID. See docs/reference/performance.md.
+With MEASURE=1, the tests also print how long another agent waits for an SVID.
 """
 import base64
 import contextlib

@@ -163,7 +163,7 @@ def renewals(w):
 
 @test("svid-files-cost", soak=True)
 def cost(w):
-    """Measures the figures of docs/reference/performance.md."""
+    """Measures the command's memory, its CPU time while it waits, and how soon it withdraws a key."""
     s = Setup(w)
     files = s.start()
     text = s.changed()
