@@ -211,7 +211,7 @@ class LargeFleet:
         return result
 
     def search(self):
-        """The seconds of the commands that read every entry or every agent."""
+        """The seconds of the commands that search all entries or list all agents."""
         admin = Administrator(self.nodes[1].cli, 0)
         admin.timed("entry show", "-selector", "unix:uid:0")
         admin.timed("agent list")
@@ -232,6 +232,9 @@ class LargeFleet:
     def poll(self, interval_s, seconds):
         """From now on, the agents make the calls of spire-agent with that sync_interval."""
         self.tell("poll %d" % interval_s)
+        return self.observe(seconds)
+
+    def observe(self, seconds):
         with self.phase() as result:
             time.sleep(seconds)  # the measurement
         return result

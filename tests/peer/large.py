@@ -5,7 +5,7 @@ With a low open file limit, signers join the three voters to hold the connection
 intervals as if it held a third of the agents, so that the total load equals that of three nodes.
 
 The timed admin commands are `status`, `entry create`, `entry show -parentID`, `entry count`, `entry delete`,
-`agent show` and `agent count`.
+`agent show`, `agent count` and `agent ban`.
 """
 import os
 import statistics
@@ -13,9 +13,10 @@ import sys
 
 from large_fleet import LargeFleet
 
-REST_S = 15
+REST_S = 10
 CHANGES = 200
 VOTERS = 3
+LONG_INTERVAL_S, DEFAULT_INTERVAL_S = 60, 5  # sync_interval of spire-agent
 
 
 def logged(name, phase):
@@ -31,13 +32,13 @@ def median(phases, key):
 
 
 class Report:
-    """Runs the phases. show(what, figure, goal=None) prints a row, and each figure is the median of the rounds."""
+    """Runs the phases. show(name, what, figure, goal=None) reports a figure."""
 
     def __init__(self, fleet, rounds, show):
-        self.fleet, self.rounds, self.show = fleet, rounds, show
+        self.fleet, self.rounds, self.show, self.admin_failures = fleet, rounds, show, 0
         fleet.cluster.leader(60)
         fleet.cluster.settle()
-        self.empty_mib = min(node.rss() for node in fleet.nodes) / 1024
+        self.empty_mib = min(node.total_rss() for node in fleet.nodes) / 1024
         self.empty_percent = self.cpu_percent("no agents", 2, renewing=False)
 
     def repeat(self, name, measure_once):
@@ -54,55 +55,68 @@ class Report:
         return total / len(self.fleet.nodes)
 
     def peak_mib(self):
-        return max(node.rss(peak=True) for node in self.fleet.nodes) / 1024
+        return max(node.total_rss(peak=True) for node in self.fleet.nodes) / 1024
 
-    def show_admins(self, phases):
+    def show_admins(self, name, phases):
         for way, key in ("the socket", "local_s"), ("a login", "login_s"):
-            self.show("the longest admin command meanwhile, through %s, s" % way, median(phases, key), 1)
-        self.show("admin commands that failed", sum(len(phase["admin_failures"]) for phase in phases), 0)
+            self.show("%s.%s" % (name, key), "the longest admin command, through %s, s" % way, median(phases, key), 1)
+        self.admin_failures += sum(len(phase["admin_failures"]) for phase in phases)
 
-    def steady_state(self, what, renewing):
-        percent = self.cpu_percent(what, REST_S, renewing)
-        self.show("%s: CPU of a member, %% of a core" % what, percent)
-        self.show("the same with a third of all agents, % of a core", self.on_three_nodes(percent, self.empty_percent),
-                  None if renewing else 10)
+    def show_cpu(self, name, percent, goal=None):
+        self.show(name + ".cpu", "%s: CPU of a member, %% of a core" % name, percent)
+        self.show(name + ".cpu_of_three", "the same with a third of all agents, % of a core",
+                  self.on_three_nodes(percent, self.empty_percent), goal)
+
+    def steady_state(self, name, renewing):
+        self.show_cpu(name, self.cpu_percent(name, REST_S, renewing), None if renewing else 10)
         changes = self.repeat("change", lambda: self.fleet.change_entries(CHANGES))
-        self.show("from a create to the agent, median, ms", median(changes, "delivered_p50_ms"))
-        self.show("its p99, ms", median(changes, "delivered_p99_ms"), 100)
-        self.show("until the agent has the SVID, p99, ms", median(changes, "signed_p99_ms"))
-        self.show_admins(changes)
+        self.show(name + ".p50_ms", "from a create to the agent, median, ms", median(changes, "delivered_p50_ms"))
+        self.show(name + ".p99_ms", "its p99, ms", median(changes, "delivered_p99_ms"), 100)
+        self.show_admins(name, changes)
 
     def searches(self):
         searches = self.repeat("search", self.fleet.search)
-        self.show("entry show -selector, which reads every entry, s", median(searches, "entry show"), 1)
-        self.show("agent list of all agents, s", median(searches, "agent list"))
+        self.show("selector_s", "entry show -selector, s", median(searches, "entry show"), 0.05)
+        self.show("agent_list_s", "agent list of all agents, s", median(searches, "agent list"))
 
-    def event(self, what, phase):
-        self.show(what + ": all agents are done, s", logged(what, phase)["seconds"])
-        self.show("CPU of all members meanwhile, s", phase["cpu_s"])
-        self.show("CPU of the agents, on the same cores, s", phase["client_s"])
-        self.show("connections that the agents gave up", sum(phase[key] for key in phase if key.startswith("failed: ")))
-        self.show_admins([phase])
+    def event(self, name, phase):
+        logged(name, phase)["failures"] = sum(phase[key] for key in phase if key.startswith("failed: "))
+        for key, what in (("seconds", name + ", s"), ("half_s", "half of the agents are done, s"),
+                          ("urgent_s", "the agents whose SVIDs expire soon are done, s"), ("polls", "polls"),
+                          ("cpu_s", "CPU of all members, s"), ("client_s", "CPU of the agents, s"),
+                          ("failures", "connections that the agents gave up")):
+            if key in phase:
+                self.show("%s.%s" % (name, key), what, phase[key])
+        self.show_admins(name, [phase])
+
+    def polling(self):
+        """The agents switch to the calls of spire-agent."""
+        self.fleet.poll(LONG_INTERVAL_S, REST_S)
+        self.show_cpu("polling", self.cpu_percent("polling", REST_S, renewing=False))
+        self.show_admins("polling", self.repeat("polling", lambda: self.fleet.observe(REST_S / 2)))
+        self.event("overload", self.fleet.poll(DEFAULT_INTERVAL_S, 6 * REST_S))
+        self.event("polling_return", self.fleet.return_polling(LONG_INTERVAL_S, share=0.9))
 
 
 def measure(world, agents, rounds, show):
-    """The rotation and the restart take minutes, and happen once."""
+    """The rotation and the restarts take minutes, and happen once."""
     fleet = LargeFleet(world, agents)
-    show("%s agents with ten entries each: members that hold them" % format(agents, ","), len(fleet.nodes))
+    show("members", "%s agents with ten entries each: members that hold them" % format(agents, ","), len(fleet.nodes))
     report = Report(fleet, rounds, show)
-    show("before the agents connect: CPU of a member, % of a core", report.empty_percent)
+    show("empty.cpu", "before the agents connect: CPU of a member, % of a core", report.empty_percent)
     logged("start", fleet.start())
-    report.steady_state("no SVID is due", renewing=False)
+    report.steady_state("idle", renewing=False)
     report.searches()
-    report.event("ca rotate", fleet.rotate_cas())
-    report.steady_state("SVIDs are renewed", renewing=True)
+    report.event("rotate", fleet.rotate_cas())
+    report.steady_state("renewing", renewing=True)
     before_restart_mib = report.peak_mib()
-    returned = fleet.return_after_outage()
-    report.event("all nodes restart, and all SVIDs are due", returned)
-    show("half of the agents are done, s", returned["half_s"])
+    report.event("return", fleet.return_after_outage())
     peak_mib = max(before_restart_mib, report.peak_mib())
-    show("peak memory of a member, MiB", peak_mib)
-    show("the same with a third of all agents, MiB", report.on_three_nodes(peak_mib, report.empty_mib), 3072)
+    show("peak_mib", "peak memory of a member, MiB", peak_mib)
+    show("peak_of_three_mib", "the same with a third of all agents, MiB",
+         report.on_three_nodes(peak_mib, report.empty_mib), 3072)
+    report.polling()
     totals = fleet.totals()
-    show("SVIDs that expired or were revoked while in use", totals["expired"] + totals["revoked"], 0)
-    show("calls of agents that were denied", fleet.denials(), 0)
+    show("lost_svids", "SVIDs that expired or were revoked while in use", totals["expired"] + totals["revoked"], 0)
+    show("denials", "calls of agents that were denied", fleet.denials(), 0)
+    show("admin_failures", "admin commands that failed", report.admin_failures, 0)
