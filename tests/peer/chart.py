@@ -10,7 +10,7 @@ HEAD = """<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 820 410" width="8
   rect { stroke-width: 1.2 } .ours { fill: #dcf5e3; stroke: #1a7f37 } .peer { fill: #eef0f2; stroke: #6e7781 }
 </style>
 <rect width="820" height="410" fill="#fff"/>"""
-PANEL_WIDTH, PANEL_HEIGHT, LABEL_WIDTH, LONGEST_BAR, BAR_STEP, GROUP_GAP = 410, 190, 90, 190, 24, 12
+PANEL_WIDTH, PANEL_HEIGHT, LABEL_WIDTH, LONGEST_BAR, BAR_STEP, GROUP_GAP = 410, 190, 95, 185, 24, 12
 
 
 def beside(peer, name):
