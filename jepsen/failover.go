@@ -104,7 +104,8 @@ func runFailover(ctx context.Context, o *grayOptions, cases []grayCase) (bool, e
 			if failures[i] == nil {
 				took := percentile(times[i], percent)
 				cell = liveness.Millis(took)
-				named[fmt.Sprintf("%s.%s.p%d_ms", g.fault.Name, g.system.name, percent)] = took.Milliseconds()
+				name := fmt.Sprintf("%s.%s.p%d_ms", g.fault.Name, g.system.name, percent)
+				named[name] = took.Milliseconds()
 			}
 			fmt.Printf(" %s |", cell)
 		}

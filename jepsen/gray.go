@@ -104,7 +104,8 @@ func (c livenessCommand) cases(patterns []string, withEtcd bool) ([]grayCase, er
 			} else if wanted {
 				cases = append(cases, g)
 				if withEtcd && !fault.Needs.Plugin {
-					cases = append(cases, grayCase{fault, place, defaultEtcd}, grayCase{fault, place, tunedEtcd})
+					cases = append(cases, grayCase{fault, place, defaultEtcd},
+						grayCase{fault, place, tunedEtcd})
 				}
 			}
 		}

@@ -40,7 +40,8 @@ func TestFaultTable(t *testing.T) {
 	const cell = "0.3 s, 4 ms, 1"
 	want := "| `kill -9` | leader | " + cell + " | " + cell + "; **fails: pause** | " +
 		cell + "; **fails: latency** | after 1.0 s |\n" +
-		"| `kill -9` | follower | " + cell + " | not measured | " + cell + " | after 1.0 s; **fails: survives** |\n" +
+		"| `kill -9` | follower | " + cell + " | not measured | " +
+		cell + " | after 1.0 s; **fails: survives** |\n" +
 		"| **Cases passed** | | 1 of 2 | 0 of 1 | 1 of 2 | |"
 	lines, named := faultTable(cases, verdicts)
 	if got := strings.Join(lines[2:], "\n"); got != want {

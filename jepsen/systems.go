@@ -19,7 +19,8 @@ type system struct {
 
 var (
 	trefoil     = system{name: "trefoil", title: "Trefoil"}
-	defaultEtcd = system{"etcd", "etcd", cluster.EtcdTimers{Heartbeat: 100 * time.Millisecond, Election: time.Second}}
+	defaultEtcd = system{"etcd", "etcd",
+		cluster.EtcdTimers{Heartbeat: 100 * time.Millisecond, Election: time.Second}}
 	// These are Trefoil's default timers.
 	tunedEtcd = system{"etcd-tuned", "Tuned etcd",
 		cluster.EtcdTimers{Heartbeat: 50 * time.Millisecond, Election: 300 * time.Millisecond}}
@@ -33,8 +34,8 @@ func describeEtcd(o *grayOptions) (string, error) {
 		return "", nil
 	}
 	version, err := cluster.EtcdVersion(o.etcd)
-	return fmt.Sprintf("\netcd %s ran with pre-vote and its default timers: %v.\nTuned etcd had Trefoil's timers: %v.",
-		version, defaultEtcd.timers, tunedEtcd.timers), err
+	return fmt.Sprintf("\netcd %s ran with pre-vote and its default timers: %v.\n"+
+		"Tuned etcd had Trefoil's timers: %v.", version, defaultEtcd.timers, tunedEtcd.timers), err
 }
 
 // figures are the named results of a comparison.
