@@ -12,6 +12,8 @@
 #define METADATA_LOAD NAME "-load"     /* the same for test load, which must not displace the CLI's changes */
 #define METADATA_NOTE NAME "-note"     /* for the history: UTF-8, percent-encoded */
 #define METADATA_SERVERS NAME "-servers" /* from an agent: all addresses that it can dial, separated by commas */
+#define METADATA_REPEAT NAME "-repeat"   /* from an agent: it can answer a challenge that begins as follows */
+#define REPEAT_CHALLENGE METADATA_REPEAT ":"
 
 #define TRAILER_NODE NAME "-node"
 #define TRAILER_REVISION NAME "-revision" /* of the state that the answer knows of, at the least; of a change, its own */

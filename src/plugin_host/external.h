@@ -66,6 +66,9 @@ struct server;
  * latter waits for what is under way, so the replica still has to run. Both outside of any loop's thread but the caller's own. */
 enum code external_serve(const struct server *server, struct err *err);
 void external_unserve(void);
+/* The IDs that AgentStore has found for any plugin since the mark; at most the last 1,024. On any thread. */
+uint64_t found_agents_mark(void);
+struct strings found_agents_since(uint64_t mark, struct arena *arena);
 
 /* --- how they are --- */
 

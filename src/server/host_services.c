@@ -11,8 +11,10 @@
 #include "store/view.h"
 
 #include <openssl/x509.h>
+#include <pthread.h>
+#include <stdlib.h>
 
-enum { CURRENT_MS = 10 * 1000 };
+enum { CURRENT_MS = 10 * 1000, FOUND_MAX = 1024 };
 
 /* Of the host's thread. */
 static const struct server *server; /* NULL: nothing to tell yet */
@@ -60,6 +62,34 @@ static enum code fetch_identity(struct host_question *q)
 	return CODE_OK;
 }
 
+static pthread_mutex_t found_lock = PTHREAD_MUTEX_INITIALIZER;
+static char *found_ids[FOUND_MAX]; /* a ring */
+static _Atomic uint64_t n_found;
+
+static void note_found_agent(const char *id)
+{
+	pthread_mutex_lock(&found_lock);
+	free(found_ids[n_found % FOUND_MAX]);
+	found_ids[n_found++ % FOUND_MAX] = xstrdup(id);
+	pthread_mutex_unlock(&found_lock);
+}
+
+uint64_t found_agents_mark(void)
+{
+	return n_found;
+}
+
+struct strings found_agents_since(uint64_t mark, struct arena *arena)
+{
+	struct strings ids = { arena_alloc(arena, FOUND_MAX * sizeof *ids.items) };
+
+	pthread_mutex_lock(&found_lock);
+	for (uint64_t i = n_found; i > mark && ids.n < FOUND_MAX; i--)
+		ids.items[ids.n++] = arena_strdup(arena, found_ids[(i - 1) % FOUND_MAX]);
+	pthread_mutex_unlock(&found_lock);
+	return ids;
+}
+
 /* Who trusts on first use must not hear of a state that is old; what two nodes see at once is sorted out by the command that writes the
  * agent's record. */
 static enum code get_agent(struct host_question *q)
@@ -76,9 +106,10 @@ static enum code get_agent(struct host_question *q)
 	rc = view_agent(view, asked->agent_id, q->arena, &record, q->err);
 	if (rc == CODE_NOT_FOUND)
 		return err_set(q->err, rc, "no such agent");
-	if (rc == CODE_OK)
-		((Pb__PluginAgentResponse *)q->reply)->info = (Pb__PluginAgentRequest *)asked;
-	return rc;
+	TRY(rc);
+	note_found_agent(record.id);
+	((Pb__PluginAgentResponse *)q->reply)->info = (Pb__PluginAgentRequest *)asked;
+	return CODE_OK;
 }
 
 static const struct host_method identity_methods[] = {

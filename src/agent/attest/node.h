@@ -13,6 +13,7 @@ struct attestation {
 	enum code (*say)(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err);
 	struct arena *arena;
 	const struct enrollment_token *enrollment; /* set before the first `say`, if the payload comes from one */
+	bool is_repeat;                            /* an earlier attempt with the same key may have succeeded */
 };
 
 struct node_attestor {

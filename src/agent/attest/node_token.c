@@ -47,7 +47,8 @@ static enum code attest_join(const struct node_attestor *attestor, struct attest
 	TRY(enrollment_token_unwrap(token, attestation->arena, &attestation->enrollment, err));
 	if (attestation->enrollment == NULL)
 		return show(attestation, token, err);
-	TRY(enrollment_token_check(attestation->enrollment, config->trust_domain, clock_wall_s(), err));
+	TRY(enrollment_token_check(attestation->enrollment, config->trust_domain,
+				   attestation->is_repeat ? 0 : clock_wall_s(), err));
 	return show(attestation, attestation->enrollment->join_token, err);
 }
 

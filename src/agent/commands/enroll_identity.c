@@ -155,8 +155,8 @@ static enum code attest(const struct enrollment *e, struct err *err)
 	agent.join_token_file = NULL;
 	while (agent_attest_once(&config, &why) != CODE_OK) {
 		if (agent_error_is_final(&why))
-			return err_set(err, why.code, "the agent could not attest: %s%s", printable(why.text),
-				       remedy_for(e, why.reason));
+			return err_because(err, why.code, why.reason, "the agent could not attest: %s%s",
+					   printable(why.text), remedy_for(e, why.reason));
 		TRY(waiter_pause(&waiter, printable(plain_error(why.text)), err));
 	}
 	return CODE_OK;
@@ -171,6 +171,13 @@ static enum code make_directory(const char *path, mode_t mode, struct err *err)
 	return CODE_OK;
 }
 
+/* Only the staged key can repeat an attestation whose response was lost. */
+static bool has_pending_key(const struct enrollment *e)
+{
+	return e->staging != NULL && access(staged(e, AGENT_PENDING_FILE), F_OK) == 0 &&
+	       access(staged(e, AGENT_DATA_FILE), F_OK) != 0;
+}
+
 static enum code make_directories(struct enrollment *e, struct err *err)
 {
 	const struct config_agent *agent = e->config.agent;
@@ -182,6 +189,8 @@ static enum code make_directories(struct enrollment *e, struct err *err)
 		TRY(make_directory(path_join(arena, agent->join_token_file, ".."), 0755, err));
 	TRY(make_directory(path_join(arena, agent->keys_path, ".."), 0750, err));
 	TRY(make_directory(e->config.data_dir, 0750, err));
+	if (has_pending_key(e))
+		return CODE_OK;
 	enroll_remove_staged(e);
 	if (mkdir(staging_path(e), 0700) != 0 || !file_sync_parent(staging_path(e)))
 		return file_access_error(err, CODE_INTERNAL, errno, "mkdir", staging_path(e));
@@ -210,7 +219,7 @@ enum code enroll_stage_identity(struct enrollment *e, struct err *err)
 		setup_say(&e->setup, "Continuing an interrupted enrollment");
 		return CODE_OK;
 	}
-	TRY(enrollment_token_check(&e->token, e->config.trust_domain, clock_wall_s(), err));
+	TRY(enrollment_token_check(&e->token, e->config.trust_domain, has_pending_key(e) ? 0 : clock_wall_s(), err));
 	TRY(verify_servers(e, err));
 	if (e->setup.dry_run) {
 		setup_say(&e->setup, "Would attest, which uses up the token");
@@ -219,6 +228,9 @@ enum code enroll_stage_identity(struct enrollment *e, struct err *err)
 	interrupt_defer(); /* the answer to a spent token must be stored */
 	TRY(make_directories(e, err));
 	if (attest(e, err) != CODE_OK) {
+		if (has_pending_key(e) && (!agent_error_is_final(err) || err->reason == REASON_FILE_ACCESS))
+			return err_set(err, err->code, "%s; run this command again with the same token",
+				       arena_strdup(e->setup.arena, err->text));
 		enroll_remove_staged(e);
 		return err->code;
 	}

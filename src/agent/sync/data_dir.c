@@ -26,6 +26,7 @@
 #include <unistd.h>
 
 #define DATA_FILE "%s/" AGENT_DATA_FILE
+#define PENDING_FILE "%s/" AGENT_PENDING_FILE
 
 enum { STORED_SPREAD_MIN_MS = 1000 }; /* a smaller spread changes nothing after a restart */
 
@@ -67,7 +68,7 @@ static enum code make_directories(void *ctx, struct err *err)
 static enum code write_files(const struct agent *agent, bool is_probe, struct err *err)
 {
 	const char *keys = agent->config->agent->keys_path;
-	OWN_BUF text = { 0 }, path = { 0 };
+	OWN_BUF text = { 0 }, path = { 0 }, pending = { 0 };
 	const struct node_svid *svid;
 
 	TRY(offload_call(make_directories, (void *)agent->config, err));
@@ -77,8 +78,13 @@ static enum code write_files(const struct agent *agent, bool is_probe, struct er
 		TRY(key_file_write(keys, &agent->keys, err));
 	buf_printf(&path, DATA_FILE "%s", agent->config->data_dir, is_probe ? ".tmp" : "");
 	TRY(file_replace(buf_text(&path), buf_span(&text), "agent", err));
-	if (is_probe)
+	buf_printf(&pending, PENDING_FILE, agent->config->data_dir);
+	if (is_probe) {
 		file_remove_later(buf_text(&path));
+		return file_replace(buf_text(&pending), (struct span){ 0 }, NULL, err);
+	}
+	if (svid != &agent->own || svid_key_pending(agent) == NULL)
+		file_remove_later(buf_text(&pending));
 	return CODE_OK;
 }
 
@@ -214,5 +220,8 @@ enum code data_dir_load(struct agent *agent, struct err *err)
 	TRY(svid_key_load(agent, err));
 	TRY(read_data(dir, arena, &stored, err));
 	restore(agent, &stored, arena);
+	/* Any other stored key has had an SVID, and may be the reason for a ban. */
+	if (agent->own.not_after_s <= clock_wall_s() && svid_key_spare(agent) != NULL)
+		svid_key_spare(agent)->known = access(arena_printf(arena, PENDING_FILE, dir), F_OK) == 0;
 	return CODE_OK;
 }

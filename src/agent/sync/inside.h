@@ -28,6 +28,8 @@ int64_t own_svid_due_s(const struct agent *agent); /* own.renew_at_s, or later w
 
 /* svid_key.c */
 enum code svid_key_load(struct agent *agent, struct err *err); /* fills agent->keys */
+struct key_entry *svid_key_spare(const struct agent *agent);   /* the slot that the SVID does not use; NULL: empty */
+EVP_PKEY *svid_key_pending(const struct agent *agent);         /* the key of an unfinished attempt, or NULL */
 /* Returns the key for the agent's next SVID, which agent->keys owns. Returns the same key until an SVID uses it. */
 enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 

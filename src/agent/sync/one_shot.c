@@ -35,7 +35,7 @@ static enum code attest(struct agent *agent, struct err *err)
 	while (agent->persist.since_ms != 0 && may_wait_for_file(agent)) /* the token is spent */
 		TRY(condition_wait(&agent->progress, INT64_MAX));
 	if (agent_check_disk(agent, err) != CODE_OK)
-		return err_wrap(err, CODE_FAILED_PRECONDITION, "the token is used up, so you need a new one");
+		return err_wrap(err, CODE_FAILED_PRECONDITION, "the servers accepted the token");
 	return CODE_OK;
 }
 

@@ -24,6 +24,7 @@ struct stored_identity {
 };
 
 #define AGENT_DATA_FILE "agent-data.json" /* in data_dir */
+#define AGENT_PENDING_FILE "attestation-pending" /* the key in the spare slot still waits for its first SVID */
 #define AGENT_MEMBERS_FILE "members.json"
 
 /* What an agent with these files would start with. Changes nothing. */

@@ -9,9 +9,11 @@
 #include "base/id.h"
 #include "base/rand.h"
 #include "base/reason.h"
+#include "base/span_text.h"
 #include "base/sum.h"
 #include "base/task.h"
 #include "ca/x509.h"
+#include "grpc/metadata.h"
 #include "proto/pb.h"
 
 #include <openssl/err.h>
@@ -100,8 +102,6 @@ static enum code new_request(struct agent *agent, struct arena *arena, Pb__Agent
 	EVP_PKEY *pair;
 
 	TRY(svid_key_next(agent, &pair, err));
-	if (agent->own.arena == NULL && agent->config->agent->keys_path != NULL)
-		TRY(data_dir_probe(agent, err)); /* do not spend a join token on an SVID that a restart would lose */
 	TRY(request_for_pair(pair, &csr, err));
 	*out = pb_new(&pb__agent_x509_svidparams__descriptor, arena);
 	(*out)->csr = (ProtobufCBinaryData){ csr.len, arena_memdup(arena, csr.data, csr.len) };
@@ -137,6 +137,18 @@ static enum code apply_pins(struct agent *agent, const struct enrollment_token *
 	return trust_pinned_roots(agent, token, err);
 }
 
+/* A repeat after a restart needs the key. A new agent spends no token on an SVID that it cannot store. */
+static enum code store_pending_key(struct agent *agent, struct err *err)
+{
+	if (agent->config->agent->keys_path == NULL)
+		return CODE_OK;
+	if (agent->own.arena == NULL)
+		return data_dir_probe(agent, err);
+	if (!agent->own.can_reattest && agent->persist.since_ms == 0)
+		data_dir_probe(agent, &(struct err){ 0 });
+	return CODE_OK;
+}
+
 /* The bundle comes first: once a token is spent nothing may fail any more. */
 static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgentRequest *request, struct err *err)
 {
@@ -155,10 +167,11 @@ static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgent
 	request->params->data->type = agent->attestor.name;
 	request->params->data->payload = pb_bytes(payload);
 	TRY(new_request(agent, arena, &request->params->params, err));
+	TRY(store_pending_key(agent, err));
 	return uplink_open(agent->stranger, &attest, &a->stream, err);
 }
 
-static enum code say(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err)
+static enum code exchange(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err)
 {
 	struct attesting *a = (struct attesting *)attestation;
 	Pb__AttestAgentRequest request = PB__ATTEST_AGENT_REQUEST__INIT;
@@ -179,6 +192,22 @@ static enum code say(struct attestation *attestation, struct span bytes, struct 
 	return CODE_OK;
 }
 
+/* The attestor does not see the challenge with which a server verifies a repeat (api/attest/repeat.h). */
+static enum code say(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err)
+{
+	EVP_PKEY *key;
+	OWN_BUF proof = { 0 };
+	const char *uri;
+
+	TRY(exchange(attestation, bytes, challenge, err));
+	uri = challenge->len > 0 ? span_text(*challenge, attestation->arena) : NULL;
+	if (uri == NULL || strncmp(uri, REPEAT_CHALLENGE, strlen(REPEAT_CHALLENGE)) != 0)
+		return CODE_OK;
+	key = svid_key_pending(((struct attesting *)attestation)->agent);
+	TRY(x509_write_csr(key, uri, &(struct x509_attributes){ .subject = x509_default_subject }, &proof, err));
+	return exchange(attestation, buf_span(&proof), challenge, err);
+}
+
 /* A `say` that contacts no server. */
 static enum code note_payload(struct attestation *attestation, struct span bytes, struct span *challenge,
 			      struct err *err __attribute__((unused)))
@@ -193,7 +222,7 @@ static bool credentials_change_soon(struct agent *agent, uint64_t payload_sum)
 {
 	for (int i = 0; i < REREADS && task_sleep(REREAD_MS) == CODE_OK; i++) {
 		OWN_STRUCT(arena) arena = arena_new();
-		struct attesting a = { .attestation = { note_payload, arena } };
+		struct attesting a = { .attestation = { note_payload, arena, .is_repeat = true } };
 		struct err ignored;
 
 		agent->attestor.attest(&agent->attestor, &a.attestation, &ignored);
@@ -219,11 +248,29 @@ static bool credentials_may_follow(const struct attesting *a, const struct err *
 	return credentials_change_soon(agent, a->payload_sum);
 }
 
+/* During an upgrade, the older members refuse a repeat. So a refusal is final only after each server was asked. */
+static enum code run_attestor(struct attesting *a, struct err *err)
+{
+	struct agent *agent = a->agent;
+	struct channel *channel = uplink_channel(agent->stranger);
+
+	a->attestation.is_repeat = !agent->own.can_reattest && svid_key_pending(agent) != NULL;
+	for (size_t asked = 1;; asked++) {
+		enum code rc = agent->attestor.attest(&agent->attestor, &a->attestation, err);
+
+		if (!a->attestation.is_repeat || !is_final(rc) || a->stream == NULL || a->result != NULL ||
+		    asked >= channel_n_endpoints(channel))
+			return rc;
+		uplink_close(TAKE(a->stream));
+		channel_disconnect(channel, CHANNEL_FAILOVER);
+	}
+}
+
 enum code own_svid_attest(struct agent *agent, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct attesting a = { .attestation = { say, arena }, .agent = agent };
-	enum code rc = agent->attestor.attest(&agent->attestor, &a.attestation, err);
+	enum code rc = run_attestor(&a, err);
 
 	if (a.result != NULL) {
 		agent->has_cached_bundle = true;

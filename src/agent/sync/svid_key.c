@@ -32,18 +32,32 @@ enum code agent_check_key_file(const char *path, struct err *err)
 	return CODE_OK;
 }
 
+static const char *spare_slot(const struct agent *agent)
+{
+	return agent->own.key_id != NULL && strcmp(agent->own.key_id, SLOT_A) == 0 ? SLOT_B : SLOT_A;
+}
+
+struct key_entry *svid_key_spare(const struct agent *agent)
+{
+	return key_table_find(&agent->keys, spare_slot(agent));
+}
+
+EVP_PKEY *svid_key_pending(const struct agent *agent)
+{
+	const struct key_entry *spare = svid_key_spare(agent);
+
+	return spare != NULL && spare->known ? spare->key : NULL;
+}
+
 enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err)
 {
-	const char *slot = agent->own.key_id != NULL && strcmp(agent->own.key_id, SLOT_A) == 0 ? SLOT_B : SLOT_A;
-	const struct key_entry *unused = key_table_find(&agent->keys, slot);
 	OWN(EVP_PKEY) key = NULL;
 
-	if (unused != NULL && unused->known) { /* left by a failed attempt */
-		*out = unused->key;
+	*out = svid_key_pending(agent);
+	if (*out != NULL)
 		return CODE_OK;
-	}
 	TRY(key_generate(KEY_EC_P256, &key, err));
-	key_table_put(&agent->keys, slot, key, true);
+	key_table_put(&agent->keys, spare_slot(agent), key, true);
 	*out = key;
 	return CODE_OK;
 }

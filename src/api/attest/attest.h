@@ -9,14 +9,16 @@
 
 /* NodeAttestors: attest_*.c, one file each. Its check (config/plugin.h) adds what it can do. */
 
-/* Who the attestor says this is. */
+/* Who the attestor says this is. One that refuses a second use still sets `id` or `possible_ids`, for repeat.h. */
 struct attested {
 	const char *type;
 	struct spiffe_id id;
+	struct strings possible_ids;
 	Pb__Selector **selectors;
 	size_t n_selectors;
 	bool can_reattest;
 	bool must_be_new; /* the ID may attest only while it has no record */
+	bool was_new;     /* it had no record when this call looked */
 	uint8_t token_hash[32];
 	bool by_token;
 };

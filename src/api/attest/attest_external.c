@@ -69,7 +69,7 @@ static enum code take_attributes(const struct attestor *attestor, struct call *c
 	return CODE_OK;
 }
 
-static enum code attest(const struct attestor *attestor, struct call *call, struct span payload, struct attested *out)
+static enum code relay(const struct attestor *attestor, struct call *call, struct span payload, struct attested *out)
 {
 	Pb__PluginAttestRequest request;
 	OWN_STRUCT(external_stream) stream = NULL;
@@ -96,6 +96,17 @@ static enum code attest(const struct attestor *attestor, struct call *call, stru
 		request.request_case = PB__PLUGIN_ATTEST_REQUEST__REQUEST_CHALLENGE_RESPONSE;
 		request.challenge_response = (ProtobufCBinaryData){ answer.len, (uint8_t *)answer.data };
 	}
+}
+
+/* A plugin that trusts on first use does not name the agent that it refuses, but it has just looked up that agent. */
+static enum code attest(const struct attestor *attestor, struct call *call, struct span payload, struct attested *out)
+{
+	uint64_t mark = found_agents_mark();
+	enum code rc = relay(attestor, call, payload, out);
+
+	if (rc == CODE_PERMISSION_DENIED)
+		out->possible_ids = found_agents_since(mark, call->arena);
+	return rc;
 }
 
 static enum code check(struct check *c, void *data, struct err *err)

@@ -41,6 +41,9 @@ enum code attest_token(struct call *call, struct span payload, struct attested *
 	OWN_STRUCT(view) view = NULL;
 	enum code rc;
 
+	out->id.td = call->server->td;
+	out->id.path = arena_printf(call->arena, "/spire/agent/join_token/%s", token ?: "");
+	out->id.text = arena_printf(call->arena, "spiffe://%s%s", out->id.td, out->id.path);
 	TRY(call_view(call, &view));
 	do {
 		rc = find_token(view, token, call->err);
@@ -56,8 +59,5 @@ enum code attest_token(struct call *call, struct span payload, struct attested *
 		return err_wrap(call->err, CODE_INTERNAL, "failed to create join token ID");
 	store_token_hash(token, out->token_hash);
 	out->by_token = true;
-	out->id.td = call->server->td;
-	out->id.path = arena_printf(call->arena, "/spire/agent/join_token/%s", token);
-	out->id.text = arena_printf(call->arena, "spiffe://%s%s", out->id.td, out->id.path);
 	return CODE_OK;
 }

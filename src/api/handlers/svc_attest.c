@@ -2,7 +2,7 @@
 /* Agent, as agents see it: attestation, renewal, status (spire-api.md 4.1, section 7). An attestation that succeeds is
  * one command: it takes the token, writes the record and its selectors, or nothing of it (availability.md V5). */
 #include "agent.pb-c.h"
-#include "api/attest/attest.h"
+#include "api/attest/repeat.h"
 #include "api/auth/replay.h"
 #include "api/call/cached.h"
 #include "api/handlers/convert.h"
@@ -10,8 +10,11 @@
 #include "api/handlers/svc.h"
 #include "authority/sign_stall.h"
 #include "availability/availability.h"
+#include "base/clock.h"
+#include "base/fault.h"
 #include "base/id.h"
 #include "base/metric.h"
+#include "base/task.h"
 #include "base/utf8.h"
 #include "ca/csr.h"
 #include "ca/x509.h"
@@ -55,6 +58,20 @@ static void svid_command(const struct x509_svid *svid, Pb__AgentSvid *out)
 	out->serial = svid->serial;
 	out->not_before = svid->not_before_s;
 	out->not_after = svid->not_after_s;
+}
+
+static enum code write_renewal(struct call *call, const char *id, const char *presented, const Pb__AgentSvid *svid)
+{
+	Pb__AgentRenew renew = PB__AGENT_RENEW__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+
+	renew.id = id;
+	renew.presented = presented;
+	renew.svid = (Pb__AgentSvid *)svid;
+	command.kind_case = PB__COMMAND__KIND_AGENT_RENEW;
+	command.agent_renew = &renew;
+	return call_propose(call, &command, &outcome);
 }
 
 /* --- AttestAgent --- */
@@ -134,7 +151,7 @@ static enum code give_way_if_new(struct call *call, const struct attested *who)
 }
 
 /* What is refused at once is refused before anything is signed; the command checks it again. */
-static enum code check_agent(struct call *call, const struct attested *who)
+static enum code check_agent(struct call *call, struct attested *who)
 {
 	OWN_STRUCT(view) view = NULL;
 	struct agent_record record;
@@ -148,7 +165,8 @@ static enum code check_agent(struct call *call, const struct attested *who)
 	TRY(call_view(call, &view));
 	do {
 		rc = view_agent(view, who->id.text, call->arena, &record, call->err);
-		if (rc == CODE_NOT_FOUND)
+		who->was_new = rc == CODE_NOT_FOUND;
+		if (who->was_new)
 			return CODE_OK;
 		if (rc != CODE_OK)
 			return err_wrap(call->err, CODE_INTERNAL, "failed to fetch agent");
@@ -184,6 +202,13 @@ static void add_own_id(struct call *call, struct attested *who)
 	who->selectors = all;
 }
 
+static enum code check_caller_waits(struct call *call)
+{
+	if (task_cancelled() || clock_mono_ms() >= call->deadline_ms)
+		return err_set(call->err, CODE_CANCELLED, "the caller has left: nothing was changed");
+	return CODE_OK;
+}
+
 static enum code write_record(struct call *call, struct attested *who, const struct x509_svid *svid)
 {
 	Pb__AgentAttest attest = PB__AGENT_ATTEST__INIT;
@@ -191,7 +216,9 @@ static enum code write_record(struct call *call, struct attested *who, const str
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__Outcome *outcome;
 	size_t kept = 0;
+	enum code rc;
 
+	TRY(check_caller_waits(call));
 	add_own_id(call, who);
 	if (who->n_selectors > 0)
 		qsort(who->selectors, who->n_selectors, sizeof *who->selectors, by_type_and_value);
@@ -203,14 +230,19 @@ static enum code write_record(struct call *call, struct attested *who, const str
 	attest.attestation_type = who->type;
 	attest.svid = &written;
 	attest.can_reattest = who->can_reattest;
-	attest.must_be_new = who->must_be_new;
+	/* An external plugin may trust on first use, and a late command must not replace a later attempt's record. */
+	attest.must_be_new = who->must_be_new || (who->was_new && !who->can_reattest && !who->by_token);
 	attest.n_selectors = kept;
 	attest.selectors = who->selectors;
 	if (who->by_token)
 		attest.token_hash = (ProtobufCBinaryData){ sizeof who->token_hash, who->token_hash };
 	command.kind_case = PB__COMMAND__KIND_AGENT_ATTEST;
 	command.agent_attest = &attest;
-	return call_propose(call, &command, &outcome);
+	rc = call_propose(call, &command, &outcome);
+	if (rc != CODE_PERMISSION_DENIED || !attest.must_be_new)
+		return rc;
+	TRY(check_agent(call, who)); /* the stored refusal names neither a ban nor a remedy */
+	return err_set(call->err, CODE_UNAVAILABLE, RECORD_CHANGED);
 }
 
 /* What a clock that jumps spoils is no fault of the token's: by it the authority has expired, say. */
@@ -221,7 +253,7 @@ static bool has_jumped(const struct call *call)
 	return llabs(replica_now_ms(replica) - replica_steady_ms(replica)) > CLOCK_OFF_MS;
 }
 
-/* The attestation fails after its token was found good: the token is spent, as in SPIRE, whatever becomes of that. */
+/* The attestation fails after its token was found good: the token is spent, as in SPIRE, unless a retry can help. */
 static enum code spend_token(struct call *call, const struct attested *who, enum code rc)
 {
 	Pb__AgentAttest attest = PB__AGENT_ATTEST__INIT;
@@ -229,8 +261,10 @@ static enum code spend_token(struct call *call, const struct attested *who, enum
 	Pb__Outcome *outcome;
 	struct err why = *call->err;
 
-	if (!who->by_token || rc == CODE_CANCELLED || (rc == CODE_INTERNAL && has_jumped(call)))
+	if (!who->by_token || rc == CODE_CANCELLED || rc == CODE_UNAVAILABLE ||
+	    (rc == CODE_INTERNAL && has_jumped(call)))
 		return rc;
+	TRY(check_caller_waits(call));
 	attest.id = who->id.text;
 	attest.token_hash = (ProtobufCBinaryData){ sizeof who->token_hash, (uint8_t *)who->token_hash };
 	command.kind_case = PB__COMMAND__KIND_AGENT_ATTEST;
@@ -247,6 +281,8 @@ static enum code send_result(struct call *call, const struct attested *who, cons
 	Pb__AttestAgentResponse out = PB__ATTEST_AGENT_RESPONSE__INIT;
 	Pb__AttestAgentResponse__Result result = PB__ATTEST_AGENT_RESPONSE__RESULT__INIT;
 
+	if (fault_at("attest.respond"))
+		return err_set(call->err, CODE_UNAVAILABLE, "injected fault: the response was lost");
 	result.svid = svid_to_proto(call, svid, who->id.td, who->id.path);
 	result.reattestable = who->can_reattest;
 	out.step_case = PB__ATTEST_AGENT_RESPONSE__STEP_RESULT;
@@ -288,10 +324,43 @@ static enum code verify_and_sign(struct call *call, const Pb__AttestAgentRequest
 	return rc == CODE_OK ? rc : spend_token(call, who, rc);
 }
 
+/* A repeat takes no token of LIMITER_ATTEST, because its first attempt has taken one. */
+static enum code renew_lost_svid(struct call *call, struct repeat *repeat, ProtobufCBinaryData csr,
+				 struct attested *who, struct signed_x509 *svid)
+{
+	const struct agent_record *record = &repeat->record;
+	Pb__AgentSvid written;
+
+	CALL_AUDIT_ADD(call, KV("repeated_for", record->id));
+	TRY(repeat_verify(call, repeat));
+	TRY(id_parse(record->id, call->arena, &who->id, call->err));
+	/* Only a later SVID is adopted if an abandoned repeat commits after this one (auth_late.c). */
+	TRY(agent_svid(call, record->id, csr, record->not_before + 1, svid));
+	svid_command(&svid->svid, &written);
+	TRY(check_caller_waits(call));
+	CALL_LOG(call, LOG_INFO, "Agent repeated its attestation with the same key", KV("agent_id", record->id));
+	return write_renewal(call, record->id, record->serial, &written);
+}
+
+/* `rc` is the result of verify_and_sign. A first attempt can commit before or after the attestor's check. */
+static enum code write_or_repeat(struct call *call, enum code rc, ProtobufCBinaryData csr, struct attested *who,
+				 struct signed_x509 *svid)
+{
+	struct repeat repeat;
+
+	if (rc == CODE_OK && !who->by_token && !who->was_new && repeat_find(call, who, pb_span(csr), &repeat))
+		return renew_lost_svid(call, &repeat, csr, who, svid);
+	if (rc == CODE_OK)
+		rc = write_record(call, who, &svid->svid);
+	if (rc != CODE_OK && rc != CODE_CANCELLED && repeat_find(call, who, pb_span(csr), &repeat))
+		return renew_lost_svid(call, &repeat, csr, who, svid);
+	return rc;
+}
+
 enum code agent_attest(struct call *call)
 {
 	Pb__AttestAgentRequest *request;
-	struct attested who;
+	struct attested who = { 0 };
 	struct signed_x509 svid = { 0 };
 	bool has_token;
 	enum code rc;
@@ -305,13 +374,9 @@ enum code agent_attest(struct call *call)
 	rc = verify_and_sign(call, request, &who, &svid);
 	if (rc != CODE_OK && has_token)
 		call_refund_attestation(call);
-	TRY(rc);
-	rc = write_record(call, &who, &svid.svid);
-	if (rc == CODE_PERMISSION_DENIED && who.must_be_new) { /* the stored refusal names neither a ban nor a remedy */
-		TRY(check_agent(call, &who));
-		return err_set(call->err, CODE_UNAVAILABLE, "failed to attest: the agent's record has just changed");
-	}
-	TRY(rc);
+	if (who.type == NULL) /* no attestor has run, and the request may be malformed */
+		return rc;
+	TRY(write_or_repeat(call, rc, request->params->params->csr, &who, &svid));
 	return send_result(call, &who, &svid);
 }
 
@@ -359,20 +424,6 @@ static enum code check_due(struct call *call)
 			"the SVID is not close enough to expiry to be renewed without a leader");
 }
 
-static enum code write_renewal(struct call *call, const Pb__AgentSvid *svid)
-{
-	Pb__AgentRenew renew = PB__AGENT_RENEW__INIT;
-	Pb__Command command = PB__COMMAND__INIT;
-	Pb__Outcome *outcome;
-
-	renew.id = call->caller->id;
-	renew.presented = call->caller->serial;
-	renew.svid = (Pb__AgentSvid *)svid;
-	command.kind_case = PB__COMMAND__KIND_AGENT_RENEW;
-	command.agent_renew = &renew;
-	return call_propose(call, &command, &outcome);
-}
-
 enum code agent_renew(struct call *call, const void *request, void *reply)
 {
 	const Pb__RenewAgentRequest *req = request;
@@ -397,7 +448,8 @@ enum code agent_renew(struct call *call, const void *request, void *reply)
 	/* alone it is later than what it renews: so others see that they do not know it yet (auth_late.c) */
 	TRY(agent_svid(call, id.text, req->params->csr, call->caller->not_before_s + alone, &svid));
 	svid_command(&svid.svid, &written);
-	rc = alone ? replay_note_renewal(call, &record, &written) : write_renewal(call, &written);
+	rc = alone ? replay_note_renewal(call, &record, &written)
+		   : write_renewal(call, call->caller->id, call->caller->serial, &written);
 	if (rc != CODE_OK && rc != CODE_CANCELLED)
 		metric_count(&failures, NAME "_svid_rotation_failures_total", METRIC_LABELS({ "kind", "agent" }));
 	TRY(rc);
