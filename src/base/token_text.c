@@ -2,6 +2,8 @@
 /* The checksum is the first four bytes of the payload's SHA-256. */
 #include "base/token_text.h"
 
+#include "base/id.h"
+
 #include <ctype.h>
 #include <openssl/crypto.h>
 #include <openssl/sha.h>
@@ -146,4 +148,16 @@ bool token_is_address(const char *text)
 		return false;
 	port = strtol(colon + 1, &end, 10);
 	return *end == '\0' && port >= 1 && port <= 65535;
+}
+
+const char *token_trim_jwt(const char *text, struct arena *arena)
+{
+	const char *token = text + strspn(text, " \t\r\n");
+	size_t len = id_segment_length(token), dots = 0; /* base64url and dots */
+
+	for (size_t i = 0; i < len; i++)
+		dots += token[i] == '.';
+	if (token[0] != 'e' || dots != 2 || token[len + strspn(token + len, " \t\r\n")] != '\0')
+		return NULL;
+	return arena_strndup(arena, token, len);
 }

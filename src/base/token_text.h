@@ -39,4 +39,7 @@ const char *token_describe(enum token_kind kind);
 bool token_is_word(const char *text);
 bool token_is_address(const char *text);
 
+/* The text without the white space around it, if it has the shape of one JWT; otherwise NULL. */
+const char *token_trim_jwt(const char *text, struct arena *arena);
+
 #endif

@@ -70,7 +70,7 @@ const char *agent_name_in_alias(const Pb__Entry *entry)
 		return NULL;
 	/* Under any other parent the selector has no effect, and a role could use it to name other people's agents. */
 	if (entry->parent_id == NULL ||
-	    (strcmp(entry->parent_id->path, "/spire/server") != 0 &&
+	    (!entry_is_for_nodes(entry) &&
 	     strcmp(entry->parent_id->path, strstr(entry->selectors[0]->value, "/spire/agent/") ?: "/") != 0))
 		return NULL;
 	return entry->spiffe_id->path + (strncmp(entry->spiffe_id->path, AGENT_NAME_PREFIX, len) == 0 ? len : 0);
@@ -166,7 +166,7 @@ static bool is_alias_of(const Pb__Entry *entry, const Pb__Agent *agent, const ch
 
 	if (agent_name_in_alias(entry) != NULL)
 		return strcmp(entry->selectors[0]->value, id) == 0;
-	if (entry->parent_id == NULL || strcmp(entry->parent_id->path, "/spire/server") != 0)
+	if (!entry_is_for_nodes(entry))
 		return false;
 	for (size_t i = 0; i < entry->n_selectors; i++)
 		for (size_t k = 0; k < agent->n_selectors && matches == i; k++)

@@ -18,6 +18,11 @@ static inline bool agent_is_name(const char *text)
 	return text[0] != '\0' && strpbrk(text, ":/") == NULL;
 }
 
+static inline bool entry_is_for_nodes(const Pb__Entry *entry)
+{
+	return entry->parent_id != NULL && strcmp(entry->parent_id->path, "/spire/server") == 0;
+}
+
 const char *agent_name_in_selectors(const Pb__Agent *agent);
 /* The name that the entry gives to the agent whose ID is the value of its only selector; NULL for other entries. */
 const char *agent_name_in_alias(const Pb__Entry *entry);

@@ -16,7 +16,7 @@
 #define REPEAT_CHALLENGE METADATA_REPEAT ":"
 
 #define TRAILER_NODE NAME "-node"
-#define TRAILER_REVISION NAME "-revision" /* of the state that the answer knows of, at the least; of a change, its own */
+#define TRAILER_REVISION NAME "-revision" /* a lower bound for a read; for a write, its own revision */
 #define TRAILER_STALE NAME "-stale"
 #define TRAILER_PENDING NAME "-pending"
 #define TRAILER_NAMING NAME "-naming"

@@ -39,6 +39,25 @@ def unused_token(w):
     same("the log has the token with and without -name", [secret in s.log() for secret in secrets], [False, True])
 
 
+@test("commands-list-no-agents")
+def list_no_agents(w):
+    """Everyday commands take no longer in a large fleet, whether the agent's token is unused or has just been used."""
+    s = w.server(server="audit_log_enabled = true").start()
+    agent = json.loads(s.cli("agent", "token", "-name", "web1", "-output", "json"))["agent_id"]
+    mark = s.mark()
+
+    def warnings(path):
+        flags = "-parentID", "web1", "-spiffeID", path, "-selector", "unix:uid:1"
+        return s.cli("entry", "create", *flags, code=None, entry_warnings=True)[2]
+    has("the warning", warnings("/before"), "is not attested")
+    w.attest(s, "agent", agent.split("/")[-1])
+    same("a warning after the attestation", "is not attested" in warnings("/after"), False)
+    for command in "ban", "evict":
+        s.cli("agent", command, "-spiffeID", agent)
+    s.stop()
+    same("calls of ListAgents", s.log(mark).count("method=ListAgents"), 0)
+
+
 @test("token-by-operator-with-role")
 def operator_with_role(w):
     node = Cluster(w, 1, cluster='admin_ids = ["%s/callers/both"]' % ID).nodes[0]

@@ -137,7 +137,7 @@ def repeat_plugin(w):
 
 @test("attest-repeat-refused")
 def repeat_refused(w):
-    """A repeat needs the key and a fresh signature. A renewal, a ban or an eviction ends it, even during the call."""
+    """A repeat needs the key and a fresh signature. It fails after a renewal, a ban or an eviction."""
     s = w.server(server=NO_LIMIT).start()
     (csr, key), (other_csr, other_key), token = w.csr("agent"), w.csr("other"), join_token(s)
     Attempt(s, token, csr).next()

@@ -4,7 +4,6 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
-#include "base/id.h"
 #include "base/json_writer.h"
 #include "base/text_file.h"
 #include "config/agent.h"
@@ -139,18 +138,12 @@ static const struct option oidc_options[] = {
 	END,
 };
 
-/* An error page, or another kind of credential, must not reach the server: its rejection would make the agent exit. */
+/* Another kind of credential must not reach the server. For an error page, the server could not name the cause. */
 static enum code take_jwt(const char *output, struct arena *arena, const char **out, struct err *err)
 {
-	const char *token = output + strspn(output, " \t\n");
-	size_t len = id_segment_length(token), dots = 0; /* base64url and dots */
-
-	for (size_t i = 0; i < len; i++)
-		dots += token[i] == '.';
-	if (dots != 2 || token[len + strspn(token + len, " \t\n")] != '\0')
-		return err_set(err, CODE_UNAVAILABLE, "the command must print one JWT and nothing else");
-	*out = arena_strndup(arena, token, len);
-	return CODE_OK;
+	*out = token_trim_jwt(output, arena);
+	return *out != NULL ? CODE_OK
+			    : err_set(err, CODE_UNAVAILABLE, "the command must print one JWT and nothing else");
 }
 
 static enum code run_token_command(const char *const *argv, struct arena *arena, const char **out, struct err *err)

@@ -287,9 +287,31 @@ static enum code collect(struct call *call, const Pb__AgentContactsRequest *in, 
 	return CODE_OK;
 }
 
+/* Unlike GetAgent, this call logs no ID, so the ID may contain an unused join token. */
+static enum code find_record(struct call *call, const char *id)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record record;
+	enum code rc;
+
+	if (!roles_see(call->caller->roles, PERMIT_AGENTS_READ, id))
+		return CODE_NOT_FOUND;
+	TRY(call_view(call, &view));
+	do
+		rc = view_agent(view, id, call->arena, &record, NULL);
+	while (rc == CODE_NOT_FOUND && call_look_again(call, &view, &rc));
+	return rc;
+}
+
 enum code cluster_agent_contacts(struct call *call, const void *request, void *reply)
 {
-	return collect(call, request, reply, NULL);
+	const Pb__AgentContactsRequest *in = request;
+	Pb__AgentContacts *out = reply;
+	enum code rc = in->id[0] != '\0' ? find_record(call, in->id) : CODE_UNKNOWN;
+
+	out->has_record = rc == CODE_OK;
+	out->lacks_record = rc == CODE_NOT_FOUND;
+	return collect(call, in, out, NULL);
 }
 
 enum code contacts_connected_keys(struct call *call, struct buf *keys)

@@ -2,6 +2,7 @@
 /* `explain`: prints the chains of explain_chain.h. */
 #include "base/gotime.h"
 #include "base/text_file.h"
+#include "cli/input.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/commands.h"
@@ -224,8 +225,7 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 	if (o.token_file[0] != '\0' && (question->agent[0] != '\0' || question->selectors.n > 0))
 		return err_set(err, CODE_INVALID_ARGUMENT, "-tokenFile cannot be used with -agent or -selector");
 	if (o.token_file[0] != '\0')
-		TRY(text_file_read_token(strcmp(o.token_file, "-") == 0 ? "/dev/stdin" : o.token_file, cli->arena,
-					 &question->token, err));
+		TRY(text_file_read_token(input_name(o.token_file), cli->arena, &question->token, err));
 	else if (question->spiffe_id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "a SPIFFE ID is required: -spiffeID");
 	TRY(BUSY(CLI_WAITING, explain(cli, question, &result, err)));

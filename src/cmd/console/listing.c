@@ -93,7 +93,7 @@ static struct row *add_entry(struct builder *builder, const Pb__Entry *entry)
 					      .admin = entry->admin,
 					      .downstream = entry->downstream,
 					      .store_svid = entry->store_svid });
-	row->is_alias = entry->parent_id != NULL && strcmp(entry->parent_id->path, "/spire/server") == 0;
+	row->is_alias = entry_is_for_nodes(entry);
 	row->is_token_alias = entry_is_token_alias(entry);
 	row->is_alias |= row->is_token_alias;
 	row->folder_len = (uint16_t)(strrchr(row->texts, '/') + 1 - row->texts);

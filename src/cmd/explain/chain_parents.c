@@ -5,6 +5,7 @@
 #include "base/gotime.h"
 #include "base/string_list.h"
 #include "cmd/agent_contacts.h"
+#include "cmd/agent_names.h"
 #include "cmd/explain/chain_steps.h"
 #include "cmd/explain/explain_selectors.h"
 #include "cmd/input/entry_set.h"

@@ -8,6 +8,7 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "cli/terminal.h"
+#include "cmd/agent_names.h"
 #include "cmd/explain/chain_steps.h"
 #include "cmd/explain/explain_certificates.h"
 #include "cmd/explain/explain_history.h"

@@ -5,6 +5,7 @@
 #include "cli/guess.h"
 #include "cli/listing.h"
 #include "cmd/agent_contacts.h"
+#include "cmd/agent_names.h"
 #include "cmd/input/entry_set.h"
 #include "proto/pb.h"
 #include "store/codec.h"
@@ -119,11 +120,6 @@ static void group_add(const struct lookups *lookups, struct group *group, const 
 	group->items[group->n++] = item;
 }
 
-bool entry_is_for_nodes(const Pb__Entry *entry)
-{
-	return strcmp(entry->parent_id->path, "/spire/server") == 0;
-}
-
 static void note_parent(struct lookups *lookups, const Pb__Entry *entry)
 {
 	struct strings *paths = &lookups->parents;
@@ -215,13 +211,22 @@ enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const 
 	return CODE_OK;
 }
 
-/* GetAgent would put the token into the audit log. Only an agent that has called has certainly used its token. */
-static bool may_be_unused_token(struct lookups *lookups, const Pb__SPIFFEID *id)
+enum token_state { TOKEN_NOT_SECRET, TOKEN_WITHOUT_AGENT, TOKEN_UNKNOWN };
+
+/* GetAgent would put an unused token into the audit log. SPIRE and releases up to 0.3.0 do not report the record. */
+static enum token_state token_state_of(struct lookups *lookups, const Pb__SPIFFEID *id)
 {
 	const char *text = spiffe_id_text(id, lookups->cli->arena);
+	const Pb__AgentContacts *contacts;
 
-	return strncmp(id->path, JOIN_TOKEN_PATH, strlen(JOIN_TOKEN_PATH)) == 0 &&
-	       (lookups->has_token_agents || agent_contacts_find(lookup_contacts(lookups, text), text) == NULL);
+	if (strncmp(id->path, JOIN_TOKEN_PATH, strlen(JOIN_TOKEN_PATH)) != 0)
+		return TOKEN_NOT_SECRET;
+	contacts = lookups->has_token_agents ? NULL : lookup_contacts(lookups, text);
+	if (contacts == NULL)
+		return TOKEN_UNKNOWN;
+	if (contacts->lacks_record)
+		return TOKEN_WITHOUT_AGENT;
+	return contacts->has_record || agent_contacts_find(contacts, text) != NULL ? TOKEN_NOT_SECRET : TOKEN_UNKNOWN;
 }
 
 static enum code list_token_agents(struct lookups *lookups, struct err *err)
@@ -246,11 +251,14 @@ static enum code list_token_agents(struct lookups *lookups, struct err *err)
 enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__Agent **out, struct err *err)
 {
 	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
+	enum token_state state = lookups->has_all_agents ? TOKEN_UNKNOWN : token_state_of(lookups, id);
 	Pb__SPIFFEID asked = *id;
 	enum code rc;
 
 	*out = NULL;
-	if (lookups->has_all_agents || may_be_unused_token(lookups, id)) {
+	if (state == TOKEN_WITHOUT_AGENT)
+		return CODE_OK;
+	if (state == TOKEN_UNKNOWN) {
 		const struct group *found = group_of(lookups, "agent", id->path, id->trust_domain);
 
 		if (!lookups->has_all_agents && !lookups->has_token_agents)

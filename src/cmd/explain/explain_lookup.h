@@ -67,7 +67,6 @@ const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *ag
 /* The path of the agent's alias or node entry that is nearest to a mistyped one, or NULL. */
 const char *lookup_similar_parent(struct lookups *lookups, const char *path);
 
-bool entry_is_for_nodes(const Pb__Entry *entry); /* its parent is the server */
 bool selectors_have(Pb__Selector *const *selectors, size_t n, const Pb__Selector *wanted);
 
 #endif

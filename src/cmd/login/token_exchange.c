@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/task.h"
 #include "base/text_file.h"
+#include "base/token_text.h"
 #include "base/url.h"
 #include "bundle/pem.h"
 #include "ca/key.h"
@@ -23,7 +24,6 @@
 #define FILE_VARIABLE "TREFOIL_OIDC_TOKEN_FILE"
 #define CA_VARIABLE "TREFOIL_EXCHANGE_CA"
 #define ID_VARIABLE "TREFOIL_EXCHANGE_ID"
-#define JWT_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_."
 
 enum { REQUEST_MAX_MS = 10 * 1000, PAUSE_MS = 500 };
 
@@ -67,18 +67,17 @@ static enum code read_endpoints(struct job *job, struct err *err)
 static enum code read_token(struct job *job, struct err *err)
 {
 	const char *token = env_text(TOKEN_VARIABLE), *file = env_text(FILE_VARIABLE);
-	size_t len;
 
 	if ((token[0] == '\0') == (file[0] == '\0') || strncmp(file, "eyJ", 3) == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "set either " TOKEN_VARIABLE " to the OIDC token, or " FILE_VARIABLE " to its path");
 	if (file[0] != '\0' && text_file_read_token(input_name(file), job->arena, &token, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, FILE_VARIABLE);
-	len = strspn(token, JWT_CHARACTERS);
-	if (token[0] != 'e' || strchr(token, '.') == strrchr(token, '.') || token[len + strspn(token + len, " \r\n")])
+	token = token_trim_jwt(token, job->arena);
+	if (token == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s holds no JWT; check the step that requests the token",
 			       file[0] != '\0' ? input_name(file) : TOKEN_VARIABLE);
-	job->header = arena_printf(job->arena, "Authorization: Bearer %.*s", (int)len, token);
+	job->header = arena_printf(job->arena, "Authorization: Bearer %s", token);
 	return CODE_OK;
 }
 
