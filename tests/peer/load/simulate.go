@@ -138,7 +138,8 @@ func newSimulation() (*simulation, error) {
 		// All agents have attested within minutes. At half-life, they would all renew during some phase.
 		renewAt := leaf.NotAfter.Add(-leaf.NotAfter.Sub(leaf.NotBefore) / 10)
 		s.agents = append(s.agents, &simulatedAgent{
-			simulation: s, agent: self, trust: bootstrap, number: int64(n), server: n, allowance: leastAllowance,
+			simulation: s, agent: self, trust: bootstrap, number: int64(n),
+			server: n, allowance: leastAllowance,
 			source: net.IPv4(127, byte(16+n>>16), byte(n>>8), byte(n)), // each agent has its own address
 			own:    lifetime{bootstrap.issuerOf(leaf.Raw), renewAt, leaf.NotAfter}})
 	}
