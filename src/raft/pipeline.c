@@ -447,6 +447,22 @@ static void rest(struct replica *r)
 	r->pipeline->resting = false;
 }
 
+static bool should_index(const struct replica *r)
+{
+	return r->pipeline->holds == 0 && r->pipeline->install_done == NULL && store_needs_indexing(r->store);
+}
+
+static void index_next(struct replica *r)
+{
+	struct err err = { 0 };
+
+	pthread_mutex_unlock(&r->lock);
+	if (store_index_step(r->store, &err) != CODE_OK)
+		replica_fail("Cannot write the state database; exiting", &err);
+	pthread_mutex_lock(&r->lock);
+	checkpoints_note(r, store_wal_frames(r->store));
+}
+
 static void *apply_main(void *replica)
 {
 	struct replica *r = replica;
@@ -455,15 +471,17 @@ static void *apply_main(void *replica)
 	pthread_setname_np(pthread_self(), "apply");
 	pthread_mutex_lock(&r->lock);
 	for (;;) {
-		while (is_idle(r))
+		while (is_idle(r) && !should_index(r))
 			pthread_cond_wait(&p->work, &r->lock);
 		if (p->stopping && (p->queue_n == 0 || p->abandoned))
 			break;
 		p->applying = true;
 		if (p->queue_n > 0)
 			apply_next(r);
-		else
+		else if (p->install_done != NULL)
 			install_snapshot(r);
+		else
+			index_next(r);
 		p->applying = false;
 		if (p->holds > 0)
 			pthread_cond_broadcast(&r->changed);

@@ -5,6 +5,7 @@
 #include "store/history.h"
 #include "store/object.h"
 #include "store/role_inside.h"
+#include "store/selector_index.h"
 
 #include "base/id.h"
 #include "base/string_list.h"
@@ -264,19 +265,26 @@ enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, s
 	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, entry->id, entry, NULL, err));
 	TRY(entry_leave_tombstone(store, entry, err));
 	TRY(rows_drop(store, key, entry, err));
+	TRY(selector_index_delete(store, (uint32_t)key, err));
 	return parent_release(store, key >> 32, err);
 }
 
 /* A parent that both entries have keeps its number. */
 enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err)
 {
+	struct span blob = message_pack_arena(new, store->arena);
+	bool same_selectors = old->n_selectors == new->n_selectors;
 	struct entry_keys keys;
 
 	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, new->id, old, new, err));
 	TRY(keys_of(store->db, store->hasher, new, store->arena, &keys, err));
 	TRY(parent_take(store, &keys, err));
 	TRY(rows_drop(store, key, old, err));
-	TRY(rows_put(store, &keys, (uint32_t)key, new, message_pack_arena(new, store->arena), err));
+	TRY(rows_put(store, &keys, (uint32_t)key, new, blob, err));
+	for (size_t i = 0; same_selectors && i < new->n_selectors; i++)
+		same_selectors = selector_compare(old->selectors[i], new->selectors[i]) == 0;
+	if (!same_selectors)
+		TRY(selector_index_update(store, (uint32_t)key, blob, err));
 	return keys.parent == key >> 32 ? CODE_OK : parent_release(store, key >> 32, err);
 }
 

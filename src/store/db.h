@@ -126,6 +126,10 @@ enum sql {
 	SQL_FEDERATES_COUNT,
 	SQL_FEDERATES_KEYS,
 	SQL_FEDERATES_NEXT,
+	SQL_SELECTOR_BLOCK_PUT,
+	SQL_SELECTOR_BLOCK_GET,
+	SQL_SELECTOR_BLOCK_LAST,
+	SQL_SELECTOR_BLOCK_DROP_EMPTY,
 
 	SQL_AGENT_ALL,
 	SQL_AGENT_BANNED,
@@ -205,6 +209,7 @@ struct span column_blob_copy(const struct query *query, int at, struct arena *ar
 
 const char *sql_text(enum sql sql);
 extern const char schema_text[]; /* of FORMAT_FIRST */
+extern const char schema_selector_index[];
 
 /* The formats of the state file. A file gets a later format only with the first command that needs it, so that an
  * upgrade can be rolled back until then. schema_upgrades[F] turns format F - 1 into F. */

@@ -44,6 +44,12 @@ const char *const schema_upgrades[FORMAT_NEWEST + 1] = {
 	[FORMAT_SETTINGS] = "CREATE TABLE settings(one INTEGER PRIMARY KEY CHECK(one = 1), text TEXT NOT NULL)",
 };
 
+/* selector_index.c describes it. 256 is SELECTOR_BLOCK. */
+const char schema_selector_index[] =
+	"CREATE TABLE IF NOT EXISTS selector_block(block INTEGER PRIMARY KEY, records BLOB NOT NULL);"
+	"CREATE TRIGGER IF NOT EXISTS selector_block_stale AFTER DELETE ON entry"
+	" BEGIN DELETE FROM selector_block WHERE block >= old.seq / 256; END";
+
 #define TABLE(NAME, name, values, key)                                                                                 \
 	[SQL_##NAME##_PUT] = "INSERT INTO " #name " VALUES(" values ")",                                               \
 	[SQL_##NAME##_GET] = "SELECT * FROM " #name " WHERE " key,                                                     \
@@ -124,6 +130,11 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_FEDERATES_COUNT] = "SELECT count(*) FROM federates WHERE td = ?",
 	[SQL_FEDERATES_KEYS] = "SELECT key FROM federates WHERE td = ?",
 	[SQL_FEDERATES_NEXT] = "SELECT key FROM federates WHERE td = ?1 AND key > ?2 ORDER BY key LIMIT 1",
+	[SQL_SELECTOR_BLOCK_PUT] = "REPLACE INTO selector_block VALUES(?,?)",
+	[SQL_SELECTOR_BLOCK_GET] = "SELECT records FROM selector_block WHERE block = ?",
+	[SQL_SELECTOR_BLOCK_LAST] = "SELECT block FROM selector_block ORDER BY block DESC LIMIT 1",
+	[SQL_SELECTOR_BLOCK_DROP_EMPTY] = "DELETE FROM selector_block WHERE block = ?1 AND NOT EXISTS"
+					  " (SELECT 1 FROM entry WHERE seq BETWEEN ?1 * 256 AND ?1 * 256 + 255)",
 
 	[SQL_AGENT_ALL] = AGENT_COLUMNS "WHERE seq > ? ORDER BY seq",
 	/* For both, a scan of the table is faster than a lookup for each row of an index. */

@@ -21,6 +21,11 @@ static bool names_token(struct span entry)
 	return memmem(entry.data, entry.len, AGENT, strlen(AGENT)) != NULL;
 }
 
+bool snapshot_may_hide_in(const char *text)
+{
+	return strstr(text, AGENT) != NULL;
+}
+
 static bool swap(const char **text, swap_fn *other, void *ctx, struct arena *arena)
 {
 	const char *at = strstr(*text, AGENT), *token = at == NULL ? NULL : at + strlen(AGENT);

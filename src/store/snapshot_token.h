@@ -25,6 +25,7 @@ struct known_tokens *known_tokens_new(struct arena *arena);
 void known_tokens_add_agent(struct known_tokens *known, const char *id);
 void known_tokens_add_entry(struct known_tokens *known, struct span entry);
 
+bool snapshot_may_hide_in(const char *text);
 bool snapshot_hides_token(struct span entry);
 struct span snapshot_show_token(const struct known_tokens *known, struct span entry, struct arena *arena);
 

@@ -35,10 +35,12 @@ struct store {
 	uint64_t numbers[NUMBERS];
 	struct buf scratch; /* of row digests */
 	uint32_t wal_frames;
+	uint64_t indexed_blocks; /* selector_index.c has processed the blocks below this number */
 
 	/* The batch that is being applied. */
 	uint64_t index, index_term;
 	int64_t now_ms;
+	uint64_t first_entry_seq; /* SEQ_ENTRY before the batch */
 	struct arena *arena;
 	const char *snapshot; /* the file that a restore names */
 	struct buf topics;    /* of what it has changed so far */

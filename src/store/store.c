@@ -3,6 +3,7 @@
 #include "store/changes.h"
 #include "store/history.h"
 #include "store/role_inside.h"
+#include "store/selector_index.h"
 
 #include "base/fault.h"
 #include "base/little_endian.h"
@@ -17,6 +18,7 @@
 
 enum {
 	STATE_APPLICATION_ID = 0x53504654, /* "SPFT": ours, whatever the name of the product */
+	INDEX_STEP_BLOCKS = 8,
 };
 
 void store_token_hash(const char *token, uint8_t out[32])
@@ -176,6 +178,7 @@ static enum code open_file(struct store *store, const char *path, const char *tr
 	if (empty)
 		TRY(make_schema(store, err));
 	TRY(meta_read(store, err));
+	TRY(selector_index_open(store, err));
 	return claim_trust_domain(store, trust_domain, err);
 }
 
@@ -332,12 +335,14 @@ static void renumber_digest(struct store *store, const uint64_t before[NUMBERS])
 
 static enum code end_batch(struct store *store, struct err *err)
 {
+	uint64_t blocks = (store->numbers[SEQ_ENTRY] - store->first_entry_seq) / SELECTOR_BLOCK + 1;
 	OWN_QUERY q = { 0 };
 	bool row;
 
 	TRY(meta_write(store, err));
 	if (fault_at("store.commit"))
 		return err_set(err, CODE_INTERNAL, "cannot commit to '%s': fault injected", store->db->path);
+	TRY(selector_index_extend(store, blocks, err)); /* as many as this batch can have completed */
 	topics_announce(&store->topics);
 	TRY(query_first(store->db, SQL_COMMIT, NULL, &q, &row, err));
 	if (fault_at("store.committed")) /* durable, and nobody has been told */
@@ -360,6 +365,7 @@ static enum code begin_batch(struct store *store, struct err *err)
 	if (fault_at("store.begin"))
 		return err_set(err, CODE_INTERNAL, "cannot begin a transaction on '%s': fault injected",
 			       store->db->path);
+	store->first_entry_seq = store->numbers[SEQ_ENTRY];
 	return query_first(store->db, SQL_BEGIN, NULL, &q, &row, err);
 }
 
@@ -457,6 +463,15 @@ static void set_read_mark(struct store *store)
 
 	if (query_open(store->db, SQL_VIEW, &q, NULL) == CODE_OK)
 		query_step(&q, &row, NULL);
+}
+
+enum code store_index_step(struct store *store, struct err *err)
+{
+	TRY(begin_batch(store, err));
+	TRY(selector_index_extend(store, INDEX_STEP_BLOCKS, err));
+	TRY(end_batch(store, err));
+	set_read_mark(store);
+	return CODE_OK;
 }
 
 enum code store_apply_steps(struct store *store, struct store_step *steps, size_t n, struct arena *arena, struct err *err)

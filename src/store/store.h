@@ -54,6 +54,10 @@ struct store_step {
  * OK is fatal. */
 enum code store_apply_steps(struct store *store, struct store_step *steps, size_t n, struct arena *arena, struct err *err);
 
+/* The selector index is incomplete after an older version has written the file. One step takes a few milliseconds. */
+bool store_needs_indexing(const struct store *store);
+enum code store_index_step(struct store *store, struct err *err);
+
 /* Where the state stands: applied index, its term, and the configuration as of there (availability.md V11). */
 struct store_position {
 	uint64_t index, term, conf_index; /* conf_index 0: none yet */

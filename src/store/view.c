@@ -3,6 +3,7 @@
 #include "base/string_list.h"
 #include "store/reader.h"
 #include "store/role.h"
+#include "store/selector_index.h"
 #include "store/snapshot_token.h"
 #include "store/state.h"
 #include "store/topics.h"
@@ -17,6 +18,7 @@ enum { SCOPE_KEYS_MAX = 10000 }; /* roles with more entries are served by a scan
 /* A row that is read in order of creation costs about ten rows that are read in the order of the table. So a search
  * turns to the table after it has rejected this part of all entries. */
 enum { REJECTED_PART = 32 };
+enum { INDEX_FROM_ROWS = 4 }; /* a block of the selector index costs about as much as this many rows of one parent */
 
 enum code reader_open(const char *path, struct reader **out, struct err *err)
 {
@@ -266,6 +268,9 @@ struct source {
 	struct buf keys;
 	size_t next;
 	uint64_t rejected; /* rows that the filter did not match */
+	struct selector_search *search; /* NULL: the selector index is not in use */
+	bool has_tried_index;
+	uint64_t seq, rows_in_block; /* of the previous row; the rows that were read in its block */
 };
 
 static void source_done(struct source *source)
@@ -416,6 +421,37 @@ static enum code source_reject(struct view *view, const struct matcher *m, struc
 	return use_keys(view, source, err);
 }
 
+/* Moves the source from its current row past the entries that the selector index excludes. The entries of one parent
+ * may be far apart, so a search among them uses only the blocks in which they are frequent. */
+static enum code source_skip(struct view *view, const struct matcher *m, struct source *source, struct arena *arena,
+			     struct err *err)
+{
+	uint64_t seq = (uint64_t)column_int(&source->rows, 0), next = seq + 1, end = UINT64_MAX;
+
+	if (m->filter->parent_id != NULL) {
+		end = (seq / SELECTOR_BLOCK + 1) * SELECTOR_BLOCK;
+		source->rows_in_block = source->seq >= end - SELECTOR_BLOCK ? source->rows_in_block + 1 : 1;
+		source->seq = seq;
+		if (source->rows_in_block < INDEX_FROM_ROWS)
+			return CODE_OK;
+	}
+	if (!source->has_tried_index) {
+		source->has_tried_index = true;
+		for (size_t i = 0; m->filter->roles != NULL && i < m->selectors.n; i++)
+			if (snapshot_may_hide_in(m->selectors.items[i]->value))
+				return CODE_OK; /* the index has the join token, but a role matches on its hash */
+		TRY(selector_search_new(view->db, &m->selectors, (int)m->filter->selectors->match, arena,
+					&source->search, err));
+	}
+	if (source->search != NULL)
+		TRY(selector_search_skip(source->search, &next, end, err));
+	if (next > seq + 1) {
+		query_reset(&source->rows);
+		query_int(&source->rows, m->filter->parent_id != NULL ? 2 : 1, (int64_t)next - 1);
+	}
+	return CODE_OK;
+}
+
 static enum code source_next(struct source *source, bool *row, struct err *err)
 {
 	int64_t key;
@@ -471,7 +507,7 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 	__attribute__((cleanup(source_done))) struct source source = { 0 };
 	OWN_BUF texts = { 0 };
 	struct matcher m;
-	bool row;
+	bool row = false;
 	size_t n = 0;
 
 	TRY(matcher_prepare(filter != NULL ? filter : &all, arena, &m, err));
@@ -480,6 +516,8 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 		struct entry_row out;
 		struct span blob;
 
+		if (row && !source.by_key && m.filter->selectors != NULL)
+			TRY(source_skip(view, &m, &source, arena, err));
 		TRY(source_next(&source, &row, err));
 		if (!row)
 			break;

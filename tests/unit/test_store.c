@@ -280,7 +280,7 @@ TEST(statements_find_their_rows_by_an_index)
 					  SQL_LOGIN_ALL,         SQL_TABLE_EXISTS,
 					  SQL_ROLE_ALL,          SQL_HISTORY_LARGEST_OWNER,
 					  SQL_ENTRY_TABLE,       SQL_ENTRY_DOWNSTREAM_KEYS,
-					  SQL_AGENT_REATTESTABLE };
+					  SQL_AGENT_REATTESTABLE, SQL_SELECTOR_BLOCK_LAST };
 	struct state s;
 	struct err err = { 0 };
 	struct db *db;
@@ -288,6 +288,7 @@ TEST(statements_find_their_rows_by_an_index)
 	state_begin(&s);
 	for (int format = FORMAT_FIRST + 1; format <= FORMAT_NEWEST; format++)
 		run_sql(s.path, schema_upgrades[format]);
+	run_sql(s.path, schema_selector_index);
 	CHECK_CODE(db_open(s.path, DB_READER, &db, &err), CODE_OK);
 	for (int i = 0; i < SQL_COUNT; i++) {
 		char text[1024];
