@@ -78,6 +78,42 @@ static enum code prune_change(struct store *store, struct query *change, int64_t
 	return row_drop_current(store, TABLE_HISTORY_CHANGE, change, err);
 }
 
+/* Has the effect of prune_change on consecutive changes of one owner that have a single record each, but needs four
+ * statements in all instead of five for each. Starts at the change *number, and sets it to the last one deleted. */
+static enum code prune_single_changes(struct store *store, int64_t owner, int64_t *number, int64_t *budget,
+				      struct err *err)
+{
+	int64_t first_change = *number, first_record, n = 0;
+	OWN_QUERY change = { 0 };
+	OWN_QUERY record = { 0 };
+	bool has_change, has_record;
+
+	TRY(query_first(store->db, SQL_HISTORY_SINGLE_CHANGES, CELLS(INT(first_change)), &change, &has_change, err));
+	if (!has_change)
+		return CODE_OK;
+	first_record = column_int(&change, CHANGE_FIRST_RECORD);
+	TRY(counters_switch_owner(store, owner, err));
+	TRY(query_first(store->db, SQL_HISTORY_RECORDS_AFTER, CELLS(INT(first_record - 1)), &record, &has_record, err));
+	while (has_change && has_record && *budget > 0 && column_int(&change, CHANGE_OWNER) == owner &&
+	       column_int(&change, CHANGE_FIRST_RECORD) == first_record + n &&
+	       column_int(&record, RECORD_NUMBER) == first_record + n) {
+		n++;
+		*number = column_int(&change, CHANGE_NUMBER);
+		count_pruned(store->recorder, &record, budget);
+		row_leave_digest(store, TABLE_HISTORY_RECORD, &record);
+		row_leave_digest(store, TABLE_HISTORY_CHANGE, &change);
+		TRY(query_step(&change, &has_change, err));
+		TRY(query_step(&record, &has_record, err));
+	}
+	query_done(&change);
+	query_done(&record);
+	if (n == 0)
+		return CODE_OK;
+	store->recorder->continued.change = 0;
+	TRY(rows_delete(store, SQL_HISTORY_RECORDS_DROP, CELLS(INT(first_record), INT(first_record + n - 1)), n, err));
+	return rows_delete(store, SQL_HISTORY_CHANGES_DROP, CELLS(INT(first_change), INT(*number)), n, err);
+}
+
 /* Deletes the oldest records of the author who has the most, `chunk` of them or all. An index of the changes by owner
  * would slow down every write. So the owner's row says where the search for its oldest change begins. */
 static enum code prune_largest_share(struct store *store, int64_t chunk, struct err *err)
@@ -91,6 +127,8 @@ static enum code prune_largest_share(struct store *store, int64_t chunk, struct 
 	owner = row ? column_int(&largest, OWNER_ID) : 0;
 	oldest = row ? column_int(&largest, OWNER_OLDEST) : 0;
 	query_done(&largest);
+	if (row)
+		TRY(prune_single_changes(store, owner, &oldest, &chunk, err));
 	while (row && chunk > 0) {
 		OWN_QUERY change = { 0 };
 

@@ -174,6 +174,12 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_HISTORY_LATER_RECORDS] = LATER_RECORDS,
 	[SQL_HISTORY_LATER_RECORDS_DROP] = "DELETE FROM history_record WHERE later AND change = ? AND number <= ?",
 	[SQL_HISTORY_DELETIONS_OF] = "SELECT * FROM history_record WHERE name = ? AND action = 2",
+	/* The changes from ?1 on, before the first one that has later records. */
+	[SQL_HISTORY_SINGLE_CHANGES] =
+		"SELECT * FROM history_change WHERE number >= ?1 AND number < coalesce((SELECT min(change)"
+		" FROM history_record WHERE later AND change >= ?1), 1 << 62) ORDER BY number",
+	[SQL_HISTORY_CHANGES_DROP] = "DELETE FROM history_change WHERE number BETWEEN ? AND ?",
+	[SQL_HISTORY_RECORDS_DROP] = "DELETE FROM history_record WHERE number BETWEEN ? AND ?",
 
 	[SQL_REQUEST_EXPIRED] =
 		"SELECT caller, id, item FROM request WHERE stamp_ms <= ?1 ORDER BY stamp_ms, caller, id, item LIMIT ?2",
