@@ -12,7 +12,6 @@
 #include "base/cond.h"
 #include "base/fault.h"
 #include "base/reason.h"
-#include "base/task.h"
 #include "grpc/metadata.h"
 #include "server/server.h"
 

@@ -12,7 +12,6 @@
 #include "base/cond.h"
 #include "base/id.h"
 #include "base/list.h"
-#include "base/log.h"
 #include "base/offload.h"
 #include "base/reason.h"
 #include "base/task.h"
@@ -25,7 +24,6 @@
 #include "store/role.h"
 
 #include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

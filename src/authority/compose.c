@@ -15,7 +15,6 @@
 #include <math.h>
 #include <openssl/asn1.h>
 #include <openssl/objects.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { ANSWER_MS = 10 * 1000, OID_MAX = 128 };

@@ -10,7 +10,6 @@
 #include "base/reason.h"
 #include "ca/x509.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum { AWAIT_MS = 10 * 1000 };

@@ -3,7 +3,6 @@
  * and a tainted authority of this node no longer signs, not even for other members. */
 #include "authority/rotate_inside.h"
 
-#include "availability/availability.h"
 #include "base/log.h"
 #include "store/view.h"
 

@@ -6,6 +6,7 @@
  * OpenSSL's reader is of no use here: it ignores a block that is not in canonical form, without an error. */
 #include "base/pem_text.h"
 
+#include "base/secret.h"
 #include "base/text_hint.h"
 
 #include <ctype.h>
@@ -285,19 +286,11 @@ static const char *pack(const char *at, const char *end, struct buf *packed)
 	return NULL;
 }
 
-static void wipe(struct buf *buf)
-{
-	if (buf->data != NULL)
-		explicit_bzero(buf->data, buf->cap);
-	buf_done(buf);
-}
-#define OWN_WIPED __attribute__((cleanup(wipe))) struct buf
-
 /* Several encoded files may have been joined, so padding can occur in the middle. */
 static bool decode(const char *at, const char *end, struct arena *arena, struct span *out, const char **invalid)
 {
-	OWN_WIPED packed = { 0 };
-	OWN_WIPED bytes = { 0 };
+	OWN_SECRET packed = { 0 };
+	OWN_SECRET bytes = { 0 };
 	size_t from = 0;
 
 	*invalid = pack(at, end, &packed);

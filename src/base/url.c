@@ -8,7 +8,6 @@
 #include "base/host_name.h"
 
 #include <ctype.h>
-#include <stdio.h>
 #include <string.h>
 
 enum part { PART_HOST, PART_PATH, PART_FRAGMENT };

@@ -8,8 +8,6 @@
 #include "ca/x509.h"
 #include "proto/pb.h"
 
-#include <string.h>
-
 static Pb__X509Certificate *new_certificate(struct arena *arena, struct span der)
 {
 	Pb__X509Certificate *out = pb_new(&pb__x509_certificate__descriptor, arena);

@@ -8,7 +8,6 @@
 #include <openssl/err.h>
 #include <openssl/x509.h>
 #include <stdbool.h>
-#include <string.h>
 
 OWNABLE(X509, X509_free)
 

@@ -11,7 +11,6 @@
 #include "ca/age.h"
 
 #include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 

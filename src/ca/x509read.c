@@ -11,7 +11,6 @@
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
 
-#include <stdio.h>
 #include <string.h>
 #include <time.h>
 

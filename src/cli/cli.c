@@ -20,13 +20,11 @@
 #include "grpc/metadata.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 const char cli_default_socket[] = CLI_SOCKET_PATH;
 const char cli_no_context[] = "";

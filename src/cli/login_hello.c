@@ -8,8 +8,6 @@
 #include "cli/print.h"
 #include "proto/pb.h"
 
-#include <string.h>
-
 #define NEW_TOKEN "create a new token with `" NAME " login token` on a server"
 
 static enum code ask(const struct client_options *options, const Pb__LoginHelloRequest *request, struct arena *arena,

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/screen.h"
 
-#include "base/arena.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 

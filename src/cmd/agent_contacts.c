@@ -16,9 +16,8 @@ static int by_id(const void *a, const void *b)
 /* After a failover, another node answers. That node is never silent to itself, but it was for the earlier pages. */
 static void add_silent(Pb__AgentContacts *all, const char *name, struct arena *arena)
 {
-	for (size_t i = 0; i < all->n_silent; i++)
-		if (strcmp(all->silent[i], name) == 0)
-			return;
+	if (strings_have(&(struct strings){ all->silent, all->n_silent }, name))
+		return;
 	all->silent = arena_grow(arena, all->silent, all->n_silent, sizeof *all->silent);
 	all->silent[all->n_silent++] = name;
 }

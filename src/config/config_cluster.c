@@ -7,7 +7,6 @@
 #include "config/config_raw.h"
 
 #include <arpa/inet.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -7,7 +7,6 @@
 #include "config/hcl_scan.h"
 
 #include <assert.h>
-#include <string.h>
 
 struct parser {
 	struct hcl_scan scan;

@@ -6,7 +6,6 @@
 #include "config/data_history.h"
 
 #include <string.h>
-#include <strings.h>
 #include <unistd.h>
 
 /* The keys whose text is no secret in any block that has them. Add a new key only if that holds for it. */

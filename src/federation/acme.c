@@ -14,9 +14,7 @@
 
 #include <openssl/core_names.h>
 #include <openssl/sha.h>
-#include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 enum {
 	ANSWER_MAX = 256 << 10,

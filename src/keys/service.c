@@ -7,13 +7,11 @@
 #include "base/memory.h"
 #include "monitor/message.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <malloc.h>
 #include <poll.h>
 #include <stdatomic.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/sysinfo.h>

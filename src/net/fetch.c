@@ -17,7 +17,6 @@
 #include "net/proxy.h"
 #include "net/roots.h"
 
-#include <errno.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <stdlib.h>

@@ -13,7 +13,6 @@
 #include <string.h>
 #include <strings.h>
 #include <time.h>
-#include <unistd.h>
 
 enum { HEAD_MAX = 16 << 10, HEAD_MS = 10 * 1000, IDLE_MS = 60 * 1000, PIPELINE_MAX = 64 << 10 };
 enum { SLICE_US = 1000 }; /* of serving pipelined requests, before the loop's other work runs */

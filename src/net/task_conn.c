@@ -4,7 +4,6 @@
 
 #include "base/clock.h"
 #include "base/condition.h"
-#include "base/task.h"
 #include "base/turns.h"
 #include "net/dialing.h"
 #include "net/roots.h"

@@ -14,9 +14,6 @@
 #include "base/metric.h"
 #include "plugin_host/process.h"
 
-#include <stdlib.h>
-#include <string.h>
-
 enum {
 	PAUSE_FIRST_MS = 100, /* who is killed once is back at once */
 	PAUSE_MS = 1000,

@@ -7,8 +7,6 @@
 #include "kube/kube_check.h"
 #include "publish/publish.h"
 
-#include <string.h>
-
 enum { APPLY_MS = 30 * 1000 };
 
 #define MANAGER "spire-bundlepublisher-k8s_configmap"

@@ -5,7 +5,6 @@
 #include "config/plugin.h"
 #include "proto/pb.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum { ID_MAX = 2048 };

@@ -4,7 +4,6 @@
 #include "base/blocking.h"
 #include "base/clock.h"
 #include "base/fault.h"
-#include "base/log.h"
 #include "plugin_host/process.h"
 
 #include <errno.h>

@@ -18,7 +18,6 @@
 #include "base/reason.h"
 #include "entry.pb-c.h"
 #include "proto/entry_fields.h"
-#include "proto/pb.h"
 
 enum { PAGE = 500 };
 enum {

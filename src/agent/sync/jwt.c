@@ -13,7 +13,6 @@
 #include "svid.pb-c.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 
 enum { HANDOVER_RETRIES = 10 };
 

@@ -10,7 +10,6 @@
 #include "base/task.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 enum { LOOK_MS = 200, AGAIN_MS = 1000, SAY_MS = 60 * 1000, AT_ONCE = 256, PROPOSE_MS = 10 * 1000, AWAIT_MS = 5 * 1000 };
 

@@ -12,7 +12,6 @@
 #include "store/codec.h"
 
 #include <assert.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* Together these stay below LINK_BODY_MAX. */

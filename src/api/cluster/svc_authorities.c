@@ -13,8 +13,6 @@
 
 #include "peer.pb-c.h"
 
-#include <string.h>
-
 enum { ASK_MS = 1500, IDS_MAX = 4096 };
 
 static enum code read_inventory(struct call *call, Pb__Authorities *out)
@@ -143,10 +141,7 @@ enum code cluster_begin_rotation(struct call *call, const void *request, void *r
 
 static bool is_named(const Pb__RetireAuthoritiesRequest *in, const Pb__Authority *a)
 {
-	for (size_t i = 0; i < in->n_ids; i++)
-		if (strcmp(in->ids[i], a->id) == 0)
-			return true;
-	return false;
+	return strings_have(&(struct strings){ in->ids, in->n_ids }, a->id);
 }
 
 static enum code check_retirable(struct call *call, const Pb__Authority *a, bool revoke)

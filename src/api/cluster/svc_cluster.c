@@ -10,7 +10,6 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/fault.h"
-#include "base/limits.h"
 #include "base/rand.h"
 #include "base/reason.h"
 #include "base/task.h"

@@ -12,9 +12,7 @@
 #include "api/handlers/relationship_check.h"
 #include "api/handlers/role_warning.h"
 #include "api/handlers/svc.h"
-#include "base/id.h"
 #include "base/limits.h"
-#include "base/task.h"
 #include "bundle/bundle_conv.h"
 #include "proto/mask.h"
 #include "server/server.h"
@@ -24,7 +22,6 @@
 #include "store/snapshot_token.h"
 #include "store/store.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum { SET_NAME_MAX = 255, WRITES_MAX = 1 << 16, CHARGE_STEP = 64 << 10 };

@@ -250,9 +250,8 @@ static enum code add_page(const struct query *query)
 
 static bool is_skipped(const Pb__AgentContactsRequest *request, const struct replica_member *member)
 {
-	for (size_t i = 0; i < request->n_skip; i++)
-		if (strcmp(request->skip[i], member->name) == 0)
-			return true;
+	if (strings_have(&(struct strings){ request->skip, request->n_skip }, member->name))
+		return true;
 	return !member->up || (member->heard_ms != 0 && clock_mono_ms() - member->heard_ms > UNHEARD_MS);
 }
 

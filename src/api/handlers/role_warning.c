@@ -2,7 +2,6 @@
 #include "api/handlers/role_warning.h"
 
 #include "base/id.h"
-#include "base/task.h"
 #include "grpc/metadata.h"
 #include "server/server.h"
 #include "store/role.h"

@@ -12,8 +12,6 @@
 #include "server/server.h"
 #include "store/store.h"
 
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 

@@ -14,7 +14,6 @@
 #include "federation/emptied.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
-#include "proto/pb_wire.h"
 #include "server/server.h"
 #include "store/read_cache.h"
 #include "store/role.h"

@@ -12,7 +12,6 @@
 #include "base/rand.h"
 #include "proto/entry_fields.h"
 #include "proto/pb.h"
-#include "server/server.h"
 #include "store/role.h"
 #include "store/store.h"
 

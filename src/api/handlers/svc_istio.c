@@ -16,7 +16,6 @@
 #include "base/clock.h"
 #include "base/id.h"
 #include "base/pem_text.h"
-#include "bundle/pem.h"
 #include "ca/csr.h"
 #include "istio.pb-c.h"
 #include "server/server.h"

@@ -16,7 +16,6 @@
 #include "server/server.h"
 #include "svid.pb-c.h"
 
-#include <string.h>
 #include <sys/param.h>
 
 static const char *sha256_hex(struct call *call, ProtobufCBinaryData bytes)

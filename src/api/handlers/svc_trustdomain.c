@@ -3,7 +3,6 @@
  * configuration are not among them. */
 #include "api/auth/auth_role.h"
 #include "api/handlers/batch.h"
-#include "api/handlers/convert.h"
 #include "api/handlers/naming_check.h"
 #include "api/handlers/page.h"
 #include "api/handlers/relationship_check.h"
@@ -13,7 +12,6 @@
 #include "proto/mask.h"
 #include "proto/pb.h"
 #include "server/server.h"
-#include "store/codec.h"
 #include "trustdomain.pb-c.h"
 
 #include <string.h>

@@ -8,7 +8,6 @@
 #include "authority/rotate.h"
 #include "authority/sign.h"
 #include "availability/availability.h"
-#include "base/clock.h"
 #include "base/json_writer.h"
 #include "base/limits.h"
 #include "base/metric.h"
@@ -19,7 +18,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum { ROTATION_FAILURES_MAX = 10 };
 

@@ -11,7 +11,6 @@
 #include "cmd/admin/authority_advice.h"
 #include "cmd/ca/authorities.h"
 #include "cmd/cluster/cluster_print.h"
-#include "cmd/commands.h"
 
 #include "cluster.pb-c.h"
 #include "localauthority.pb-c.h"

@@ -2,7 +2,6 @@
 /* entry show, entry count: the same filter. */
 #include "cli/cli.h"
 #include "cli/listing.h"
-#include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/admin/entry_past.h"
 #include "cmd/admin/print_records.h"

@@ -1,12 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/cli.h"
 #include "cli/listing.h"
-#include "cli/print.h"
 #include "cmd/admin/federation_data.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/batch_message.h"
-#include "cmd/commands.h"
 
 #include "base/gotext.h"
 #include "trustdomain.pb-c.h"

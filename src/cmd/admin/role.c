@@ -4,7 +4,6 @@
 #include "store/role.h"
 #include "base/gotext.h"
 #include "base/id.h"
-#include "base/string_list.h"
 #include "cli/guess.h"
 #include "cli/listing.h"
 #include "cli/terminal.h"

@@ -8,7 +8,6 @@
  *   rotation_plan.c    the plan and the result */
 #include "base/gotext.h"
 #include "cli/reach.h"
-#include "cli/terminal.h"
 #include "cmd/ca/authorities.h"
 #include "cmd/ca/rotation_run.h"
 #include "cmd/commands.h"

@@ -4,7 +4,6 @@
 #include "cmd/changes/plan_write.h"
 
 #include "base/limits.h"
-#include "base/string_list.h"
 #include "cli/interrupt.h"
 #include "cli/listing.h"
 #include "cli/terminal.h"

@@ -13,7 +13,6 @@
 #include "agent.pb-c.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 struct undo {
 	struct cli *cli;

@@ -5,7 +5,6 @@
 
 #include "api/cluster/cluster_decode.h"
 #include "api/cluster/strays.h"
-#include "backup/summary.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
 #include "cli/help.h"

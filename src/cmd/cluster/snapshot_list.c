@@ -7,7 +7,6 @@
 #include "cmd/commands.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 struct list_options {

@@ -10,7 +10,6 @@
 #include "cmd/login/token_format.h"
 #include "cmd/token_addresses.h"
 
-#include <inttypes.h>
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>

@@ -32,7 +32,6 @@
 #include "base/log_recent.h"
 #include "base/memory.h"
 #include "base/reason.h"
-#include "base/string_list.h"
 #include "base/systemd.h"
 #include "base/task.h"
 #include "base/text_file.h"
@@ -65,7 +64,6 @@
 #include "server/prune.h"
 #include "takeover/import.h"
 
-#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -8,7 +8,6 @@
 #include "cmd/run/checks.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -8,8 +8,6 @@
 #include "proto/pb.h"
 #include "setup/waiter.h"
 
-#include <string.h>
-
 enum { EXIT_NOT_APPLIED = 2 };
 
 void change_add(Pb__SettingsChangeRequest *request, const char *key, const char *value, struct arena *arena)

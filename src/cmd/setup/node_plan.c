@@ -12,7 +12,6 @@
 #include "base/gotext.h"
 #include "base/path.h"
 #include "base/token_text.h"
-#include "cli/terminal.h"
 #include "cmd/run/checks.h"
 #include "cmd/run/settings_check.h"
 #include "cmd/setup/node_config.h"
@@ -22,7 +21,6 @@
 #include "raft/clocks.h"
 #include "raft/node.h"
 
-#include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>

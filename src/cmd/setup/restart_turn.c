@@ -9,7 +9,6 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/interrupt.h"
-#include "cli/terminal.h"
 #include "cmd/run/control.h"
 #include "setup/waiter.h"
 
