@@ -113,20 +113,32 @@ static struct urgency_queue *usual_lane(struct handshake_queue *queue, const str
 	return &queue->lanes[waiting->socket.is_first ? LANE_FIRST : LANE_FURTHER];
 }
 
+/* Returns the byte after `text` in the socket's unread data, 0 if the data ends there, or -1 without that text. */
+static int peek_after(int fd, const char *text)
+{
+	uint8_t hello[HELLO_BYTES + 1];
+	ssize_t len = recv(fd, hello, HELLO_BYTES, MSG_PEEK | MSG_DONTWAIT);
+	const uint8_t *found = len > 0 ? memmem(hello, (size_t)len, text, strlen(text)) : NULL;
+
+	if (found == NULL)
+		return -1;
+	hello[len] = 0;
+	return found[strlen(text)];
+}
+
+bool handshake_claims_interactive(int fd)
+{
+	return peek_after(fd, TLS_INTERACTIVE) >= 0;
+}
+
 static void read_claims(struct handshake_queue *queue, struct waiting_socket *waiting)
 {
-	uint8_t hello[HELLO_BYTES];
-	ssize_t len = recv(waiting->socket.fd, hello, sizeof hello, MSG_PEEK | MSG_DONTWAIT);
-	const uint8_t *urgent;
+	int fd = waiting->socket.fd;
 
-	if (len <= 0 || waiting->is_interactive)
+	if (waiting->is_interactive)
 		return;
-	urgent = memmem(hello, (size_t)len - 1, TLS_URGENT, strlen(TLS_URGENT)); /* a digit follows */
-	if (urgent != NULL)
-		urgency_queue_change(usual_lane(queue, waiting), &waiting->item,
-				     (unsigned)(urgent[strlen(TLS_URGENT)] - '0'));
-	if (waiting->source->n_interactive >= INTERACTIVE_MAX ||
-	    memmem(hello, (size_t)len, TLS_INTERACTIVE, strlen(TLS_INTERACTIVE)) == NULL)
+	urgency_queue_change(usual_lane(queue, waiting), &waiting->item, (unsigned)(peek_after(fd, TLS_URGENT) - '0'));
+	if (waiting->source->n_interactive >= INTERACTIVE_MAX || !handshake_claims_interactive(fd))
 		return;
 	waiting->is_interactive = true;
 	waiting->source->n_interactive++;

@@ -44,6 +44,8 @@ enum code handshake_queue_init(struct handshake_queue *queue, struct err *err);
 void handshake_queue_done(struct handshake_queue *queue); /* also after a failure of handshake_queue_init */
 bool handshake_queue_is_empty(const struct handshake_queue *queue);
 
+bool handshake_claims_interactive(int fd); /* false if the ClientHello has not arrived yet */
+
 /* The caller still owns the socket and its memory. Sets socket.is_first. */
 void handshake_queue_add(struct handshake_queue *queue, struct waiting_socket *waiting, int64_t now_ms);
 

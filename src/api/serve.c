@@ -42,6 +42,7 @@ enum {
 	BACKLOGGED_ROUNDS = 8, /* while calls wait, one round of this many starts handshakes */
 	LET_IN_AT_DRAIN = 128,
 	QUEUED_WHEN_FULL = 16,
+	INTERACTIVE_CONNS = 8,
 	SWEEP_MS = 50,
 	PAUSE_MS = 5,
 	RESERVE_PART = 16
@@ -74,6 +75,7 @@ struct serve {
 	bool started;
 	char *tcp_address, *local_address; /* as the log shows them */
 	struct serving *loops;
+	struct serving *interactive; /* the last TCP loop; see divert */
 	size_t n_loops;
 	struct hands { /* those of them that a network's connections are dealt to, in turn */
 		struct serving *first;
@@ -129,7 +131,8 @@ static void let_in(const struct handover *handover)
 {
 	struct serving *serving = handover->to;
 
-	if (serving->tls != NULL && count_established(serving->serve) >= conn_share_max(SHARE_API) &&
+	if (serving->tls != NULL && serving != serving->serve->interactive &&
+	    count_established(serving->serve) >= conn_share_max(SHARE_API) &&
 	    !api_conn_evict_one(&serving->api, &handover->waiting.socket.from)) {
 		quota_refused(QUOTA_KNOWN, QUOTA_CONNECTIONS, "");
 		close(handover->waiting.socket.fd);
@@ -200,6 +203,33 @@ static void drop(struct waiting_socket *waiting)
 	free(dequeued(waiting));
 }
 
+static void deliver_diverted(struct message *message)
+{
+	struct handover *handover = (struct handover *)message;
+
+	if (atomic_load(&handover->to->told))
+		drop(&handover->waiting);
+	else
+		take_over(dequeued(&handover->waiting));
+}
+
+/* Passes a connection of the CLI to a loop that serves no fleet, because a busy thread waits long for a core. Anybody
+ * can claim to be the CLI, so that loop takes only a few connections. Callable on any thread. */
+static bool divert(const struct serve *serve, struct handover *handover)
+{
+	struct api_loop *api = &serve->interactive->api;
+
+	if (count(&api->n_conns) + count(&api->n_queued) >= INTERACTIVE_CONNS ||
+	    !handshake_claims_interactive(handover->waiting.socket.fd))
+		return false;
+	atomic_fetch_add_explicit(&api->n_queued, 1, memory_order_relaxed);
+	handover->to = serve->interactive;
+	handover->waiting.socket.tls = handover->to->tls;
+	handover->message.deliver = deliver_diverted;
+	loop_post(api->loop, &handover->message);
+	return true;
+}
+
 /* Waiting sockets must not take the last descriptors. New clients would then wait in the kernel's backlog, which is
  * served in order of arrival, and an administrator would wait behind the whole fleet. If established connections hold
  * the descriptors instead, the queue stays short (is_behind), and let_in evicts one of them.
@@ -237,8 +267,12 @@ static void take_queued(struct serving *serving, size_t n, bool only_interactive
 		serving->swept_ms = now;
 	extend(&serving->api.crowded_until_ms, now + handshake_queue_delay_ms(queue, false, now));
 	extend(&serving->api.first_crowded_until_ms, now + handshake_queue_delay_ms(queue, true, now));
-	while (n-- > 0 && (waiting = handshake_queue_next(queue, only_interactive, now)) != NULL)
-		take_over(dequeued(waiting));
+	while (n-- > 0 && (waiting = handshake_queue_next(queue, only_interactive, now)) != NULL) {
+		struct handover *handover = dequeued(waiting);
+
+		if (!divert(serving->serve, handover))
+			take_over(handover);
+	}
 }
 
 /* Before a drain. A few clients still get their handshake and a GOAWAY, as if they had come a moment earlier. The rest
@@ -302,10 +336,12 @@ static void hand_over(struct serve *serve, int fd, enum network network)
 	struct handover *handover = xcalloc(1, sizeof *handover);
 
 	handover->message.deliver = deliver_handover;
-	handover->to = &hands->first[hands->next++ % hands->n];
+	handover->to = &hands->first[hands->next++ % (network == TCP ? hands->n - 1 : hands->n)];
 	handover->waiting.socket = (struct api_socket){ .fd = fd, .tls = handover->to->tls };
 	if (network == TCP) {
 		ip_port_there(fd, &handover->waiting.socket.from);
+		if (divert(serve, handover))
+			return;
 		atomic_fetch_add_explicit(&handover->to->api.n_queued, 1, memory_order_relaxed);
 	} else {
 		handover->waiting.socket.slot = conn_share_add(SHARE_ADMIN, fd);
@@ -506,9 +542,10 @@ static enum code open_loops(struct serve *serve, struct err *err)
 	size_t n = count_cores(), n_local = n < LOCAL_LOOPS_MAX ? n : LOCAL_LOOPS_MAX;
 	size_t anonymous = quota_anonymous_max() / n;
 
-	serve->loops = xcalloc(n + n_local, sizeof *serve->loops);
-	serve->hands[TCP] = (struct hands){ .first = serve->loops, .n = n };
-	serve->hands[LOCAL] = (struct hands){ .first = serve->loops + n, .n = n_local };
+	serve->loops = xcalloc(n + 1 + n_local, sizeof *serve->loops);
+	serve->interactive = serve->loops + n;
+	serve->hands[TCP] = (struct hands){ .first = serve->loops, .n = n + 1 };
+	serve->hands[LOCAL] = (struct hands){ .first = serve->loops + n + 1, .n = n_local };
 	for (enum network network = TCP; network <= LOCAL; network++) {
 		struct hands *hands = &serve->hands[network];
 
@@ -528,7 +565,7 @@ enum code serve_start(struct serve *serve, struct err *err)
 	TRY(listener_unix(serve->main, serve->server->config->socket_path, &serve->local, err));
 	serve->local_address = xstrdup(listener_address(serve->local));
 	TRY(open_loops(serve, err));
-	agent_census_start(&serve->hands[LOCAL].first->api);
+	agent_census_start(&serve->hands[TCP].first->api); /* it reads all agents, so not on an administrator's loop */
 	for (size_t i = 0; i < serve->n_loops; i++)
 		loop_start(serve->loops[i].api.loop);
 	serve->started = true;

@@ -103,7 +103,7 @@ enum code client_open(const struct client_options *options, struct client **out,
 		.addresses = &options->tcp,
 		.n_addresses = path == NULL,
 		.server = &client->server,
-		.is_interactive = true,
+		.is_interactive = !options->is_agent,
 		.connect_timeout_ms = options->connect_timeout_ms > 0 ? options->connect_timeout_ms : CONNECT_MS,
 		.window = WINDOW,
 	};

@@ -20,6 +20,7 @@ struct client_options {
 	size_t n_chain;
 	EVP_PKEY *key;
 
+	bool is_agent;              /* stands in for an agent, and so asks for no priority */
 	bool plain_path;            /* errors name unix_path as spire-agent does, without the "//" of spire-server */
 	int64_t connect_timeout_ms; /* 0: 20 s, as in grpc-go */
 };

@@ -77,7 +77,7 @@ size_t conn_share_max(enum conn_share share)
 {
 	struct rlimit limit;
 	size_t files = getrlimit(RLIMIT_NOFILE, &limit) == 0 ? at_most(limit.rlim_cur, INT32_MAX) : INT32_MAX;
-	size_t taken = at_most(files / 8 * 3, LIMIT_FILES_KEPT);
+	size_t taken = at_most(files / 16 * 7, LIMIT_FILES_KEPT);
 
 	if (share != SHARE_API)
 		return part_of(files, share);

@@ -29,7 +29,8 @@ LONGEST_S = 1800  # of one phase
 
 
 def cpu_seconds(process):
-    return time.clock_gettime((~process.pid << 3) | 2)  # as clock_getcpuclockid(3) makes it
+    """With the key process. The clock's number is the one that clock_getcpuclockid(3) returns."""
+    return sum(time.clock_gettime((~pid << 3) | 2) for pid in [process.pid, *lib.descendants(process.pid)])
 
 
 class Administrator:
@@ -146,6 +147,7 @@ class LargeFleet:
 
     def watch(self, what, condition):
         def is_done():
+            time.sleep(self.n / 200_000)  # frequent reports would take CPU time from a large fleet
             totals = self.totals()
             if os.environ.get("VERBOSE") and time.monotonic() > shown[0] + 5:
                 shown[0] = time.monotonic()

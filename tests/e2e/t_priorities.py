@@ -1,13 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """The order of work on an overloaded server. The audit log shows that order."""
+import contextlib
 import os
+import select
 import signal
 import socket
+import ssl
 
 import h2
 import lib
 from lib import TD, check, same, test, until
-from t_shares import NO_RATE_LIMITS, Agent, Client, await_no_tasks, start
+from t_health import Disks
+from t_shares import NO_RATE_LIMITS, Agent, Client, await_no_tasks, backlog, dial, start
 
 ADMIN = "spiffe://%s/admin" % TD
 SETTINGS = '%s audit_log_enabled = true admin_ids = ["%s"] agent_ttl = "10m"' % (NO_RATE_LIMITS, ADMIN)
@@ -73,6 +77,44 @@ def caller_left(w):
         await_no_tasks(s, "BatchNewX509SVID")
         served = len(first_records(s, mark, [agent.id for agent in agents]))
         check(served < AGENTS // 2, "the server worked for %d of %d callers" % (served, AGENTS))
+
+
+@test("priorities-ban", 240)
+def ban(w):
+    """A ban enters the Raft log before most of the renewals that were already waiting."""
+    def await_tasks(name, n):
+        until("%d calls of %s wait" % (n, name), lambda: s.cli("debug", "tasks").count(name) == n, 30)
+    disks = Disks(w)
+    s = start(w, 1, server=SETTINGS, env=disks.env("server"))
+    renewing, banned = Agent(w, s, "renewing"), Agent(w, s, "banned")
+    client, admin, mark = connect(s, renewing.identity), connect(s, w.mint(s, "admin", ADMIN)), s.mark()
+    disks.order(s, "h")
+    client.burst("Agent.RenewAgent", {"params": {"csr": w.csr("renewal")[0]}}, 400)
+    await_tasks("RenewAgent", 400)
+    admin.burst("Agent.BanAgent", {"id": {"trust_domain": TD, "path": banned.path}}, 1)
+    await_tasks("BanAgent", 1)
+    disks.order(s, "0")
+    until("the ban is done", lambda: first_records(s, mark, [ADMIN]), 30)
+    earlier = s.log(mark).partition(ADMIN)[0].count("type=audit")
+    check(earlier < 200, "the ban waited for %d renewals" % earlier)
+
+
+@test("priorities-cli-loop", 240)
+def cli_loop(w):
+    """The CLI is served while the fleet's loop starts no handshake at all."""
+    s = start(w, 1, env={"TREFOIL_SET": "serve.handshakes_in_a_round=0"})
+    s.freeze()  # so that the ClientHello is there when the server accepts the connection
+    context, hello = ssl.create_default_context(), ssl.MemoryBIO()
+    context.set_alpn_protocols(["h2", "trefoil-interactive"])
+    with contextlib.suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="server").do_handshake()
+    hello, clients = hello.read(), [dial(s.port) for _ in range(40)]
+    for sock in clients:
+        sock.sendall(hello)
+    os.kill(s.pid, signal.SIGCONT)
+    check(clients[0].recv(1), "the server closed the connection")
+    until("the server has accepted all connections", lambda: backlog(s.port) == 0, 30)
+    check(not select.select(clients[-1:], [], [], 0.5)[0], "a flood can fill the loop of the CLI")
 
 
 def hello_after_outage(w, s, name):

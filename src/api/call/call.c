@@ -12,6 +12,7 @@
 #include "base/limits.h"
 #include "base/reason.h"
 #include "base/task.h"
+#include "base/urgency.h"
 #include "grpc/metadata.h"
 #include "raft/replica.h"
 #include "server/server.h"
@@ -237,20 +238,6 @@ enum code call_may_propose(struct call *call)
 								      : CODE_OK;
 }
 
-static enum code propose_counted(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
-{
-	struct first_writes *writes = call->conn != NULL ? call->api->first_writes : NULL;
-	struct first_write write;
-	enum code rc;
-
-	if (writes != NULL)
-		first_writes_begin(writes, &write, &call->conn->accepted_ms, clock_mono_ms());
-	rc = propose_all(call->server->replica, commands, n, call->deadline_ms, call->arena, outs, call->err);
-	if (writes != NULL)
-		first_writes_end(writes, &write, rc == CODE_OK, clock_mono_ms());
-	return rc;
-}
-
 static enum code propose_now(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
 {
 	enum code rc;
@@ -258,7 +245,7 @@ static enum code propose_now(struct call *call, Pb__Command **commands, size_t n
 	for (size_t i = 0; i < n; i++) /* after the wait for a turn, because a stamp expires */
 		TRY(stamp_command(call, commands[i]));
 	TRY(call_may_propose(call));
-	rc = propose_counted(call, commands, n, outs);
+	rc = propose_all(call->server->replica, commands, n, call->deadline_ms, call->arena, outs, call->err);
 	if (rc != CODE_OK && call->err->reason == REASON_NO_LEADER && !has_no_cluster(call->server->availability))
 		return availability_no_leader(call->server, call->err); /* explains why there is none */
 	for (size_t i = 0; rc == CODE_OK && i < n; i++)
@@ -266,12 +253,17 @@ static enum code propose_now(struct call *call, Pb__Command **commands, size_t n
 	return rc;
 }
 
-/* The log is applied in order. So bulk writes wait here, where a single write of another caller can pass them. */
+/* The log is applied in order. So bulk writes and a fleet's writes wait here, where a ban can pass them. */
 static enum code propose_in_turn(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
 {
 	struct turns *turns = limiters_write_turns(call->server->limiters, n, call->request.len);
 	enum code rc;
 
+	if (turns == NULL &&
+	    ((call->route->who & WHO_AGENT) || commands[0]->kind_case == PB__COMMAND__KIND_AGENT_ATTEST)) {
+		TRY(call_may_propose(call)); /* writes whose outcome is unknown may hold all turns */
+		turns = limiters_agent_turns(call->server->limiters, urgency_of_expiry(call->caller->not_after_s) > 0);
+	}
 	if (turns == NULL && !task_cancelled())
 		return propose_now(call, commands, n, outs);
 	rc = task_cancelled() ? CODE_CANCELLED : turns_take(turns, call->deadline_ms);
@@ -281,6 +273,20 @@ static enum code propose_in_turn(struct call *call, Pb__Command **commands, size
 			       rc == CODE_CANCELLED ? "the call was canceled" : "the deadline passed");
 	rc = propose_now(call, commands, n, outs);
 	turns_give(turns);
+	return rc;
+}
+
+static enum code propose_counted(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
+{
+	struct first_writes *writes = call->conn != NULL ? call->api->first_writes : NULL;
+	struct first_write write;
+	enum code rc;
+
+	if (writes != NULL)
+		first_writes_begin(writes, &write, &call->conn->accepted_ms, clock_mono_ms());
+	rc = propose_in_turn(call, commands, n, outs);
+	if (writes != NULL)
+		first_writes_end(writes, &write, rc == CODE_OK, clock_mono_ms());
 	return rc;
 }
 
@@ -295,7 +301,7 @@ enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, 
 		enum code rc;
 
 		part = n - done < LIMIT_BATCH_COMMANDS ? n - done : LIMIT_BATCH_COMMANDS;
-		rc = propose_in_turn(call, commands + done, part, outs + done);
+		rc = propose_counted(call, commands + done, part, outs + done);
 		if (rc != CODE_OK && done > 0) {
 			err_wrap(call->err, rc,
 				 "outcome unknown: the first %zu of %zu changes were processed; for the next %zu", done,

@@ -44,7 +44,7 @@ static const struct write_class {
 	{ 128, 256 << 10, 16 },
 	{ SIZE_MAX, SIZE_MAX, 4 },
 };
-enum { WRITE_CLASSES = sizeof write_classes / sizeof write_classes[0] };
+enum { WRITE_CLASSES = sizeof write_classes / sizeof write_classes[0], AGENT_WRITES = 64 };
 
 struct bucket {
 	struct bucket *next;
@@ -61,7 +61,7 @@ struct limiters {
 	bool on[LIMITER_COUNT];
 	struct bucket *shelves[SHELVES];
 	int64_t swept_ms;
-	struct turns writes[WRITE_CLASSES];
+	struct turns writes[WRITE_CLASSES + 2]; /* then those of agents, and of urgent agents */
 };
 
 struct limiters *limiters_new(bool attestation, bool signing)
@@ -69,8 +69,8 @@ struct limiters *limiters_new(bool attestation, bool signing)
 	struct limiters *limiters = xcalloc(1, sizeof *limiters);
 
 	pthread_mutex_init(&limiters->lock, NULL);
-	for (size_t i = 0; i < WRITE_CLASSES; i++)
-		turns_init(&limiters->writes[i], write_classes[i].turns);
+	for (size_t i = 0; i < WRITE_CLASSES + 2; i++)
+		turns_init(&limiters->writes[i], i < WRITE_CLASSES ? write_classes[i].turns : AGENT_WRITES);
 	limiters->on[LIMITER_ATTEST] = limiters->on[LIMITER_ATTEMPT] = attestation;
 	limiters->on[LIMITER_GUESS] = limiters->on[LIMITER_REPEAT] = attestation;
 	limiters->on[LIMITER_CSR] = limiters->on[LIMITER_RENEW] = limiters->on[LIMITER_JSR] = signing;
@@ -100,7 +100,7 @@ void limiters_free(struct limiters *limiters)
 	if (limiters == NULL)
 		return;
 	sweep(limiters, 0, true);
-	for (size_t i = 0; i < WRITE_CLASSES; i++)
+	for (size_t i = 0; i < WRITE_CLASSES + 2; i++)
 		turns_done(&limiters->writes[i]);
 	pthread_mutex_destroy(&limiters->lock);
 	free(limiters);
@@ -182,6 +182,11 @@ struct turns *limiters_write_turns(struct limiters *limiters, size_t n, size_t b
 	while (n > write_classes[i].commands || bytes > write_classes[i].bytes)
 		i++;
 	return write_classes[i].turns > 0 ? &limiters->writes[i] : NULL;
+}
+
+struct turns *limiters_agent_turns(struct limiters *limiters, bool is_urgent)
+{
+	return &limiters->writes[WRITE_CLASSES + is_urgent];
 }
 
 /* --- calls --- */

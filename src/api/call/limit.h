@@ -29,5 +29,6 @@ enum code call_limit_key(struct call *call, enum limiter limiter, const char *ke
 
 /* The semaphore for proposing `n` commands of a request with `bytes` bytes. NULL: a small write needs none. */
 struct turns *limiters_write_turns(struct limiters *limiters, size_t n, size_t bytes);
+struct turns *limiters_agent_turns(struct limiters *limiters, bool is_urgent); /* the same for the writes of agents */
 
 #endif

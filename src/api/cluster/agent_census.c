@@ -96,7 +96,7 @@ static enum code read_records(struct call *call, struct scan *scan)
 		OWN_STRUCT(view) view = NULL;
 
 		after = scan->last_seq;
-		TRY(task_sleep(1)); /* with 0, the loop would read many pages before it serves an administrator */
+		TRY(task_sleep(1)); /* with 0, the loop would read many pages before it polls its sockets */
 		TRY(call_view(call, &view));
 		TRY(view_agents(view, NULL, after, RECORDS_IN_A_TURN, add_record, scan, call->err));
 	} while (scan->last_seq != after);

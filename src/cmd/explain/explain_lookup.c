@@ -16,6 +16,8 @@
 enum {
 	AGENTS_MAX = 200,
 	SOME_MAX = 5000,
+	SOME_MIN = 500,         /* one page */
+	GUESS_MS = 100,         /* a suggestion must not hold up a command at an overloaded server */
 	GUESSES_MAX = 1000000,  /* comparisons for all suggestions together */
 	CONTACT_CALLS_MAX = 20, /* for single agents, before all contacts are fetched */
 };
@@ -345,11 +347,12 @@ const Pb__ListEntriesResponse *lookup_some(struct lookups *lookups, Pb__ListEntr
 	Pb__ListEntriesResponse *found = pb_new(&pb__list_entries_response__descriptor, lookups->cli->arena), *page;
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	struct list_reader list = { lookups->cli, RPC(ListEntries, &request, &page), NULL, fetch_cached, lookups };
+	int64_t until_ms = filter == NULL ? clock_mono_ms() + GUESS_MS : INT64_MAX;
 	struct err ignored;
 
 	request.filter = filter;
 	while (caller_may(lookups->roles, PERMIT_ENTRIES_READ) && list.n_kept < SOME_MAX &&
-	       listing_next(&list, &ignored))
+	       (list.n_kept < SOME_MIN || clock_mono_ms() < until_ms) && listing_next(&list, &ignored))
 		listing_keep(&list, page->entries[list.index]);
 	if (listing_end(&list) == CODE_OK) {
 		found->entries = (Pb__Entry **)list.kept;

@@ -58,7 +58,7 @@ enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb
 enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias, Pb__ListAgentsResponse *out,
 				 struct err *err);
 
-/* The first few thousand matches; none after a failure. `filter` may be NULL. */
+/* The first few thousand matches; none after a failure. With a NULL filter, fewer if the server is slow. */
 const Pb__ListEntriesResponse *lookup_some(struct lookups *lookups, Pb__ListEntriesRequest__Filter *filter);
 
 /* Contacts among which this agent's is, if it has one. NULL: the server does not tell. */
