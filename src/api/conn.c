@@ -17,7 +17,6 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/rand.h"
-#include "base/urgency.h"
 #include "monitor/monitor.h"
 #include "server/admin_ids.h"
 #include "store/read_cache.h"
@@ -296,7 +295,7 @@ static void await_admission(struct grpc_conn *grpc)
 	const struct api_conn *conn = (struct api_conn *)grpc;
 
 	if (conn->is_agent || kind_of(conn) == QUOTA_ANONYMOUS)
-		task_await_admission(urgency_of_expiry(conn->shared.caller.not_after_s));
+		task_await_admission(call_conn_urgency(&conn->shared));
 }
 
 static void on_charged(struct grpc_conn *grpc, ptrdiff_t bytes)
@@ -427,6 +426,7 @@ void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 	conn = xcalloc(1, sizeof *conn);
 	conn->shared.api = api;
 	conn->shared.is_first = socket->is_first;
+	conn->shared.is_urgent = socket->is_urgent;
 	conn->shared.caller.address = conn->address;
 	conn->shared.caller.ip = conn->ip;
 	if (options.tcp) {

@@ -14,6 +14,7 @@ struct api_socket {
 	struct tls_context *tls; /* NULL: the UNIX socket */
 	struct conn_slot *slot;  /* of the UNIX socket */
 	bool is_first;           /* no other connection from its address was waiting for a handshake */
+	bool is_urgent;          /* it had to wait, and its ClientHello has TLS_URGENT */
 	struct ip_port from;     /* of a TCP client */
 };
 

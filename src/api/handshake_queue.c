@@ -133,11 +133,12 @@ bool handshake_claims_interactive(int fd)
 
 static void read_claims(struct handshake_queue *queue, struct waiting_socket *waiting)
 {
-	int fd = waiting->socket.fd;
+	int fd = waiting->socket.fd, urgency = peek_after(fd, TLS_URGENT) - '0';
 
 	if (waiting->is_interactive)
 		return;
-	urgency_queue_change(usual_lane(queue, waiting), &waiting->item, (unsigned)(peek_after(fd, TLS_URGENT) - '0'));
+	waiting->socket.is_urgent = urgency > 0;
+	urgency_queue_change(usual_lane(queue, waiting), &waiting->item, (unsigned)urgency);
 	if (waiting->source->n_interactive >= INTERACTIVE_MAX || !handshake_claims_interactive(fd))
 		return;
 	waiting->is_interactive = true;

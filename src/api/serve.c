@@ -73,6 +73,7 @@ struct serve {
 	struct loop *main;
 	struct listener *tcp, *local;
 	bool started;
+	atomic_bool tcp_closed;            /* set before the loops are told to drain or to leave */
 	char *tcp_address, *local_address; /* as the log shows them */
 	struct serving *loops;
 	struct serving *interactive; /* the last TCP loop; see divert */
@@ -207,7 +208,7 @@ static void deliver_diverted(struct message *message)
 {
 	struct handover *handover = (struct handover *)message;
 
-	if (atomic_load(&handover->to->told))
+	if (handover->to->serve->tcp_closed)
 		drop(&handover->waiting);
 	else
 		take_over(dequeued(&handover->waiting));
@@ -219,7 +220,7 @@ static bool divert(const struct serve *serve, struct handover *handover)
 {
 	struct api_loop *api = &serve->interactive->api;
 
-	if (count(&api->n_conns) + count(&api->n_queued) >= INTERACTIVE_CONNS ||
+	if (serve->tcp_closed || count(&api->n_conns) + count(&api->n_queued) >= INTERACTIVE_CONNS ||
 	    !handshake_claims_interactive(handover->waiting.socket.fd))
 		return false;
 	atomic_fetch_add_explicit(&api->n_queued, 1, memory_order_relaxed);
@@ -591,6 +592,7 @@ enum code serve_tcp(struct serve *serve, bool open, struct err *err)
 
 	if (open == (serve->tcp != NULL))
 		return CODE_OK;
+	serve->tcp_closed = !open;
 	if (open) {
 		TRY(listener_tcp(serve->main, config->bind_address, serve->port, &serve->tcp, err));
 		accept_tcp(serve);
@@ -662,6 +664,7 @@ void serve_stop(struct serve *serve)
 	say(serve, "Attempting graceful stop");
 	listener_close(TAKE(serve->tcp));
 	listener_close(TAKE(serve->local));
+	serve->tcp_closed = true;
 	drain(serve);
 	member_calls_unserve();
 	end_loops(serve);

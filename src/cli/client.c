@@ -30,6 +30,8 @@ struct client {
 	size_t response_max; /* 0, the default, for a server that is not verified */
 };
 
+bool client_is_load;
+
 /* --- the loop --- */
 
 struct job {
@@ -103,7 +105,7 @@ enum code client_open(const struct client_options *options, struct client **out,
 		.addresses = &options->tcp,
 		.n_addresses = path == NULL,
 		.server = &client->server,
-		.is_interactive = !options->is_agent,
+		.is_interactive = !client_is_load,
 		.connect_timeout_ms = options->connect_timeout_ms > 0 ? options->connect_timeout_ms : CONNECT_MS,
 		.window = WINDOW,
 	};

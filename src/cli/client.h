@@ -20,12 +20,12 @@ struct client_options {
 	size_t n_chain;
 	EVP_PKEY *key;
 
-	bool is_agent;              /* stands in for an agent, and so asks for no priority */
 	bool plain_path;            /* errors name unix_path as spire-agent does, without the "//" of spire-server */
 	int64_t connect_timeout_ms; /* 0: 20 s, as in grpc-go */
 };
 
 void client_prepare_process(void); /* for a command that creates a loop before its first client_open */
+extern bool client_is_load;        /* set by a benchmark before it starts threads: ask for no priority */
 
 /* Connects, and copies what it needs of `options`. If the connection is lost, the next call connects again. */
 enum code client_open(const struct client_options *options, struct client **out, struct err *err);

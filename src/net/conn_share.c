@@ -19,6 +19,7 @@
 
 enum {
 	SHARE_MIN = 4,
+	CLI_LOOP_FILES = 16,   /* the API's loop for the CLI, and its connections */
 	QUIET_US = 500 * 1000, /* longer than the pause between a client's connect and its request */
 	CLOSING_RETRY_MS = 1,
 	FULL_RETRY_MS = 20,
@@ -77,7 +78,7 @@ size_t conn_share_max(enum conn_share share)
 {
 	struct rlimit limit;
 	size_t files = getrlimit(RLIMIT_NOFILE, &limit) == 0 ? at_most(limit.rlim_cur, INT32_MAX) : INT32_MAX;
-	size_t taken = at_most(files / 16 * 7, LIMIT_FILES_KEPT);
+	size_t taken = at_most(files / 8 * 3 + CLI_LOOP_FILES, LIMIT_FILES_KEPT);
 
 	if (share != SHARE_API)
 		return part_of(files, share);

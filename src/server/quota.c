@@ -129,6 +129,11 @@ enum quota_kind quota_kind(const struct account *caller)
 	return (enum quota_kind)(caller->parent - totals);
 }
 
+static bool is_agent(const struct account *caller)
+{
+	return strstr(caller->name, "/spire/agent/") != NULL;
+}
+
 /* Half of the reserve is for the first call of a connection, because clients behind one address share an account. */
 static ptrdiff_t reserve_for(const struct account *caller, bool is_only_call)
 {
@@ -144,7 +149,8 @@ static bool is_within_call_limits(const struct account *caller, bool is_only_cal
 	if (quota_kind(caller) != QUOTA_KNOWN)
 		return of_kind <= (quota_kind(caller) == QUOTA_LOCAL ? LIMIT_CALLS_LOCAL : LIMIT_ANON_CALLS) +
 					  reserve_for(caller, is_only_call);
-	if (of_kind + account_used(&totals[QUOTA_ANONYMOUS], RESOURCE_CALLS) > LIMIT_CALLS_TCP) {
+	if (of_kind + account_used(&totals[QUOTA_ANONYMOUS], RESOURCE_CALLS) >
+	    LIMIT_CALLS_TCP + (is_agent(caller) ? 0 : reserve_for(caller, false))) {
 		atomic_store(&short_ms, clock_mono_ms());
 		return false;
 	}
@@ -167,11 +173,6 @@ bool quota_begin_watch(struct account *caller)
 		return true;
 	account_charge(caller, RESOURCE_WATCHES, -1);
 	return false;
-}
-
-static bool is_agent(const struct account *caller)
-{
-	return strstr(caller->name, "/spire/agent/") != NULL;
 }
 
 bool quota_has_excess_connections(const struct account *caller)

@@ -113,8 +113,8 @@ TEST(the_shares_leave_descriptors_for_the_data_directory)
 			CHECK(conn_share_max(share) >= 4);
 			sum += conn_share_max(share);
 		}
-		CHECK_NUM(limits[i] - sum, limits[i] < 4096 ? limits[i] / 8 * 3 : 512);
-		CHECK(conn_share_max(SHARE_API) > limits[i] / 3);
+		CHECK_NUM(limits[i] - sum, limits[i] < 4096 ? limits[i] / 8 * 3 + 16 : 512);
+		CHECK(conn_share_max(SHARE_API) + 16 > limits[i] / 3);
 	}
 }
 

@@ -253,16 +253,25 @@ static enum code propose_now(struct call *call, Pb__Command **commands, size_t n
 	return rc;
 }
 
+unsigned call_conn_urgency(const struct call_conn *conn)
+{
+	return conn->caller.id != NULL ? urgency_of_expiry(conn->caller.not_after_s) : conn->is_urgent;
+}
+
 /* The log is applied in order. So bulk writes and a fleet's writes wait here, where a ban can pass them. */
 static enum code propose_in_turn(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
 {
 	struct turns *turns = limiters_write_turns(call->server->limiters, n, call->request.len);
+	Pb__Command__KindCase kind = commands[0]->kind_case;
 	enum code rc;
 
-	if (turns == NULL &&
-	    ((call->route->who & WHO_AGENT) || commands[0]->kind_case == PB__COMMAND__KIND_AGENT_ATTEST)) {
+	if (turns == NULL && call->conn != NULL &&
+	    ((call->route->who & WHO_AGENT) || kind == PB__COMMAND__KIND_AGENT_ATTEST)) {
+		/* Each call of an agent waits for the activation of its new SVID. */
+		bool is_urgent = kind == PB__COMMAND__KIND_AGENT_ACTIVATE || call_conn_urgency(call->conn) > 0;
+
 		TRY(call_may_propose(call)); /* writes whose outcome is unknown may hold all turns */
-		turns = limiters_agent_turns(call->server->limiters, urgency_of_expiry(call->caller->not_after_s) > 0);
+		turns = limiters_agent_turns(call->server->limiters, is_urgent);
 	}
 	if (turns == NULL && !task_cancelled())
 		return propose_now(call, commands, n, outs);

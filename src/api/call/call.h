@@ -82,11 +82,14 @@ struct call_conn { /* what the calls of one connection share */
 	struct call *parked;        /* a unary call whose reply is held back; see call_park */
 	struct news_watch *watch;   /* api/handlers/news.h; may be NULL */
 	struct sync_answer *synced; /* api/handlers/sync_answer.h; may be NULL */
-	bool is_first;              /* see struct api_socket */
+	bool is_first, is_urgent;   /* see struct api_socket */
 	int64_t accepted_ms;        /* of a TCP connection, until its first write; see first_writes.h */
 
 	struct agent_cache *agent_cache; /* api/call/cached.h; may be NULL */
 };
+
+/* For base/urgency.h. An agent that renews by attesting has no certificate, so its own claim gives it the lowest. */
+unsigned call_conn_urgency(const struct call_conn *conn);
 
 struct call_transport { /* carries the messages of a stream; `send` may take the buffer's contents */
 	enum code (*recv)(struct call *call, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out);

@@ -386,6 +386,7 @@ static enum code run_bench(struct cli *cli, const void *options, struct err *err
 		if (find_load(name) == NULL)
 			return err_set(err, CODE_INVALID_ARGUMENT,
 				       "-load: expected x509, jwt, renew or entry, got '%s'", name);
+	client_is_load = true;
 	rand_uuid4(id);
 	snprintf(bench.run, sizeof bench.run, "%.8s", id);
 	TRY(cli_reach(cli, &bench.reach, err));

@@ -81,7 +81,6 @@ static enum code open_client(const struct probe_agent *agent, struct client **ou
 						.chain = agent->chain,
 						.n_chain = agent->n_chain,
 						.key = agent->key,
-						.is_agent = true,
 						.connect_timeout_ms = CONNECT_MS };
 
 	TRY(client_open(&options, out, err));
