@@ -206,8 +206,7 @@ static void conclude(struct diff *diff, Pb__AgentSyncResponse *out)
 	for (size_t i = 0; i < diff->n_held; i++) {
 		if (diff->is_current[i])
 			continue;
-		out->outdated = arena_grow(arena, out->outdated, out->n_outdated, sizeof *out->outdated);
-		out->outdated[out->n_outdated++] = (uint32_t)i;
+		ARENA_PUSH(arena, out->outdated, out->n_outdated, (uint32_t)i);
 	}
 }
 

@@ -112,20 +112,6 @@ static const Pb__AgentReplay *find(struct renewals *r, const char *id, struct ar
 
 /* --- what it comes to --- */
 
-static void set_current(struct agent_record *record, const Pb__AgentSvid *svid)
-{
-	record->serial = svid->serial;
-	record->not_before = svid->not_before;
-	record->not_after = svid->not_after;
-}
-
-static void set_renewed(struct agent_record *record, const Pb__AgentSvid *svid)
-{
-	record->new_serial = svid == NULL ? "" : svid->serial;
-	record->new_not_before = svid == NULL ? 0 : svid->not_before;
-	record->new_not_after = svid == NULL ? 0 : svid->not_after;
-}
-
 static Pb__AgentSvid renewed_of(const struct agent_record *record)
 {
 	Pb__AgentSvid svid = PB__AGENT_SVID__INIT;
@@ -136,28 +122,23 @@ static Pb__AgentSvid renewed_of(const struct agent_record *record)
 	return svid;
 }
 
-static bool is_banned(const struct agent_record *record)
-{
-	return record->serial[0] == '\0';
-}
-
 /* As the command will do it (apply_agent_replay). False: the command would be refused, or has nothing to do. */
 static bool move_on(const Pb__AgentReplay *replay, struct agent_record *record)
 {
-	if (is_banned(record) || replay->incarnation != record->incarnation || replay->parent[0] == '\0')
+	if (agent_is_banned(record) || replay->incarnation != record->incarnation || replay->parent[0] == '\0')
 		return false;
 	if (strcmp(replay->parent, record->new_serial) == 0) {
 		Pb__AgentSvid used = renewed_of(record);
 
-		set_current(record, &used);
-		set_renewed(record, NULL);
+		agent_set_current(record, &used);
+		agent_set_renewed(record, NULL);
 	} else if (strcmp(replay->parent, record->serial) != 0) {
 		return false;
 	}
 	if (replay->current != NULL)
-		set_current(record, replay->current);
+		agent_set_current(record, replay->current);
 	if (replay->current != NULL || replay->renewed != NULL)
-		set_renewed(record, replay->renewed);
+		agent_set_renewed(record, replay->renewed);
 	return true;
 }
 
@@ -190,7 +171,7 @@ static enum code next_step(struct renewals *r, const struct agent_record *record
 	bool over = before != NULL && move_on(before, &now), first_use;
 
 	first_use = now.new_serial[0] != '\0' && strcmp(presented, now.new_serial) == 0;
-	if (is_banned(&now) || (!first_use && strcmp(presented, now.serial) != 0))
+	if (agent_is_banned(&now) || (!first_use && strcmp(presented, now.serial) != 0))
 		return err_set(err, CODE_FAILED_PRECONDITION, "agent is not active");
 	*nothing = svid == NULL && !first_use;
 	pb__agent_replay__init(next);

@@ -457,8 +457,7 @@ enum code bucket_put_part(struct bucket *bucket, struct multipart *upload, struc
 	etag = fetch_header(&answer, "ETag", arena);
 	if (!is_token(etag) || strpbrk(etag, "<>&") != NULL)
 		return bad_response(bucket, &op, "ETag", err);
-	upload->etags = arena_grow(upload->arena, upload->etags, upload->n_parts, sizeof *upload->etags);
-	upload->etags[upload->n_parts++] = arena_strdup(upload->arena, etag);
+	ARENA_PUSH(upload->arena, upload->etags, upload->n_parts, arena_strdup(upload->arena, etag));
 	return CODE_OK;
 }
 

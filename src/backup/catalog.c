@@ -205,8 +205,7 @@ static bool add_name(struct strings *set, const char *name, struct arena *arena)
 {
 	if (strings_have(set, name))
 		return false;
-	set->items = arena_grow(arena, set->items, set->n, sizeof *set->items);
-	set->items[set->n++] = name;
+	ARENA_PUSH(arena, set->items, set->n, name);
 	return true;
 }
 

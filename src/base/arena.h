@@ -31,6 +31,9 @@ char *arena_hex(struct arena *arena, const void *data, size_t len); /* lowercase
 /* Returns the array `items` of n elements, or a larger copy, with room for one more zeroed element. The count implies
  * the capacity, so the array must start as NULL and grow only through this function, one element at a time. */
 void *arena_grow(struct arena *arena, void *items, size_t n, size_t item_size);
+/* Appends `value` to such an array, and increments `n`. Evaluates `items` and `n` more than once. */
+#define ARENA_PUSH(arena, items, n, value)                                                                             \
+	((items) = arena_grow((arena), (items), (n), sizeof *(items)), (items)[(n)++] = (value))
 
 /* Bytes handed out since arena_new: what a test of limits looks at. */
 size_t arena_used(const struct arena *arena);

@@ -12,6 +12,7 @@
 
 #include "base/gotext.h"
 #include "base/reason.h"
+#include "base/span_text.h"
 
 #include <string.h>
 
@@ -131,11 +132,6 @@ static void skip_space(struct scan *s)
 	for (look_ahead(s); s->at < s->end && (*s->at == ' ' || *s->at == '\t' || *s->at == '\n' || *s->at == '\r');
 	     look_ahead(s))
 		s->at++;
-}
-
-static bool is_digit(uint8_t c)
-{
-	return c >= '0' && c <= '9';
 }
 
 static enum code digits(struct scan *s, const char *context)

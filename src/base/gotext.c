@@ -3,6 +3,7 @@
  * given. */
 #include "base/gotext.h"
 
+#include "base/span_text.h"
 #include "base/utf8.h"
 
 #include <string.h>
@@ -30,11 +31,6 @@ static uint64_t unit_of(const char *text, size_t len)
 		if (strlen(units[i].name) == len && memcmp(units[i].name, text, len) == 0)
 			return units[i].ns;
 	return 0;
-}
-
-static bool is_digit(char c)
-{
-	return c >= '0' && c <= '9';
 }
 
 static enum code bad_duration(const char *why, const char *text, struct err *err)

@@ -4,6 +4,7 @@
 #include "base/gotime.h"
 
 #include "base/buf.h"
+#include "base/span_text.h"
 
 #include <stdbool.h>
 #include <stdio.h>
@@ -26,18 +27,13 @@ struct parts {
 	int year, month, day, hour, minute, second, offset_s;
 };
 
-static bool digit(char c)
-{
-	return c >= '0' && c <= '9';
-}
-
 /* `n` digits at *at. */
 static bool number(const char **at, int n, int *out)
 {
 	int value = 0;
 
 	for (int i = 0; i < n; i++) {
-		if (!digit((*at)[i]))
+		if (!is_digit((*at)[i]))
 			return false;
 		value = value * 10 + ((*at)[i] - '0');
 	}
@@ -68,9 +64,9 @@ static bool zone(const char **at, bool minutes, int *offset_s, const char **rang
 /* A fraction is read past, whatever its length. */
 static void fraction(const char **at)
 {
-	if (((*at)[0] != '.' && (*at)[0] != ',') || !digit((*at)[1]))
+	if (((*at)[0] != '.' && (*at)[0] != ',') || !is_digit((*at)[1]))
 		return;
-	for ((*at)++; digit(**at); (*at)++)
+	for ((*at)++; is_digit(**at); (*at)++)
 		;
 }
 
@@ -88,7 +84,7 @@ static bool element(const char **at, enum part part, struct parts *out, const ch
 	case DAY:
 		return number(at, 2, &out->day);
 	case HOUR:
-		if (!number(at, digit((*at)[0]) && !digit((*at)[1]) ? 1 : 2, &out->hour))
+		if (!number(at, is_digit((*at)[0]) && !is_digit((*at)[1]) ? 1 : 2, &out->hour))
 			return false;
 		if (out->hour > 23)
 			*range = "hour";

@@ -42,8 +42,7 @@ static void add_secret(struct redactor *redactor, const char *value, const char 
 {
 	if (strlen(value) < REDACT_MIN || strstr(public_text, value) != NULL)
 		return;
-	redactor->secrets = arena_grow(arena, redactor->secrets, redactor->n_secrets, sizeof *redactor->secrets);
-	redactor->secrets[redactor->n_secrets++] = value;
+	ARENA_PUSH(arena, redactor->secrets, redactor->n_secrets, value);
 }
 
 static bool looks_random(const char *word, size_t len)

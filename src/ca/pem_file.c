@@ -59,8 +59,7 @@ bool pem_is_private_key(const struct pem_block *block)
 
 static void append(struct pem_file *file, struct pem_block block)
 {
-	file->blocks = arena_grow(file->arena, file->blocks, file->n, sizeof *file->blocks);
-	file->blocks[file->n++] = block;
+	ARENA_PUSH(file->arena, file->blocks, file->n, block);
 }
 
 static void append_cert(struct pem_file *file, struct span der, size_t line)

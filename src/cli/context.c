@@ -141,8 +141,7 @@ struct strings context_names(struct arena *arena)
 		name = arena_strndup(arena, entry->d_name, (size_t)(dot - entry->d_name));
 		if (!login_is_name(name))
 			continue;
-		names.items = arena_grow(arena, names.items, names.n, sizeof *names.items);
-		names.items[names.n++] = name;
+		ARENA_PUSH(arena, names.items, names.n, name);
 	}
 	if (directory != NULL)
 		closedir(directory);

@@ -18,8 +18,7 @@ static void add_silent(Pb__AgentContacts *all, const char *name, struct arena *a
 {
 	if (strings_have(&(struct strings){ all->silent, all->n_silent }, name))
 		return;
-	all->silent = arena_grow(arena, all->silent, all->n_silent, sizeof *all->silent);
-	all->silent[all->n_silent++] = name;
+	ARENA_PUSH(arena, all->silent, all->n_silent, name);
 }
 
 /* Adds up the pages in list->ctx. Later pages do not wait for a silent member again. */

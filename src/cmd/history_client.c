@@ -76,10 +76,8 @@ static enum code fetch_records(struct list_reader *list, struct arena *arena, st
 	Pb__HistoryRecords *sum = list->ctx, **page = list->rpc.reply;
 
 	TRY(call(list, arena, err));
-	for (size_t i = 0; i < (*page)->n_changes; i++) {
-		sum->changes = arena_grow(arena, sum->changes, sum->n_changes, sizeof *sum->changes);
-		sum->changes[sum->n_changes++] = (*page)->changes[i];
-	}
+	for (size_t i = 0; i < (*page)->n_changes; i++)
+		ARENA_PUSH(arena, sum->changes, sum->n_changes, (*page)->changes[i]);
 	return check_page((*page)->status, err);
 }
 

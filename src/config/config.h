@@ -177,7 +177,6 @@ struct config {
 	struct config_tls tls;
 
 	/* server.federation */
-	bool federation_configured; /* a bundle_endpoint or a federates_with is there */
 	struct config_bundle_endpoint bundle_endpoint;
 	bool follow_redirects;      /* of endpoints whose relationship is not in federates_with */
 	struct config_federates_with *federates_with;

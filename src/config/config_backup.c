@@ -5,6 +5,7 @@
 
 #include "base/fault.h"
 #include "base/metric.h"
+#include "base/span_text.h"
 #include "base/url.h"
 #include "config/config_raw.h"
 
@@ -169,11 +170,6 @@ static enum code check_backup(struct check *c, const struct raw_backup *raw, str
 	TRY(check_schedule(c, raw, out, err));
 	TRY(check_encryption(raw, out, err));
 	return check_destination(c, raw, out, err);
-}
-
-static bool same_text(const char *a, const char *b)
-{
-	return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
 }
 
 static bool same_destination(const struct config_backup *a, const struct config_backup *b)

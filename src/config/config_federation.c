@@ -318,6 +318,5 @@ enum code check_federation(struct check *c, struct err *err)
 	for (size_t i = 0; i < c->n_federates_with; i++)
 		TRY(check_relationship(c, &raw[i], &out->federates_with[i], err));
 	qsort(out->federates_with, out->n_federates_with, sizeof *out->federates_with, by_trust_domain);
-	out->federation_configured = out->bundle_endpoint.enabled || out->n_federates_with > 0;
 	return check_twice(out, err);
 }

@@ -54,8 +54,7 @@ static enum code read_list(struct check *c, const struct hcl_item *item, struct 
 	for (const struct hcl_value *at = item->value->first; at != NULL; at = at->next) {
 		if (at->kind >= HCL_LIST || at->text[0] == '\0')
 			return INVALID(err, "each value must be a string that is not empty");
-		values->items = arena_grow(c->arena, values->items, values->n, sizeof *values->items);
-		values->items[values->n++] = at->text;
+		ARENA_PUSH(c->arena, values->items, values->n, at->text);
 	}
 	return CODE_OK;
 }

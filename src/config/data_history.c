@@ -51,10 +51,8 @@ struct strings data_history_copy(struct arena *arena)
 	struct strings all = { 0 };
 
 	pthread_mutex_lock(&lock);
-	for (const struct version *version = newest; version != NULL; version = version->older) {
-		all.items = arena_grow(arena, all.items, all.n, sizeof *all.items);
-		all.items[all.n++] = arena_strdup(arena, version->text);
-	}
+	for (const struct version *version = newest; version != NULL; version = version->older)
+		ARENA_PUSH(arena, all.items, all.n, arena_strdup(arena, version->text));
 	pthread_mutex_unlock(&lock);
 	return all;
 }

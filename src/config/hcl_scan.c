@@ -4,6 +4,7 @@
 #include "config/hcl_scan.h"
 
 #include "base/gotext.h"
+#include "base/span_text.h"
 #include "base/text_hint.h"
 #include "base/utf8.h"
 
@@ -124,11 +125,6 @@ static bool take_if(struct hcl_scan *scan, int byte)
 		return false;
 	take(scan);
 	return true;
-}
-
-static bool is_digit(int c)
-{
-	return c >= '0' && c <= '9';
 }
 
 /* Letters beyond ASCII are told from signs and blanks by their blocks. */

@@ -4,6 +4,7 @@
 
 #include "base/buf.h"
 #include "base/gotext.h"
+#include "base/span_text.h"
 
 #include <string.h>
 
@@ -94,11 +95,6 @@ static size_t split(const char *path, const char **segments, size_t *lens)
 	return n;
 }
 
-static bool is_word(const char *segment, size_t len, const char *word)
-{
-	return len == strlen(word) && memcmp(segment, word, len) == 0;
-}
-
 /* /ns/.../sa/...: the selectors say the same. */
 static const char *check_selectors(const struct naming_entry *entry, const char *namespace, const char *account,
 				   struct arena *arena)
@@ -127,11 +123,12 @@ const char *naming_check_entry(const struct config_naming *naming, const struct 
 	n = split(entry->path, segments, lens);
 	if (entry->downstream && n == 1)
 		return NULL;
-	if (n == SEGMENTS && is_word(segments[0], lens[0], "ns") && is_word(segments[2], lens[2], "sa") &&
+	if (n == SEGMENTS && bytes_spell(segments[0], lens[0], "ns") && bytes_spell(segments[2], lens[2], "sa") &&
 	    is_dns_name(segments[1], lens[1], LABEL_MAX, "-") && is_dns_name(segments[3], lens[3], SUBDOMAIN_MAX, "-."))
 		return check_selectors(entry, arena_strndup(arena, segments[1], lens[1]), segments[3], arena);
-	if (n == SEGMENTS && ((is_word(segments[0], lens[0], "region") && is_word(segments[2], lens[2], "service")) ||
-			      (is_word(segments[0], lens[0], "cluster") && is_word(segments[2], lens[2], "app"))))
+	if (n == SEGMENTS &&
+	    ((bytes_spell(segments[0], lens[0], "region") && bytes_spell(segments[2], lens[2], "service")) ||
+	     (bytes_spell(segments[0], lens[0], "cluster") && bytes_spell(segments[2], lens[2], "app"))))
 		return NULL;
 	return arena_printf(arena,
 			    "path %s matches none of /ns/{namespace}/sa/{service-account}, "

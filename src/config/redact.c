@@ -119,8 +119,7 @@ static void hide_text(struct printer *printer, const char *text)
 
 	if (strings_have(hidden, text)) /* the versions of a file have most values in common */
 		return;
-	hidden->items = arena_grow(printer->arena, hidden->items, hidden->n, sizeof *hidden->items);
-	hidden->items[hidden->n++] = text;
+	ARENA_PUSH(printer->arena, hidden->items, hidden->n, text);
 }
 
 static void hide(struct printer *printer, const struct hcl_value *value)

@@ -15,8 +15,7 @@ static void add_once(struct strings *list, const char *text, struct arena *arena
 {
 	if (strings_have(list, text))
 		return;
-	list->items = arena_grow(arena, list->items, list->n, sizeof *list->items);
-	list->items[list->n++] = text;
+	ARENA_PUSH(arena, list->items, list->n, text);
 }
 
 /* --- the shareable part of a file --- */

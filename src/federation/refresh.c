@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/rand.h"
+#include "base/span_text.h"
 #include "base/task.h"
 #include "federation/poll.h"
 #include "publish/publish.h"
@@ -293,11 +294,6 @@ static struct managed *find(struct refresher *r, const char *td)
 		if (strcmp(LIST_ITEM(item, struct managed, link)->td, td) == 0)
 			return LIST_ITEM(item, struct managed, link);
 	return NULL;
-}
-
-static bool same_text(const char *a, const char *b)
-{
-	return a == NULL || b == NULL ? a == b : strcmp(a, b) == 0;
 }
 
 static void put_target(struct managed *m, const char *url, const char *endpoint_id)

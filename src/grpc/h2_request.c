@@ -3,6 +3,7 @@
  * a UNIX socket put its path there, and it means nothing to us. nghttp2 would refuse them, so its own check is off. */
 #include "grpc/h2_request.h"
 
+#include "base/span_text.h"
 #include "grpc/h2_inside.h"
 
 #include <string.h>
@@ -20,15 +21,10 @@ static const struct {
 	{ ":authority", AUTHORITY, nghttp2_check_header_value_rfc9113 },
 };
 
-static bool is(const uint8_t *text, size_t len, const char *what)
-{
-	return len == strlen(what) && memcmp(text, what, len) == 0;
-}
-
 static bool pseudo_fits(unsigned *seen, const uint8_t *name, size_t name_len, const uint8_t *value, size_t value_len)
 {
 	for (size_t i = 0; i < sizeof pseudo / sizeof pseudo[0]; i++) {
-		if (!is(name, name_len, pseudo[i].name))
+		if (!bytes_spell(name, name_len, pseudo[i].name))
 			continue;
 		if ((*seen & (pseudo[i].bit | REGULAR)) != 0 || !pseudo[i].check(value, value_len))
 			return false;
@@ -44,9 +40,9 @@ static bool is_foreign(const uint8_t *name, size_t name_len, const uint8_t *valu
 	static const char *const names[] = { "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade" };
 
 	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
-		if (is(name, name_len, names[i]))
+		if (bytes_spell(name, name_len, names[i]))
 			return true;
-	return is(name, name_len, "te") && !is(value, value_len, "trailers");
+	return bytes_spell(name, name_len, "te") && !bytes_spell(value, value_len, "trailers");
 }
 
 bool h2_header_fits(unsigned *seen, const uint8_t *name, size_t name_len, const uint8_t *value, size_t value_len)

@@ -89,8 +89,7 @@ static struct strings read_approved(const struct config *config, struct arena *a
 		char *line = strsep(&rest, "\n");
 
 		line += strspn(line, " \t");
-		lines.items = arena_grow(arena, lines.items, lines.n, sizeof *lines.items);
-		lines.items[lines.n++] = strsep(&line, " \t\r");
+		ARENA_PUSH(arena, lines.items, lines.n, strsep(&line, " \t\r"));
 	}
 	return lines;
 }

@@ -253,8 +253,7 @@ static struct upstream_minted read_minted(struct span reply, struct arena *arena
 	pthread_mutex_unlock(&self.lock);
 	metric_set(metric_get(METRIC_GAUGE, NAME "_upstream_authority_files_unusable", NULL), trouble[0] != '\0');
 	while ((der = key_next_field(&rest)).len > 0) {
-		minted.chain = arena_grow(arena, minted.chain, minted.n_chain, sizeof *minted.chain);
-		minted.chain[minted.n_chain++] = der;
+		ARENA_PUSH(arena, minted.chain, minted.n_chain, der);
 	}
 	while ((der = key_next_field(&rest)).len > 0) {
 		minted.roots = arena_grow(arena, minted.roots, minted.n_roots, sizeof *minted.roots);

@@ -143,8 +143,7 @@ static enum code add_header(const struct section *s, const char *key, const char
 		return section_fail(s, key, "%s of %s contains a control character", key, s->what);
 	if (out->n_headers == HEADERS_MAX)
 		return section_fail(s, key, "%s of %s has more than %d values", key, s->what, HEADERS_MAX);
-	out->headers = arena_grow(s->arena, out->headers, out->n_headers, sizeof *out->headers);
-	out->headers[out->n_headers++] = arena_printf(s->arena, "%s: %s", name, value);
+	ARENA_PUSH(s->arena, out->headers, out->n_headers, arena_printf(s->arena, "%s: %s", name, value));
 	return CODE_OK;
 }
 

@@ -13,8 +13,7 @@ enum { LOOKUP_S = 10 };
 
 static void append(struct strings *list, const char *text, struct arena *arena)
 {
-	list->items = arena_grow(arena, list->items, list->n, sizeof *list->items);
-	list->items[list->n++] = text;
+	ARENA_PUSH(arena, list->items, list->n, text);
 }
 
 /* Omits the inherited variables, which process_environment does not copy. */

@@ -65,26 +65,6 @@ static enum code agent_set(struct apply *a, const struct agent_record *agent, st
 	return agent_write(a->store, agent, err);
 }
 
-static bool is_banned(const struct agent_record *agent)
-{
-	return agent->serial[0] == '\0';
-}
-
-static void set_current(struct agent_record *agent, const Pb__AgentSvid *svid)
-{
-	agent->serial = svid->serial;
-	agent->not_before = svid->not_before;
-	agent->not_after = svid->not_after;
-}
-
-/* NULL: none waits for its first use. */
-static void set_renewed(struct agent_record *agent, const Pb__AgentSvid *svid)
-{
-	agent->new_serial = svid == NULL ? "" : svid->serial;
-	agent->new_not_before = svid == NULL ? 0 : svid->not_before;
-	agent->new_not_after = svid == NULL ? 0 : svid->not_after;
-}
-
 /* *ok: it is there. Else the command has been refused. */
 static enum code agent_find(struct apply *a, const char *id, bool *ok, struct agent_record *out, struct err *err)
 {
@@ -96,7 +76,7 @@ static enum code agent_find(struct apply *a, const char *id, bool *ok, struct ag
 static enum code agent_in_force(struct apply *a, const char *id, bool *ok, struct agent_record *out, struct err *err)
 {
 	TRY(agent_find(a, id, ok, out, err));
-	if (!*ok || !is_banned(out))
+	if (!*ok || !agent_is_banned(out))
 		return CODE_OK;
 	*ok = false;
 	return outcome_refuse_reason(a, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED, "agent is banned");
@@ -157,15 +137,15 @@ enum code apply_agent_attest(struct apply *a, struct err *err)
 		return outcome_refuse(a, CODE_PERMISSION_DENIED,
 				      "nodeattestor(%s): attestation data has already been used to attest an agent",
 				      in->attestation_type);
-	if (found && is_banned(&agent))
+	if (found && agent_is_banned(&agent))
 		return outcome_refuse(a, CODE_PERMISSION_DENIED, "failed to attest: agent is banned");
 	if (!found)
 		agent = (struct agent_record){ .id = in->id,
 					       .attestation_type = in->attestation_type,
 					       .agent_version = "",
 					       .seq = ++a->store->numbers[SEQ_AGENT] };
-	set_current(&agent, in->svid);
-	set_renewed(&agent, NULL);
+	agent_set_current(&agent, in->svid);
+	agent_set_renewed(&agent, NULL);
 	agent.can_reattest = in->can_reattest;
 	agent.brought_back = false;
 	agent.incarnation++;
@@ -180,7 +160,7 @@ static void activate(struct agent_record *agent)
 	agent->serial = agent->new_serial;
 	agent->not_before = agent->new_not_before;
 	agent->not_after = agent->new_not_after;
-	set_renewed(agent, NULL);
+	agent_set_renewed(agent, NULL);
 }
 
 enum code apply_agent_renew(struct apply *a, struct err *err)
@@ -203,7 +183,7 @@ enum code apply_agent_renew(struct apply *a, struct err *err)
 		return outcome_refuse_reason(a, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE,
 					     "agent is not active");
 	agent.brought_back = false;
-	set_renewed(&agent, in->svid);
+	agent_set_renewed(&agent, in->svid);
 	return agent_set(a, &agent, err);
 }
 
@@ -250,9 +230,9 @@ enum code apply_agent_replay(struct apply *a, struct err *err)
 					     "agent has since renewed on another node");
 	agent.brought_back = false;
 	if (in->current != NULL)
-		set_current(&agent, in->current);
+		agent_set_current(&agent, in->current);
 	if (in->current != NULL || in->renewed != NULL)
-		set_renewed(&agent, in->renewed);
+		agent_set_renewed(&agent, in->renewed);
 	return agent_set(a, &agent, err);
 }
 
@@ -273,8 +253,8 @@ enum code apply_agent_adopt(struct apply *a, struct err *err)
 		return outcome_refuse_reason(a, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE,
 					     "agent is not active");
 	agent.brought_back = false;
-	set_current(&agent, in->svid);
-	set_renewed(&agent, NULL);
+	agent_set_current(&agent, in->svid);
+	agent_set_renewed(&agent, NULL);
 	return agent_set(a, &agent, err);
 }
 
@@ -292,7 +272,7 @@ enum code agents_bring_back(struct store *store, uint64_t *n, struct err *err)
 			return CODE_OK;
 		agent_read(&q, arena, &agent);
 		query_done(&q);
-		agent.brought_back = !is_banned(&agent);
+		agent.brought_back = !agent_is_banned(&agent);
 		if (agent.brought_back)
 			TRY(agent_write(store, &agent, err));
 	}
@@ -304,7 +284,7 @@ enum code apply_agent_ban(struct apply *a, struct err *err)
 	bool ok;
 
 	TRY(agent_find(a, a->command->agent_ban->id, &ok, &agent, err));
-	if (!ok || is_banned(&agent))
+	if (!ok || agent_is_banned(&agent))
 		return CODE_OK;
 	TRY(history_event(a->store, PB__OBJECT_KIND__AGENT, PB__HISTORY_ACTION__BANNED, agent.id, err));
 	agent.serial = agent.new_serial = "";

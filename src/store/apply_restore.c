@@ -28,8 +28,7 @@ struct restoring {
 
 static void add_name(struct names *names, const char *name, struct arena *arena)
 {
-	names->items = arena_grow(arena, names->items, names->n, sizeof *names->items);
-	names->items[names->n++] = arena_strdup(arena, name);
+	ARENA_PUSH(arena, names->items, names->n, arena_strdup(arena, name));
 }
 
 /* --- the file, record by record --- */

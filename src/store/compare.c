@@ -279,8 +279,7 @@ void compare_summarize(const struct compared_write *writes, size_t n, size_t max
 		out->written += !writes[i].unchanged;
 		if (writes[i].problem == NULL || out->n_problems == max_problems)
 			continue;
-		out->problems = arena_grow(arena, out->problems, out->n_problems, sizeof *out->problems);
-		out->problems[out->n_problems++] = writes[i].problem;
+		ARENA_PUSH(arena, out->problems, out->n_problems, writes[i].problem);
 	}
 	if (out->n_problems > 0)
 		out->written = 0;

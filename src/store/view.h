@@ -87,6 +87,26 @@ struct agent_record {
 	uint64_t incarnation; /* +1 at each attestation */
 };
 
+static inline bool agent_is_banned(const struct agent_record *agent)
+{
+	return agent->serial[0] == '\0';
+}
+
+static inline void agent_set_current(struct agent_record *agent, const Pb__AgentSvid *svid)
+{
+	agent->serial = svid->serial;
+	agent->not_before = svid->not_before;
+	agent->not_after = svid->not_after;
+}
+
+/* NULL: none waits for its first use. */
+static inline void agent_set_renewed(struct agent_record *agent, const Pb__AgentSvid *svid)
+{
+	agent->new_serial = svid == NULL ? "" : svid->serial;
+	agent->new_not_before = svid == NULL ? 0 : svid->not_before;
+	agent->new_not_after = svid == NULL ? 0 : svid->not_after;
+}
+
 typedef enum code agent_fn(const struct agent_record *agent, void *ctx, struct err *err);
 
 struct agent_filter {                 /* -1: any */

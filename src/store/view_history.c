@@ -245,8 +245,7 @@ static enum code list_change_of(struct history_scan *s, const Pb__HistoryRecord 
 	*matches = change != NULL;
 	if (change == NULL)
 		return CODE_OK;
-	out->changes = arena_grow(s->arena, out->changes, out->n_changes, sizeof *out->changes);
-	out->changes[out->n_changes++] = change;
+	ARENA_PUSH(s->arena, out->changes, out->n_changes, change);
 	s->bytes += protobuf_c_message_get_packed_size(&change->base);
 	return CODE_OK;
 }
@@ -269,8 +268,7 @@ static enum code add_record(struct history_scan *s, const struct query *q, const
 	record->after_digest = object_digest(real, s->scratch);
 	record->after_digest.data =
 		arena_memdup(s->arena, record->after_digest.data ?: (const uint8_t *)"", record->after_digest.len);
-	out->records = arena_grow(s->arena, out->records, out->n_records, sizeof *out->records);
-	out->records[out->n_records++] = record;
+	ARENA_PUSH(s->arena, out->records, out->n_records, record);
 	s->bytes += protobuf_c_message_get_packed_size(&record->base);
 	return CODE_OK;
 }
@@ -351,8 +349,7 @@ static void finish_change(struct history_scan *s)
 	Pb__HistoryChanges *out = s->changes;
 
 	if (s->current->first_record != 0) {
-		out->changes = arena_grow(s->arena, out->changes, out->n_changes, sizeof *out->changes);
-		out->changes[out->n_changes++] = keep_change(s, s->current);
+		ARENA_PUSH(s->arena, out->changes, out->n_changes, keep_change(s, s->current));
 		s->bytes += protobuf_c_message_get_packed_size(&s->current->base);
 	}
 	if (!s->current_in_range)

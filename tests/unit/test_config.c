@@ -31,7 +31,7 @@ TEST(a_small_file_has_the_defaults)
 	CHECK(config.ratelimit_attestation && config.ratelimit_signing && !config.audit_log_enabled);
 	CHECK_NUM(config.log.level, LOG_INFO);
 	CHECK_STR(config.log.format, "");
-	CHECK(config.log.file == NULL && !config.federation_configured && !config.cluster.enabled);
+	CHECK(config.log.file == NULL && !config.bundle_endpoint.enabled && !config.cluster.enabled);
 	CHECK(!config.health_enabled && !config.prometheus_enabled);
 	CHECK_STR(config.health_address, "localhost");
 	CHECK_NUM(config.health_port, 80);
@@ -387,7 +387,7 @@ TEST(null_in_json_is_nothing)
 		   CODE_OK);
 	CHECK_NUM(config.bind_port, 8081);
 	CHECK_NUM(config.n_plugins, 2);
-	CHECK(!config.federation_configured);
+	CHECK(!config.bundle_endpoint.enabled && config.n_federates_with == 0);
 	CHECK_CODE(config_plugins(&config, arena, &notes, &err), CODE_OK);
 	CHECK_STR(config.key_manager->name, "memory");
 }

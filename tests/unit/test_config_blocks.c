@@ -14,7 +14,7 @@ TEST(the_bundle_endpoint)
 	CHECK_CODE(load(ENDPOINT(
 			   "address = \"127.0.0.1\" port = 8443 refresh_hint = \"10m\" profile \"https_spiffe\" {}")),
 		   CODE_OK);
-	CHECK(config.federation_configured && config.bundle_endpoint.enabled && !config.bundle_endpoint.acme);
+	CHECK(config.bundle_endpoint.enabled && !config.bundle_endpoint.acme);
 	CHECK_STR(config.bundle_endpoint.address, "127.0.0.1");
 	CHECK_NUM(config.bundle_endpoint.port, 8443);
 	CHECK_NUM(config.bundle_endpoint.refresh_hint_s, 600);
@@ -90,7 +90,7 @@ TEST(static_relationships)
 			"federates_with \"c.org\" { " URL "}\n"
 			"federates_with \"c.org\" { bundle_endpoint_profile { https_web {} } } }")),
 		CODE_OK);
-	CHECK(config.federation_configured && !config.bundle_endpoint.enabled);
+	CHECK(config.n_federates_with > 0 && !config.bundle_endpoint.enabled);
 	CHECK_NUM(config.n_federates_with, 3);
 	CHECK_STR(config.federates_with[0].trust_domain, "b.org");
 	CHECK_STR(config.federates_with[0].bundle_endpoint_url, "HTTPS://b");

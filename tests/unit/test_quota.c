@@ -36,6 +36,7 @@ TEST(calls_of_one_leave_room_for_others)
 {
 	struct account *local = quota_open(QUOTA_LOCAL, ""), *nobody = quota_open(QUOTA_ANONYMOUS, "192.0.2.1");
 	struct account *agent = quota_open(QUOTA_KNOWN, "spiffe://example.org/a"), *others[16];
+	struct account *admin = quota_open(QUOTA_KNOWN, "spiffe://example.org/admin");
 	int n = 0, own;
 
 	CHECK_NUM(begin_all(nobody), LIMIT_ANON_CALLS);
@@ -46,12 +47,15 @@ TEST(calls_of_one_leave_room_for_others)
 	for (int i = 0; i < 16; i++) {
 		char id[64];
 
-		snprintf(id, sizeof id, "spiffe://example.org/other/%d", i);
+		snprintf(id, sizeof id, "spiffe://example.org/spire/agent/other/%d", i);
 		others[i] = quota_open(QUOTA_KNOWN, id);
 		n += begin_all(others[i]);
 	}
 	CHECK_NUM(n, LIMIT_CALLS_TCP - own - LIMIT_ANON_CALLS);
 	CHECK(quota_is_short());
+	CHECK(begin_call(admin)); /* a fleet cannot keep a ban out */
+	end_calls(admin, 1);
+	quota_close(admin);
 	CHECK_NUM(begin_all(local), LIMIT_CALLS_LOCAL);
 	CHECK(LIMIT_CALLS_TCP + LIMIT_CALLS_LOCAL + 2 * LIMIT_CALLS_RESERVE + 1000 <=
 	      LIMIT_TASKS); /* the server's own */

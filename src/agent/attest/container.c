@@ -7,6 +7,8 @@
  * cannot prove a container below one of these, so the attestors get its name and decide. */
 #include "agent/attest/container.h"
 
+#include "base/span_text.h"
+
 #include <ctype.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -107,11 +109,6 @@ bool container_is_below_runtime(const struct container *container)
 	return false;
 }
 
-static bool is_part(const char *at, size_t len, const char *text)
-{
-	return len == strlen(text) && memcmp(at, text, len) == 0;
-}
-
 static void match_path(const char *path, const char *pattern, struct container *out)
 {
 	struct container found = { 0 };
@@ -120,9 +117,9 @@ static void match_path(const char *path, const char *pattern, struct container *
 		size_t len = strcspn(path, "/"), wanted = strcspn(pattern, "/");
 
 		take_word(path, &found);
-		if (is_part(pattern, wanted, ID_TOKEN) && len <= ID_LEN)
+		if (bytes_spell(pattern, wanted, ID_TOKEN) && len <= ID_LEN)
 			memcpy(found.id, path, len);
-		else if (!is_part(pattern, wanted, "*") && (len != wanted || memcmp(path, pattern, len) != 0))
+		else if (!bytes_spell(pattern, wanted, "*") && (len != wanted || memcmp(path, pattern, len) != 0))
 			return;
 		path += len;
 		pattern += wanted;
@@ -228,7 +225,7 @@ static size_t count_ids(const char *pattern)
 	size_t n = 0;
 
 	do {
-		n += is_part(pattern, strcspn(pattern, "/"), ID_TOKEN);
+		n += bytes_spell(pattern, strcspn(pattern, "/"), ID_TOKEN);
 		pattern += strcspn(pattern, "/");
 	} while (*pattern++ != '\0');
 	return n;

@@ -2,17 +2,14 @@
 /* The entries only decide whether a caller waits. They never add a selector. */
 #include "agent/attest/starting_pod.h"
 
-enum match { MATCH_NEVER, MATCH_NOW, MATCH_LATER };
+#include "base/span_text.h"
 
-static bool has_prefix(const char *text, const char *prefix)
-{
-	return strncmp(text, prefix, strlen(prefix)) == 0;
-}
+enum match { MATCH_NEVER, MATCH_NOW, MATCH_LATER };
 
 static bool is_from_status(const char *selector)
 {
-	return has_prefix(selector, "k8s:container-") || has_prefix(selector, "k8s:pod-image") ||
-	       has_prefix(selector, "k8s:pod-init-image");
+	return text_after(selector, "k8s:container-") || text_after(selector, "k8s:pod-image") ||
+	       text_after(selector, "k8s:pod-init-image");
 }
 
 /* Assumes that the selectors of other attestors match. */
@@ -21,11 +18,11 @@ static enum match match_entry(const struct record *record, const char *known)
 	enum match match = MATCH_NEVER;
 
 	TEXTS_FOR (selector, record->selectors) {
-		if (!has_prefix(selector, "k8s:"))
+		if (!text_after(selector, "k8s:"))
 			continue;
 		if (is_from_status(selector))
 			match = MATCH_LATER;
-		else if (!has_prefix(selector, "k8s:ns-label:") && !texts_have(known, selector))
+		else if (!text_after(selector, "k8s:ns-label:") && !texts_have(known, selector))
 			return MATCH_NEVER;
 		else if (match == MATCH_NEVER)
 			match = MATCH_NOW;

@@ -6,6 +6,7 @@
 #include "agent/cache/kept.h"
 #include "base/clock.h"
 #include "base/id.h"
+#include "base/span_text.h"
 #include "base/sum.h"
 #include "ca/der.h"
 #include "proto/entry_fields.h"
@@ -178,22 +179,16 @@ Pb__Entry *record_entry(const struct record *record, struct arena *arena)
 	return entry;
 }
 
-/* Behind `part`, if `text` begins so; else, and for NULL, NULL. */
-static const char *behind(const char *text, const char *part)
-{
-	return text != NULL && strncmp(text, part, strlen(part)) == 0 ? text + strlen(part) : NULL;
-}
-
 bool record_has_id(const struct record *record, const Pb__SPIFFEID *id)
 {
-	const char *path = id == NULL ? NULL : behind(behind(record->spiffe_id, "spiffe://"), id->trust_domain);
+	const char *path = id == NULL ? NULL : text_after(text_after(record->spiffe_id, "spiffe://"), id->trust_domain);
 
 	return path != NULL && strcmp(path, id->path) == 0;
 }
 
 static bool is_selector(const char *text, const Pb__Selector *selector)
 {
-	const char *value = behind(behind(text, selector->type), ":");
+	const char *value = text_after(text_after(text, selector->type), ":");
 
 	return value != NULL && strcmp(value, selector->value) == 0;
 }

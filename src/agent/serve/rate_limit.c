@@ -41,8 +41,7 @@ static void make_key(const char *method, const char *selectors, struct arena *ar
 	size_t n = 0;
 
 	TEXTS_FOR (selector, selectors) {
-		sorted = arena_grow(arena, sorted, n, sizeof *sorted);
-		sorted[n++] = selector;
+		ARENA_PUSH(arena, sorted, n, selector);
 	}
 	if (n > 0)
 		strings_sort(sorted, n);

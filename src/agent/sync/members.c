@@ -42,8 +42,7 @@ static void append_new(struct strings *to, struct strings from, struct arena *ar
 	for (size_t i = 0; i < from.n; i++) {
 		if (has_address(*to, from.items[i]))
 			continue;
-		to->items = arena_grow(arena, to->items, to->n, sizeof *to->items);
-		to->items[to->n++] = arena_strdup(arena, from.items[i]);
+		ARENA_PUSH(arena, to->items, to->n, arena_strdup(arena, from.items[i]));
 	}
 }
 
@@ -169,10 +168,8 @@ static enum code read_file(struct agent *agent, const char *path, struct arena *
 
 	TRY(file_read(path, arena, &text, err));
 	TRY(json_parse((const char *)text.data, text.len, arena, &saved, err));
-	for (const struct json *at = json_first(saved, "members", JSON_ARRAY); at != NULL; at = at->next) {
-		given.items = arena_grow(arena, given.items, given.n, sizeof *given.items);
-		given.items[given.n++] = at->kind == JSON_STRING ? at->text : "";
-	}
+	for (const struct json *at = json_first(saved, "members", JSON_ARRAY); at != NULL; at = at->next)
+		ARENA_PUSH(arena, given.items, given.n, at->kind == JSON_STRING ? at->text : "");
 	if (select_usable(given, true, arena, &usable) != NULL || usable.n == 0 ||
 	    !read_number(saved, "history_id", &history_id) || !read_number(saved, "revision", &revision) ||
 	    !read_number(saved, "learned_at", &learned_at_s) || learned_at_s > UINT32_MAX)

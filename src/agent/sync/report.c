@@ -173,8 +173,7 @@ void report_add(const struct agent *agent, Pb__AgentSyncRequest *request, struct
 
 	facts.version = VERSION;
 	for (const struct workload_attestor *at = agent->config->agent->workload_attestors; at != NULL; at = at->next) {
-		facts.attestors = arena_grow(arena, facts.attestors, facts.n_attestors, sizeof *facts.attestors);
-		facts.attestors[facts.n_attestors++] = at->name;
+		ARENA_PUSH(arena, facts.attestors, facts.n_attestors, at->name);
 		facts.discovers_paths |= at->reads_programs;
 	}
 	for (const struct refusal *at = agent->refusals; at != NULL; at = at->next)

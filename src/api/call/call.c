@@ -263,7 +263,9 @@ static enum code propose_in_turn(struct call *call, Pb__Command **commands, size
 {
 	struct turns *turns = limiters_write_turns(call->server->limiters, n, call->request.len);
 	Pb__Command__KindCase kind = commands[0]->kind_case;
-	enum code rc;
+	enum code rc = task_cancelled()                       ? CODE_CANCELLED
+		       : clock_mono_ms() >= call->deadline_ms ? CODE_DEADLINE_EXCEEDED
+							      : CODE_OK;
 
 	if (turns == NULL && call->conn != NULL &&
 	    ((call->route->who & WHO_AGENT) || kind == PB__COMMAND__KIND_AGENT_ATTEST)) {
@@ -273,9 +275,9 @@ static enum code propose_in_turn(struct call *call, Pb__Command **commands, size
 		TRY(call_may_propose(call)); /* writes whose outcome is unknown may hold all turns */
 		turns = limiters_agent_turns(call->server->limiters, is_urgent);
 	}
-	if (turns == NULL && !task_cancelled())
+	if (rc == CODE_OK && turns == NULL)
 		return propose_now(call, commands, n, outs);
-	rc = task_cancelled() ? CODE_CANCELLED : turns_take(turns, call->deadline_ms);
+	rc = rc ?: turns_take(turns, call->deadline_ms);
 	if (rc != CODE_OK)
 		return err_set(call->err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE,
 			       "%s while the change was still queued: nothing was changed",

@@ -96,8 +96,7 @@ static void add_servers(Pb__AgentContact *out, const char *list, struct arena *a
 	for (const char *address; out->n_servers < SERVERS_MAX && (address = strtok_r(rest, ",", &rest)) != NULL;) {
 		if (strings_have(&(struct strings){ out->servers, out->n_servers }, address))
 			continue;
-		out->servers = arena_grow(arena, out->servers, out->n_servers, sizeof *out->servers);
-		out->servers[out->n_servers++] = address;
+		ARENA_PUSH(arena, out->servers, out->n_servers, address);
 	}
 }
 
@@ -203,8 +202,7 @@ static void add_contact(const struct query *query, const Pb__AgentContact *conta
 
 	copy->id = arena_strdup(arena, contact->id);
 	copy->address = arena_strdup(arena, contact->address);
-	out->contacts = arena_grow(arena, out->contacts, out->n_contacts, sizeof *out->contacts);
-	out->contacts[out->n_contacts++] = copy;
+	ARENA_PUSH(arena, out->contacts, out->n_contacts, copy);
 }
 
 /* Members of earlier releases ignore the filters. */

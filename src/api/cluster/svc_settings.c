@@ -92,10 +92,8 @@ static enum code refuse(struct call *call, const struct replica_member *member, 
 
 static void add_warnings(struct call *call, const Pb__SettingsChecked *checked, Pb__SettingsChanged *out)
 {
-	for (size_t i = 0; i < checked->n_warnings; i++) {
-		out->warnings = arena_grow(call->arena, out->warnings, out->n_warnings, sizeof *out->warnings);
-		out->warnings[out->n_warnings++] = checked->warnings[i];
-	}
+	for (size_t i = 0; i < checked->n_warnings; i++)
+		ARENA_PUSH(call->arena, out->warnings, out->n_warnings, checked->warnings[i]);
 }
 
 /* Different files would put a second root into the trust bundle. */

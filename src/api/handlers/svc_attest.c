@@ -10,11 +10,9 @@
 #include "api/handlers/svc.h"
 #include "authority/sign_stall.h"
 #include "availability/availability.h"
-#include "base/clock.h"
 #include "base/fault.h"
 #include "base/id.h"
 #include "base/metric.h"
-#include "base/task.h"
 #include "base/utf8.h"
 #include "ca/csr.h"
 #include "ca/x509.h"
@@ -202,13 +200,6 @@ static void add_own_id(struct call *call, struct attested *who)
 	who->selectors = all;
 }
 
-static enum code check_caller_waits(struct call *call)
-{
-	if (task_cancelled() || clock_mono_ms() >= call->deadline_ms)
-		return err_set(call->err, CODE_CANCELLED, "the caller has left: nothing was changed");
-	return CODE_OK;
-}
-
 static enum code write_record(struct call *call, struct attested *who, const struct x509_svid *svid)
 {
 	Pb__AgentAttest attest = PB__AGENT_ATTEST__INIT;
@@ -218,7 +209,6 @@ static enum code write_record(struct call *call, struct attested *who, const str
 	size_t kept = 0;
 	enum code rc;
 
-	TRY(check_caller_waits(call));
 	add_own_id(call, who);
 	if (who->n_selectors > 0)
 		qsort(who->selectors, who->n_selectors, sizeof *who->selectors, by_type_and_value);
@@ -264,7 +254,6 @@ static enum code spend_token(struct call *call, const struct attested *who, enum
 	if (!who->by_token || rc == CODE_CANCELLED || rc == CODE_UNAVAILABLE ||
 	    (rc == CODE_INTERNAL && has_jumped(call)))
 		return rc;
-	TRY(check_caller_waits(call));
 	attest.id = who->id.text;
 	attest.token_hash = (ProtobufCBinaryData){ sizeof who->token_hash, (uint8_t *)who->token_hash };
 	command.kind_case = PB__COMMAND__KIND_AGENT_ATTEST;
@@ -337,7 +326,6 @@ static enum code renew_lost_svid(struct call *call, struct repeat *repeat, Proto
 	/* Only a later SVID is adopted if an abandoned repeat commits after this one (auth_late.c). */
 	TRY(agent_svid(call, record->id, csr, record->not_before + 1, svid));
 	svid_command(&svid->svid, &written);
-	TRY(check_caller_waits(call));
 	CALL_LOG(call, LOG_INFO, "Agent repeated its attestation with the same key", KV("agent_id", record->id));
 	return write_renewal(call, record->id, record->serial, &written);
 }

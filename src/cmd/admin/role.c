@@ -91,8 +91,7 @@ static enum code read_permissions(struct strings values, struct arena *arena, st
 			const char *name = strsep(&rest, ",");
 
 			TRY(check_permission(name, arena, err));
-			out->items = arena_grow(arena, out->items, out->n, sizeof *out->items);
-			out->items[out->n++] = name;
+			ARENA_PUSH(arena, out->items, out->n, name);
 		}
 	}
 	return CODE_OK;

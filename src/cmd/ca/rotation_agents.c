@@ -32,8 +32,7 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const ch
 
 	if (agent->banned || !rotation_agent_counts(&item, now_s))
 		return;
-	agents->items = arena_grow(arena, agents->items, agents->n, sizeof *agents->items);
-	agents->items[agents->n++] = item;
+	ARENA_PUSH(arena, agents->items, agents->n, item);
 }
 
 static int by_id(const void *a, const void *b)

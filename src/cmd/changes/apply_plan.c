@@ -248,10 +248,8 @@ static enum code read_bundle_names(struct cli *cli, struct strings *out, struct 
 
 	request.output_mask = &only_name;
 	TRY(listing_collect(&list, err));
-	for (size_t i = 0; i < all->n_bundles; i++) {
-		out->items = arena_grow(cli->arena, out->items, out->n, sizeof *out->items);
-		out->items[out->n++] = all->bundles[i]->trust_domain;
-	}
+	for (size_t i = 0; i < all->n_bundles; i++)
+		ARENA_PUSH(cli->arena, out->items, out->n, all->bundles[i]->trust_domain);
 	strings_sort(out->items, out->n);
 	return CODE_OK;
 }
@@ -375,10 +373,8 @@ enum code apply_check_bundles(struct cli *cli, const char *own_td, struct plan *
 		return CODE_OK;
 	TRY(read_bundle_names(cli, &known, err));
 	for (const struct plan_step *step = plan->steps; step < end; step++)
-		if (step->kind == PB__OBJECT_KIND__BUNDLE) {
-			known.items = arena_grow(cli->arena, known.items, known.n, sizeof *known.items);
-			known.items[known.n++] = step->name;
-		}
+		if (step->kind == PB__OBJECT_KIND__BUNDLE)
+			ARENA_PUSH(cli->arena, known.items, known.n, step->name);
 	strings_sort(known.items, known.n);
 	for (struct plan_step *step = plan->steps; step < end; step++)
 		for (size_t i = 0; pending_entry(step) != NULL && i < step->after->entry->n_federates_with; i++) {

@@ -17,8 +17,7 @@ void plan_add(struct plan *plan, struct plan_step step)
 		step.expected = object_digest(step.before, scratch);
 		step.expected.data = arena_memdup(plan->arena, step.expected.data, step.expected.len);
 	}
-	plan->steps = arena_grow(plan->arena, plan->steps, plan->n, sizeof *plan->steps);
-	plan->steps[plan->n++] = step;
+	ARENA_PUSH(plan->arena, plan->steps, plan->n, step);
 }
 
 enum plan_action plan_action(const struct plan_step *step)

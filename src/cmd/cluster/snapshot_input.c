@@ -5,6 +5,7 @@
 
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/span_text.h"
 #include "base/string_list.h"
 #include "base/text_file.h"
 #include "ca/key_cipher.h"
@@ -23,14 +24,9 @@ static bool is_standard_input(const char *name)
 	return strcmp(name, "-") == 0 || strcmp(name, "/dev/stdin") == 0;
 }
 
-static bool has_prefix(const char *text, const char *prefix)
-{
-	return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
 bool snapshot_input_needs_config(const char *name)
 {
-	return strcmp(name, SNAPSHOT_LATEST) == 0 || has_prefix(name, "s3://");
+	return strcmp(name, SNAPSHOT_LATEST) == 0 || text_after(name, "s3://");
 }
 
 enum code snapshot_input_load_config(const struct backup_source_flags *flags, struct arena *arena,
@@ -172,7 +168,7 @@ static enum code open_stored(struct unpacking *u, struct err *err)
 	for (size_t i = 0; flags.name[0] == '\0' && i < config->n_backups; i++) {
 		const char *folder = arena_printf(u->cli->arena, "%s/", config->trust_domain);
 
-		if (has_prefix(u->file->name, storage_location(&config->backups[i], folder, u->cli->arena)))
+		if (text_after(u->file->name, storage_location(&config->backups[i], folder, u->cli->arena)))
 			flags.name = config->backups[i].name;
 	}
 	return backup_source_run(&flags, config, u->cli->arena, download_entry, u, err);

@@ -40,8 +40,7 @@ static size_t group_by_cluster(const struct backup_source *source, struct group 
 		for (size_t k = 0; k <= i; k++) {
 			if (strcmp(all->entries[k].cluster_id, id) != 0)
 				continue;
-			own->entries = arena_grow(source->arena, own->entries, own->n, sizeof *own->entries);
-			own->entries[own->n++] = all->entries[k];
+			ARENA_PUSH(source->arena, own->entries, own->n, all->entries[k]);
 		}
 		if (catalog_latest(own, clock_wall_s(), &groups[seen.n].latest, &why) != CODE_OK)
 			terminal_say("Warning: %s", why.text);

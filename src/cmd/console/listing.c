@@ -162,8 +162,7 @@ static enum code fetch_listing(struct session *session, enum source_part part, c
 	for (size_t i = 0; i < listing->n; i++) {
 		if (row_text(listing->rows[i], ENTRY_AGENT_NAME)[0] == '\0')
 			continue;
-		listing->names = arena_grow(next->arena, listing->names, listing->n_names, sizeof *listing->names);
-		listing->names[listing->n_names++] = listing->rows[i];
+		ARENA_PUSH(next->arena, listing->names, listing->n_names, listing->rows[i]);
 	}
 	if (listing->n > 0)
 		qsort(listing->rows, listing->n, sizeof *listing->rows, by_folder);

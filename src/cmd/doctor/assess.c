@@ -15,8 +15,7 @@ static void add_name(struct arena *arena, struct strings *names, const char *nam
 {
 	if (strings_have(names, name))
 		return;
-	names->items = arena_grow(arena, names->items, names->n, sizeof *names->items);
-	names->items[names->n++] = name;
+	ARENA_PUSH(arena, names->items, names->n, name);
 }
 
 /* `member` may be NULL. */

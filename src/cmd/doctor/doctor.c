@@ -51,8 +51,7 @@ static enum code parse_skips(struct strings flags, struct arena *arena, struct s
 			if (skip[0] == '\0')
 				continue;
 			TRY(check_item_name(arena_strndup(arena, skip, strcspn(skip, ":")), arena, err));
-			out->items = arena_grow(arena, out->items, out->n, sizeof *out->items);
-			out->items[out->n++] = skip;
+			ARENA_PUSH(arena, out->items, out->n, skip);
 		}
 	}
 	return CODE_OK;

@@ -354,8 +354,7 @@ static enum code find_servers(struct cli *cli, struct bench *bench, struct err *
 			terminal_say("Warning: the load omits %s: %s", printable(address), printable(why.text));
 			continue;
 		}
-		bench->servers = arena_grow(cli->arena, bench->servers, bench->n_servers, sizeof *bench->servers);
-		bench->servers[bench->n_servers++] = address;
+		ARENA_PUSH(cli->arena, bench->servers, bench->n_servers, address);
 	}
 	if (bench->n_servers == 0 && reach_by_tcp(bench->reach))
 		return err_set(err, CODE_UNAVAILABLE, "cannot reach any server of the context: %s", why.text);

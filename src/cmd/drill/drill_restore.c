@@ -191,11 +191,6 @@ static enum code start(struct drill *drill, struct err *err)
 	return CODE_OK;
 }
 
-static void sleep_ms(int64_t ms)
-{
-	nanosleep(&(struct timespec){ ms / 1000, ms % 1000 * 1000000 }, NULL);
-}
-
 /* SIGTERM, then SIGKILL. */
 static void stop(struct drill *drill)
 {
@@ -207,7 +202,7 @@ static void stop(struct drill *drill)
 	while (waitpid(drill->server, NULL, WNOHANG) == 0) {
 		if (clock_mono_ms() > end_ms)
 			kill(drill->server, SIGKILL);
-		sleep_ms(POLL_MS);
+		usleep(POLL_MS * 1000);
 	}
 	drill->server = 0;
 }
@@ -257,7 +252,7 @@ static enum code await_service(struct drill *drill, uint64_t *entries, struct er
 			return err_set(err, CODE_DEADLINE_EXCEEDED,
 				       "the temporary server was not ready within %d s: %s",
 				       SERVE_MS / 1000, last_words(drill));
-		sleep_ms(POLL_MS);
+		usleep(POLL_MS * 1000);
 	}
 }
 

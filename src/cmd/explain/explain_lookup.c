@@ -118,8 +118,7 @@ static struct group *group_of(struct lookups *lookups, const char *index, const 
 
 static void group_add(const struct lookups *lookups, struct group *group, const void *item)
 {
-	group->items = arena_grow(lookups->cli->arena, group->items, group->n, sizeof *group->items);
-	group->items[group->n++] = item;
+	ARENA_PUSH(lookups->cli->arena, group->items, group->n, item);
 }
 
 static void note_parent(struct lookups *lookups, const Pb__Entry *entry)
@@ -128,8 +127,7 @@ static void note_parent(struct lookups *lookups, const Pb__Entry *entry)
 
 	if (!entry_is_for_nodes(entry) && !entry_is_token_alias(entry))
 		return;
-	paths->items = arena_grow(lookups->cli->arena, paths->items, paths->n, sizeof *paths->items);
-	paths->items[paths->n++] = entry->spiffe_id->path;
+	ARENA_PUSH(lookups->cli->arena, paths->items, paths->n, entry->spiffe_id->path);
 }
 
 void lookups_plan(struct lookups *lookups, const Pb__Entry *before, const Pb__Entry *after)

@@ -2,17 +2,12 @@
 #include "cmd/input/entry_set.h"
 
 #include "base/gotext.h"
+#include "base/span_text.h"
 
 #include <string.h>
 
 #define SET_PREFIX "set."
 #define SET_CHARACTERS "-_0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-
-/* The rest of `text` after `prefix`, or NULL. */
-static const char *after(const char *text, const char *prefix)
-{
-	return text != NULL && strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
-}
 
 enum code set_check_name(const char *set, struct err *err)
 {
@@ -34,14 +29,14 @@ const char *set_entry_id(const char *set, const char *name, struct arena *arena)
 
 const char *set_entry_name(const char *set, const char *id)
 {
-	const char *name = after(after(after(id, SET_PREFIX), set), ".");
+	const char *name = text_after(text_after(text_after(id, SET_PREFIX), set), ".");
 
 	return name != NULL && name[0] != '\0' ? name : NULL;
 }
 
 const char *set_of_id(const char *id, struct arena *arena)
 {
-	const char *set = after(id, SET_PREFIX);
+	const char *set = text_after(id, SET_PREFIX);
 	size_t len = set != NULL ? strspn(set, SET_CHARACTERS) : 0;
 
 	if (len == 0 || len > SET_NAME_MAX || set[len] != '.' || set[len + 1] == '\0')
@@ -54,15 +49,15 @@ bool entry_is_token_alias(const Pb__Entry *entry)
 	const Pb__SPIFFEID *parent = entry->parent_id;
 	const char *path;
 
-	if (parent == NULL || after(parent->path, JOIN_TOKEN_PATH) == NULL || entry->n_selectors != 1 ||
+	if (parent == NULL || text_after(parent->path, JOIN_TOKEN_PATH) == NULL || entry->n_selectors != 1 ||
 	    strcmp(entry->selectors[0]->type, "spiffe_id") != 0)
 		return false;
-	path = after(after(entry->selectors[0]->value, "spiffe://"), parent->trust_domain);
+	path = text_after(text_after(entry->selectors[0]->value, "spiffe://"), parent->trust_domain);
 	return path != NULL && strcmp(path, parent->path) == 0;
 }
 
 bool entry_is_generated(const Pb__Entry *entry)
 {
-	return after(entry->id, "registrar.") != NULL ||
-	       (after(entry->id, SET_PREFIX) == NULL && entry_is_token_alias(entry));
+	return text_after(entry->id, "registrar.") != NULL ||
+	       (text_after(entry->id, SET_PREFIX) == NULL && entry_is_token_alias(entry));
 }

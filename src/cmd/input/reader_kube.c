@@ -59,8 +59,7 @@ static bool select_class(struct reader *r, const struct json *spec, const char *
 	selected = chooses ? strings_have(&r->input->classes, name) : name[0] == '\0' || strcmp(name, first) == 0;
 	if (strings_have(seen, name) || (!selected && seen->n > DESIRED_MESSAGES_MAX))
 		return selected;
-	seen->items = arena_grow(r->arena, seen->items, seen->n, sizeof *seen->items);
-	seen->items[seen->n++] = arena_strdup(r->arena, name);
+	ARENA_PUSH(r->arena, seen->items, seen->n, arena_strdup(r->arena, name));
 	if (!chooses && !selected)
 		reader_mistake(r, at,
 			       "the classes \"%s\" and \"%s\" belong to different controllers; keep only this server's "

@@ -205,8 +205,7 @@ static void add_ca(struct strings *list, const X509 *cert, struct arena *arena)
 	unsigned len = 0;
 
 	X509_digest(cert, EVP_sha1(), digest, &len);
-	list->items = arena_grow(arena, list->items, list->n, sizeof *list->items);
-	list->items[list->n++] = arena_printf(arena, CA_SELECTOR "%s", arena_hex(arena, digest, len));
+	ARENA_PUSH(arena, list->items, list->n, arena_printf(arena, CA_SELECTOR "%s", arena_hex(arena, digest, len)));
 }
 
 static bool is_valid_now(const X509 *cert)

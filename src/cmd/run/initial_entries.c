@@ -77,8 +77,7 @@ static void add_write(Pb__CompareAndSet *all, Pb__ObjectKind kind, const char *n
 	write->kind = kind;
 	write->name = name;
 	write->value = object_value(kind, message, arena);
-	all->writes = arena_grow(arena, all->writes, all->n_writes, sizeof *all->writes);
-	all->writes[all->n_writes++] = write;
+	ARENA_PUSH(arena, all->writes, all->n_writes, write);
 }
 
 static enum code add_entry(const struct config *config, const struct desired *desired, const struct desired_entry *at,

@@ -192,8 +192,7 @@ enum code settings_check(const struct handover *handover, const struct config_fl
 	rest = arena_strdup(arena, job.output);
 	out->upstream_roots = strsep(&rest, "\n");
 	while (rest != NULL) {
-		out->warnings = arena_grow(arena, out->warnings, out->n_warnings, sizeof *out->warnings);
-		out->warnings[out->n_warnings++] = strsep(&rest, "\n");
+		ARENA_PUSH(arena, out->warnings, out->n_warnings, strsep(&rest, "\n"));
 	}
 	return CODE_OK;
 }
