@@ -113,7 +113,7 @@ static struct urgency_queue *usual_lane(struct handshake_queue *queue, const str
 	return &queue->lanes[waiting->socket.is_first ? LANE_FIRST : LANE_FURTHER];
 }
 
-/* Returns the byte after `text` in the socket's unread data, 0 if the data ends there, or -1 without that text. */
+/* Returns the byte after `text` in the socket's unread data, 0 if no byte follows, or -1 without that text. */
 static int peek_after(int fd, const char *text)
 {
 	uint8_t hello[HELLO_BYTES + 1];

@@ -73,7 +73,7 @@ struct serve {
 	struct loop *main;
 	struct listener *tcp, *local;
 	bool started;
-	atomic_bool tcp_closed;            /* set before the loops are told to drain or to leave */
+	atomic_bool tcp_closed;            /* set before `drain` or `leave` is posted */
 	char *tcp_address, *local_address; /* as the log shows them */
 	struct serving *loops;
 	struct serving *interactive; /* the last TCP loop; see divert */
