@@ -43,8 +43,7 @@ static void add_own_blocks(struct server *server, const char *node, struct arena
 		block->warning = own[i].warning;
 		if (!backup_report_sanitize(block, arena))
 			continue;
-		out->blocks = arena_grow(arena, out->blocks, out->n_blocks, sizeof(void *));
-		out->blocks[out->n_blocks++] = block;
+		ARENA_PUSH(arena, out->blocks, out->n_blocks, block);
 	}
 }
 
@@ -81,8 +80,7 @@ static void add_member_blocks(struct server *server, const struct replica_member
 		for (size_t i = first; i < out->n_blocks; i++)
 			out->blocks[i]->unreachable = !member->up || member->state == STATE_UNREACHABLE;
 	} else if ((member->features & FEATURE_THIRD) != 0) { /* an older version cannot have a backup block */
-		out->unreported = arena_grow(arena, out->unreported, out->n_unreported, sizeof(void *));
-		out->unreported[out->n_unreported++] = member->name;
+		ARENA_PUSH(arena, out->unreported, out->n_unreported, member->name);
 	}
 }
 

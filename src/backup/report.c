@@ -68,8 +68,7 @@ bool backup_report_decode(struct span report, const char *node, struct arena *ar
 			continue;
 		block->node = node;
 		block->unreachable = false;
-		out->blocks = arena_grow(arena, out->blocks, out->n_blocks, sizeof(void *));
-		out->blocks[out->n_blocks++] = block;
+		ARENA_PUSH(arena, out->blocks, out->n_blocks, block);
 	}
 	return true;
 }

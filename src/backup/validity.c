@@ -33,11 +33,9 @@ enum code validity_read(const char *path, struct arena *arena, struct snapshot_a
 		if (kind == SNAPSHOT_HEAD) {
 			a.head = message;
 		} else if (kind == SNAPSHOT_MEMBER) {
-			a.members = arena_grow(arena, a.members, a.n_members, sizeof(void *));
-			a.members[a.n_members++] = message;
+			ARENA_PUSH(arena, a.members, a.n_members, message);
 		} else if (kind == SNAPSHOT_JOURNAL) {
-			a.journals = arena_grow(arena, a.journals, a.n_journals, sizeof(void *));
-			a.journals[a.n_journals++] = message;
+			ARENA_PUSH(arena, a.journals, a.n_journals, message);
 		} else if (a.head != NULL && strcmp(((Pb__Bundle *)message)->trust_domain, a.head->trust_domain) == 0) {
 			a.bundle = snapshot_message(kind, bytes, arena);
 		}

@@ -29,6 +29,7 @@ const char *agent_name_in_alias(const Pb__Entry *entry);
 
 /* (*names)[i] is the name of agents[i]. *names is also set on failure, and then lacks the names from aliases. */
 enum code agent_names_fetch(struct cli *cli, Pb__Agent *const *agents, size_t n, const char ***names, struct err *err);
+enum { AGENT_NAMES_MAX = 1000 }; /* only a table names more agents, because that can mean reading all entries */
 const char *agent_name(struct cli *cli, Pb__Agent *agent); /* ignores errors */
 
 struct named_agents {

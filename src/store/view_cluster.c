@@ -37,8 +37,7 @@ enum code members_read(struct db *db, struct arena *arena, Pb__Member ***out, si
 
 		if (member == NULL)
 			return err_set(err, CODE_DATA_LOSS, "a member record in '%s' is damaged", db->path);
-		*out = arena_grow(arena, *out, *n, sizeof **out);
-		(*out)[(*n)++] = member;
+		ARENA_PUSH(arena, *out, *n, member);
 		TRY(query_step(&q, &row, err));
 	}
 	return CODE_OK;

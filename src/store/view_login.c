@@ -35,8 +35,7 @@ enum code logins_read(struct db *db, struct arena *arena, Pb__Login ***out, size
 
 		if (login == NULL)
 			return err_set(err, CODE_DATA_LOSS, "a login in '%s' is damaged", db->path);
-		*out = arena_grow(arena, *out, *n, sizeof **out);
-		(*out)[(*n)++] = login;
+		ARENA_PUSH(arena, *out, *n, login);
 		TRY(query_step(&q, &row, err));
 	}
 	return CODE_OK;

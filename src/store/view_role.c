@@ -31,8 +31,7 @@ static enum code read_list(struct db *db, enum sql sql, const struct cell *cells
 
 		if (role == NULL)
 			return err_set(err, CODE_DATA_LOSS, "a role in '%s' is damaged", db->path);
-		*out = arena_grow(arena, *out, *n, sizeof **out);
-		(*out)[(*n)++] = role;
+		ARENA_PUSH(arena, *out, *n, role);
 		TRY(query_step(&q, &row, err));
 	}
 	return CODE_OK;

@@ -9,6 +9,7 @@ import ssl
 
 import h2
 import lib
+from cluster import Node
 from lib import TD, check, same, test, until
 from t_health import Disks
 from t_shares import NO_RATE_LIMITS, Agent, Client, await_no_tasks, backlog, dial, start
@@ -136,3 +137,22 @@ def agent_asks(w):
     check(b"trefoil-urgent-" in hello_after_outage(w, s, "short"), "an agent with ten minutes left did not ask")
     set_agent_ttl(w, s, "1h")
     same("an agent with an hour left asks", b"trefoil-urgent-" in hello_after_outage(w, s, "long"), False)
+
+
+@test("priorities-status-of-large-fleet", 120)
+def status_of_large_fleet(w):
+    """The status of a large fleet takes the reattestable agents from the census, and agrees with a scan."""
+    def figures():
+        status = node.status()
+        return status["reattestable_agents"], status["reattestable_agents_end"]
+    plugin = 'NodeAttestor "x509pop" { plugin_data { ca_bundle_path = "%s" } }' % w.pop_authority()
+    node = Node(w, "n1", plugins=plugin).start("-bootstrap")
+    w.attest(node, "renews")
+    for name in "a", "b":
+        w.agent(node, name, pop=w.pop_certificate(name), binary=lib.OUR_AGENT).start().stop()
+    scanned = figures()
+    same("reattestable agents", scanned[0], 2)
+    node.stop()
+    node.env = {"TREFOIL_SET": "agents.large_fleet=0"}
+    node.start()
+    until("the census agrees", lambda: node.status()["quorum"] and figures() == scanned, 30)

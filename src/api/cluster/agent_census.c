@@ -23,8 +23,7 @@ enum {
 	PERIOD_MS = 2000,
 	NO_LEADER_MS = 200,
 	MISSING_MS = 60 * 1000,
-	AGENTS_PER_PERIOD_MS = 4, /* a larger fleet is counted less often */
-	MISSING_MS_PER_AGENT = 2, /* and needs longer to reconnect */
+	MISSING_MS_PER_AGENT = 2, /* a larger fleet needs longer to reconnect */
 	RECORDS_IN_A_TURN = 500,
 };
 
@@ -36,8 +35,8 @@ struct absence {
 
 struct scan {
 	struct buf connected, absent; /* of keys, and of struct absence */
-	uint64_t n_connected, last_seq;
-	int64_t now_s;
+	uint64_t n_connected, n_reattestable, last_seq;
+	int64_t now_s, reattestable_end_s;
 	int64_t backup_s;       /* the backup is not older than the newest SVID in a restored record */
 	bool is_recent_restore; /* an agent may still have a valid SVID that its restored record does not show */
 };
@@ -79,6 +78,9 @@ static enum code add_record(const struct agent_record *agent, void *ctx, struct 
 	scan->last_seq = agent->seq;
 	if (agent->serial[0] == '\0') /* banned */
 		return CODE_OK;
+	if (agent->can_reattest && agent->not_after > scan->now_s &&
+	    (scan->n_reattestable++ == 0 || agent->not_after < scan->reattestable_end_s))
+		scan->reattestable_end_s = agent->not_after;
 	if (agent->brought_back)
 		scan->backup_s = MAX(scan->backup_s, agent->not_before);
 	if (find(&scan->connected, sizeof absence.key, absence.key) != NULL)
@@ -106,7 +108,10 @@ static enum code read_records(struct call *call, struct scan *scan)
 /* Sorts the absences, and gives them the times of the previous census. */
 static struct agent_census count(struct scan *scan, const struct buf *previous)
 {
-	struct agent_census census = { .expected = scan->n_connected, .returned = scan->n_connected };
+	struct agent_census census = { .expected = scan->n_connected,
+				       .returned = scan->n_connected,
+				       .reattestable = scan->n_reattestable,
+				       .reattestable_end_s = scan->reattestable_end_s };
 	struct absence *all = (struct absence *)(void *)scan->absent.data;
 	size_t n = scan->absent.len / sizeof *all;
 	int64_t missing_ms =
@@ -190,8 +195,7 @@ static void run(void *arg)
 
 		take_census(&call, has_leader, &scan);
 		pause_ms = has_leader ? fault_number("agents.census_ms", PERIOD_MS) : NO_LEADER_MS;
-		pause_ms +=
-			(int64_t)(scan.n_connected + scan.absent.len / sizeof(struct absence)) / AGENTS_PER_PERIOD_MS;
+		pause_ms += (int64_t)(scan.n_connected + scan.absent.len / sizeof(struct absence)); /* 1 ms for each */
 	} while (task_sleep(pause_ms) == CODE_OK);
 	buf_done(&scan.absent);
 }

@@ -8,10 +8,14 @@
 /* Compares the agents' records with the connections of all members. A task does that in the background, so that
  * Cluster.Status neither scans the records nor waits for a member. */
 
+enum { LARGE_FLEET = 10000 }; /* from this size on, the status also takes the reattestable agents from the census */
+
 struct agent_census {
 	uint64_t expected;          /* agents that are not banned, and are connected or have a valid SVID */
 	uint64_t missing;           /* of those, the ones that have had no connection for a minute or more */
 	uint64_t returned, awaited; /* after a restore or a recovery */
+	uint64_t reattestable;      /* these two: as view_reattestable returns them */
+	int64_t reattestable_end_s;
 };
 
 void agent_census_start(struct api_loop *api); /* before the loop runs */

@@ -19,6 +19,7 @@
 #include "availability/availability.h"
 #include "backup/overview.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "pod_certificates/pod_certificates.h"
 #include "raft/health_text.h"
 #include "raft/membership/membership.h"
@@ -261,6 +262,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	const Pb__ClusterStatusRequest *in = request;
 	Pb__ClusterStatus *out = reply;
 	struct replica_cluster cluster;
+	const struct agent_census census = agent_census_last();
 	struct replica_view now;
 	uint64_t known = 0;
 	OWN_STRUCT(view) view = NULL;
@@ -287,8 +289,11 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	TRY(call_view(call, &view));
 	for (size_t i = 0; i < cluster.n; i++)
 		known |= cluster.members[i].removed ? 0 : cluster.members[i].features;
-	TRY(view_reattestable(view, clock_wall_s(), &out->reattestable_agents, &out->reattestable_agents_end,
-			      call->err));
+	out->reattestable_agents = census.reattestable;
+	out->reattestable_agents_end = census.reattestable_end_s;
+	if (cluster.leader == 0 || (int64_t)census.expected < fault_number("agents.large_fleet", LARGE_FLEET))
+		TRY(view_reattestable(view, clock_wall_s(), &out->reattestable_agents, &out->reattestable_agents_end,
+				      call->err));
 	for (size_t i = 0; i < cluster.n; i++) {
 		Pb__ClusterMember *member = cluster_describe_member(call, &cluster, &cluster.members[i]);
 		const char *asked, *why;

@@ -186,8 +186,7 @@ void contact_disconnect(struct contact *contact)
 
 static void add_key(Pb__MemberContacts *page, const struct record *record, struct arena *arena)
 {
-	page->connected_keys = arena_grow(arena, page->connected_keys, page->n_connected_keys, sizeof record->key);
-	page->connected_keys[page->n_connected_keys++] = record->key;
+	ARENA_PUSH(arena, page->connected_keys, page->n_connected_keys, record->key);
 }
 
 static ProtobufCBinaryData copy_bytes(struct span bytes, struct arena *arena)

@@ -29,8 +29,7 @@ struct job {
 
 static void append(struct arena *arena, const char ***items, size_t *n, const char *text)
 {
-	*items = arena_grow(arena, *items, *n, sizeof **items);
-	(*items)[(*n)++] = text;
+	ARENA_PUSH(arena, *items, *n, text);
 }
 
 static bool is_credential(const char *path)

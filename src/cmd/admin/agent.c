@@ -98,7 +98,8 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 		printf("No attested agents found\n");
 		return CODE_OK;
 	}
-	if (!flags_are_spires() && agent_names_fetch(cli, all->agents, all->n_agents, &names, err) != CODE_OK &&
+	if (!flags_are_spires() && all->n_agents <= AGENT_NAMES_MAX &&
+	    agent_names_fetch(cli, all->agents, all->n_agents, &names, err) != CODE_OK &&
 	    err->code != CODE_PERMISSION_DENIED)
 		fprintf(stderr, "Warning: the agents' names are unknown: %s\n", cli_reason(err));
 	printf("Found %zu attested %s:\n\n", all->n_agents, cli_plural(all->n_agents, "agent", "agents"));

@@ -55,7 +55,7 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
 	mask.selectors = mask.attestation_type = earlier == NULL;
 	request.output_mask = &mask;
 	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
-	if (earlier == NULL) /* after a failure, the IDs are shown */
+	if (earlier == NULL && all->n_agents <= AGENT_NAMES_MAX) /* after a failure, the IDs are shown */
 		agent_names_fetch(cli, all->agents, all->n_agents, &names, &(struct err){ 0 });
 	for (size_t i = 0; i < all->n_agents; i++)
 		if (all->agents[i]->id != NULL)

@@ -83,8 +83,7 @@ static void add_silent_member(struct evidence *evidence, const char *name, enum 
 			  : rc == CODE_PERMISSION_DENIED ? "denied"
 							 : "unreachable";
 	member->error = rc == CODE_UNIMPLEMENTED ? "the server that was asked runs an older version" : why;
-	evidence->members = arena_grow(arena, evidence->members, evidence->n_members, sizeof(Pb__MemberDiagnostics *));
-	evidence->members[evidence->n_members++] = member;
+	ARENA_PUSH(arena, evidence->members, evidence->n_members, member);
 }
 
 enum code doctor_collect(struct cli *cli, struct evidence *out, struct err *err)

@@ -16,8 +16,7 @@ void change_add(Pb__SettingsChangeRequest *request, const char *key, const char 
 
 	setting->key = key;
 	setting->value = value;
-	request->set = arena_grow(arena, request->set, request->n_set, sizeof(Pb__Setting *));
-	request->set[request->n_set++] = setting;
+	ARENA_PUSH(arena, request->set, request->n_set, setting);
 }
 
 Pb__SettingsChangeRequest change_request(const struct settings *settings)
