@@ -4,7 +4,7 @@ import json
 import os
 import tempfile
 
-from lib import TD, check, has, same, test
+from lib import TD, check, has, same, test, until
 from workloads import API, DELEGATED, SDS, ask, create, entry, field, joined, served
 
 UID = "uid:%d" % os.getuid()
@@ -23,6 +23,7 @@ def refused(agent, message, *call, **more):
     before = len(agent.log())
     answer = ask(agent, *call, **more)
     check(isinstance(answer, tuple), "the call %r is not refused" % (call[:1],))
+    until("the log thread writes the line", lambda: "\n" in agent.log()[before:].partition(message)[2], 10)
     lines = [line for line in agent.log()[before:].splitlines() if message in line]
     same("lines with %r after the call %r" % (message, call[:1]), len(lines), 1)
     return lines[0]
