@@ -85,18 +85,22 @@ def ban(w):
     """A ban enters the Raft log before most of the renewals that were already waiting."""
     def await_tasks(name, n):
         until("%d calls of %s wait" % (n, name), lambda: s.cli("debug", "tasks").count(name) == n, 30)
+
+    def revision(peer, stream):
+        same("the status of a call", peer.status(stream)[0], 0)
+        return int(peer.headers[stream]["trefoil-revision"])
     disks = Disks(w)
     s = start(w, 1, server=SETTINGS, env=disks.env("server"))
     renewing, banned = Agent(w, s, "renewing"), Agent(w, s, "banned")
-    client, admin, mark = connect(s, renewing.identity), connect(s, w.mint(s, "admin", ADMIN)), s.mark()
+    client, admin = connect(s, renewing.identity), connect(s, w.mint(s, "admin", ADMIN))
     disks.order(s, "h")
     client.burst("Agent.RenewAgent", {"params": {"csr": w.csr("renewal")[0]}}, 400)
     await_tasks("RenewAgent", 400)
     admin.burst("Agent.BanAgent", {"id": {"trust_domain": TD, "path": banned.path}}, 1)
     await_tasks("BanAgent", 1)
     disks.order(s, "0")
-    until("the ban is done", lambda: first_records(s, mark, [ADMIN]), 30)
-    earlier = s.log(mark).partition(ADMIN)[0].count("type=audit")
+    banned_at = revision(admin, 1)
+    earlier = sum(revision(client, stream) <= banned_at for stream in client.streams)
     check(earlier < 200, "the ban waited for %d renewals" % earlier)
 
 
