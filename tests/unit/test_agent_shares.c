@@ -97,6 +97,18 @@ AGENT_TEST(each_caller_gets_a_burst_of_lines_and_then_one_a_second)
 	CHECK_NUM(lines_of(3, 1, "one", 1, &dropped), 1);
 }
 
+AGENT_TEST(callers_share_a_limit_only_while_the_table_is_full)
+{
+	int64_t dropped;
+
+	for (uint64_t first = 1000; first <= 2000; first += 1000) {
+		mono_ms += 3600 * 1000;
+		for (uint64_t tenant = first; tenant < first + 256; tenant++)
+			CHECK_NUM(lines_of(tenant, 1, "one", 60, &dropped), 50);
+		CHECK_NUM(lines_of(first + 256, 1, "one", 60, &dropped), 0);
+	}
+}
+
 /* --- the loop --- */
 
 enum { STEPS = 200 };

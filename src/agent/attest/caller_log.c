@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The limits are in a fixed hash table and not in the callers' accounts, so a caller gains nothing by reconnecting.
- * Callers whose hashes collide share a limit. */
+/* The limits are in a fixed table and not in the callers' accounts, so a caller gains nothing by reconnecting.
+ * A caller shares a limit with another only while all limits are in use. */
 #include "agent/attest/caller_log.h"
 
 #include "base/clock.h"
@@ -8,10 +8,11 @@
 
 #include <string.h>
 
-enum { LIMITS = 64, BURST = 50, INTERVAL_MS = 1000, QUIET_MS = 60 * 1000 };
+enum { LIMITS = 256, BURST = 50, INTERVAL_MS = 1000, QUIET_MS = 60 * 1000 };
 enum { TENANT_FACTOR = 4 }; /* all users of a tenant together get this many times as much */
 
 struct limit {
+	uint64_t key;
 	int64_t written_ms, exceeded_ms;
 	uint32_t burst, dropped;
 };
@@ -19,9 +20,18 @@ struct limit {
 static struct limit *limit_of(const struct owner *owner, size_t levels, const char *msg)
 {
 	static struct limit limits[2][LIMITS];
-	uint64_t sum = sum_add(sum_add(0, owner->keys, levels * sizeof owner->keys[0]), msg, strlen(msg));
+	struct limit *table = limits[levels - 1], *oldest = table;
+	uint64_t key = sum_add(sum_add(0, owner->keys, levels * sizeof owner->keys[0]), msg, strlen(msg));
 
-	return &limits[levels - 1][(sum ^ sum >> 32) % LIMITS];
+	for (struct limit *at = table; at < table + LIMITS; at++) {
+		if (at->key == key)
+			return at;
+		oldest = at->written_ms < oldest->written_ms ? at : oldest;
+	}
+	if (oldest->burst > 0 && clock_mono_ms() - oldest->written_ms < QUIET_MS)
+		return &table[(key ^ key >> 32) % LIMITS];
+	*oldest = (struct limit){ .key = key };
+	return oldest;
 }
 
 static bool allows(struct limit *limit, unsigned factor)
