@@ -3,6 +3,7 @@
 import collections
 import concurrent.futures
 import contextlib
+import itertools
 import json
 import math
 import os
@@ -176,6 +177,8 @@ class LargeFleet:
         result["admin_failures"] = [text for admin in admins.values() for text in admin.failures]
         for name, admin in admins.items():
             result[name + "_s"], result[name + "_command"] = admin.longest()
+            times = sorted(itertools.chain(*admin.seconds.values()))
+            result[name + "_p50_s"], result[name + "_p99_s"] = times[len(times) // 2], p99(times)
 
     def restart(self, while_down=lambda: None):
         for node in self.nodes:
@@ -241,11 +244,13 @@ class LargeFleet:
             time.sleep(seconds)  # the measurement
         return result
 
-    def return_polling(self, interval_s, share):
-        """Like return_after_outage, until that share is done. The last agents back off for up to eight minutes."""
+    def return_polling(self, interval_s, seconds=LONGEST_S):
+        """Like return_after_outage, for at most `seconds`. The last agents back off for up to eight minutes."""
         self.restart(lambda: (self.tell("renew 0"), self.tell("poll %d" % interval_s)))
         with self.phase() as result:
-            result.update(self.milestones(half_s=("caught_up", self.n // 2), share_s=("caught_up", share * self.n)))
+            end = time.monotonic() + seconds
+            self.watch("the agents return", lambda totals: totals["caught_up"] >= self.n or time.monotonic() > end)
+            result["done_percent"] = 100 * self.totals()["caught_up"] / self.n
         return result
 
     def rotate_cas(self):

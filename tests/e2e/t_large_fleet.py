@@ -21,6 +21,6 @@ def large_fleet(w):
     fleet.poll(1, 0)
     fleet.await_agents("the agents poll like spire-agent", polls=3 * AGENTS)
     signed = fleet.totals()["signed"]
-    same("failed admin commands", fleet.return_polling(2, share=1)["admin_failures"], [])
+    same("failed admin commands", fleet.return_polling(2)["admin_failures"], [])
     check(fleet.totals()["signed"] - signed >= AGENTS * (ENTRIES + 1), "polling agents did not replace every SVID")
     same("denied calls of polling agents", fleet.denials(), 0)

@@ -16,6 +16,7 @@ from large_fleet import LargeFleet
 REST_S = 10
 CHANGES = 200
 VOTERS = 3
+POLLING_RETURN_S = 600
 LONG_INTERVAL_S, DEFAULT_INTERVAL_S = 60, 5  # sync_interval of spire-agent
 
 
@@ -83,6 +84,8 @@ class Report:
         logged(name, phase)["failures"] = sum(phase[key] for key in phase if key.startswith("failed: "))
         for key, what in (("seconds", name + ", s"), ("half_s", "half of the agents are done, s"),
                           ("urgent_s", "the agents whose SVIDs expire soon are done, s"), ("polls", "polls"),
+                          ("done_percent", "agents that are done, %"), ("signed", "SVIDs"),
+                          ("login_p50_s", "admin commands through a login, median, s"), ("login_p99_s", "their p99, s"),
                           ("cpu_s", "CPU of all members, s"), ("client_s", "CPU of the agents, s"),
                           ("failures", "connections that the agents gave up")):
             if key in phase:
@@ -95,7 +98,7 @@ class Report:
         self.show_cpu("polling", self.cpu_percent("polling", REST_S, renewing=False))
         self.show_admins("polling", self.repeat("polling", lambda: self.fleet.observe(REST_S / 2)))
         self.event("overload", self.fleet.poll(DEFAULT_INTERVAL_S, 6 * REST_S))
-        self.event("polling_return", self.fleet.return_polling(LONG_INTERVAL_S, share=0.9))
+        self.event("polling_return", self.fleet.return_polling(LONG_INTERVAL_S, POLLING_RETURN_S))
 
 
 def measure(world, agents, rounds, show):
