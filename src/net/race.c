@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <string.h>
 #include <unistd.h>
@@ -133,6 +134,10 @@ static void start_next(struct race *race)
 		return;
 	race->next_ms = clock_mono_ms() + race->delay_ms;
 	runner->fd = socket(to->at.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	/* On a client, this option delays the handshake's last ACK until the first data, for at most 200 ms. The server
+	 * then finds the priority in the ClientHello as soon as it accepts the connection. */
+	if (runner->fd >= 0)
+		setsockopt(runner->fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &(int){ 1 }, sizeof(int));
 	if (runner->fd < 0 ||
 	    (connect(runner->fd, (const struct sockaddr *)&to->at, to->len) != 0 && errno != EINPROGRESS))
 		failed(race, runner, errno);

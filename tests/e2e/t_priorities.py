@@ -11,6 +11,7 @@ import h2
 import lib
 from cluster import Node
 from lib import TD, check, same, test, until
+from logins import Laptop
 from t_health import Disks
 from t_shares import NO_RATE_LIMITS, Agent, Client, await_no_tasks, backlog, dial, start
 
@@ -120,6 +121,25 @@ def cli_loop(w):
     check(clients[0].recv(1), "the server closed the connection")
     until("the server has accepted all connections", lambda: backlog(s.port) == 0, 30)
     check(not select.select(clients[-1:], [], [], 0.5)[0], "a flood can fill the loop of the CLI")
+
+
+@test("priorities-cli-hello-first", 240)
+def cli_hello_first(w):
+    """The server chooses a loop when it accepts a connection, so the CLI's ClientHello must be there by then."""
+    s = w.server().start()
+    laptop, early = Laptop(w).login(s), 0
+    s.stop()
+    for _ in range(20):
+        with socket.create_server(("127.0.0.1", s.port)) as listener:
+            listener.settimeout(60)
+            command = laptop.spawn("count", "entry", "count")
+            with listener.accept()[0] as sock:
+                early += bool(select.select([sock], [], [], 0)[0])
+                command.kill()
+    check(early >= 17, "only %d of 20 connections came with their ClientHello" % early)  # a starved CLI can be late
+    s.env = {"TREFOIL_SET": "serve.handshakes_in_a_round=0"}
+    s.start()
+    until("the CLI passes the fleet's loop", lambda: laptop.cli("entry", "count", code=None)[0] == 0, 120)
 
 
 def hello_after_outage(w, s, name):
