@@ -10,7 +10,7 @@
 
 enum { LENGTH_SHIFT_MAX = 1 << 23 }; /* a length that reaches this may not grow by another octet */
 
-static enum code syntax(struct err *err, const char *text)
+enum code der_syntax_error(struct err *err, const char *text)
 {
 	return err_set(err, CODE_INVALID_ARGUMENT, "asn1: syntax error: %s", text);
 }
@@ -31,7 +31,7 @@ static enum code read_base128(struct span in, size_t *at, uint64_t *out, struct 
 		if (shifted == 5)
 			return structure(err, "base 128 integer too large");
 		if (shifted == 0 && octet == 0x80)
-			return syntax(err, "integer is not minimally encoded");
+			return der_syntax_error(err, "integer is not minimally encoded");
 		number = number << 7 | (octet & 0x7f);
 		if (octet & 0x80)
 			continue;
@@ -40,7 +40,7 @@ static enum code read_base128(struct span in, size_t *at, uint64_t *out, struct 
 		*out = number;
 		return CODE_OK;
 	}
-	return syntax(err, "truncated base 128 integer");
+	return der_syntax_error(err, "truncated base 128 integer");
 }
 
 static enum code read_length(struct span in, size_t *at, size_t *out, struct err *err)
@@ -49,7 +49,7 @@ static enum code read_length(struct span in, size_t *at, size_t *out, struct err
 	int octets;
 
 	if (*at >= in.len)
-		return syntax(err, "truncated tag or length");
+		return der_syntax_error(err, "truncated tag or length");
 	octets = in.data[(*at)++];
 	if (octets < 0x80) {
 		*out = (size_t)octets;
@@ -57,10 +57,10 @@ static enum code read_length(struct span in, size_t *at, size_t *out, struct err
 	}
 	octets &= 0x7f;
 	if (octets == 0)
-		return syntax(err, "indefinite length found (not DER)");
+		return der_syntax_error(err, "indefinite length found (not DER)");
 	for (; octets > 0; octets--) {
 		if (*at >= in.len)
-			return syntax(err, "truncated tag or length");
+			return der_syntax_error(err, "truncated tag or length");
 		if (length >= LENGTH_SHIFT_MAX)
 			return structure(err, "length too large");
 		length = length << 8 | in.data[(*at)++];
@@ -78,14 +78,14 @@ static enum code read_head(struct span in, uint8_t *tag, size_t *head, size_t *l
 	size_t at = 1;
 
 	if (in.len == 0)
-		return syntax(err, "sequence truncated");
+		return der_syntax_error(err, "sequence truncated");
 	*tag = in.data[0];
 	if ((*tag & 0x1f) == 0x1f) {
 		uint64_t number;
 
 		TRY(read_base128(in, &at, &number, err));
 		if (number < 0x1f)
-			return syntax(err, "non-minimal tag");
+			return der_syntax_error(err, "non-minimal tag");
 	}
 	TRY(read_length(in, &at, length, err));
 	*head = at;
@@ -95,7 +95,7 @@ static enum code read_head(struct span in, uint8_t *tag, size_t *head, size_t *l
 static enum code take(struct span *in, uint8_t tag, size_t head, size_t length, struct der_item *out, struct err *err)
 {
 	if (length > in->len - head)
-		return syntax(err, "data truncated");
+		return der_syntax_error(err, "data truncated");
 	out->tag = tag;
 	out->content = (struct span){ in->data + head, length };
 	out->whole = (struct span){ in->data, head + length };
@@ -136,7 +136,7 @@ enum code der_element(struct span *in, uint8_t tag, struct der_item *out, struct
 	if (got != tag)
 		return structure(err, "sequence tag mismatch");
 	if (length > in->len - head)
-		return syntax(err, "truncated sequence");
+		return der_syntax_error(err, "truncated sequence");
 	return take(in, got, head, length, out, err);
 }
 
@@ -150,13 +150,13 @@ enum code der_bits(struct span content, struct span *out, struct err *err)
 	uint8_t unused;
 
 	if (content.len == 0)
-		return syntax(err, "zero length BIT STRING");
+		return der_syntax_error(err, "zero length BIT STRING");
 	unused = content.data[0];
 	if (unused > 7 || (unused > 0 && content.len == 1) ||
 	    (content.data[content.len - 1] & ((1U << unused) - 1)) != 0)
-		return syntax(err, "invalid padding bits in BIT STRING");
+		return der_syntax_error(err, "invalid padding bits in BIT STRING");
 	if (unused != 0) /* keys and signatures are whole octets */
-		return syntax(err, "BIT STRING is not a multiple of eight bits");
+		return der_syntax_error(err, "BIT STRING is not a multiple of eight bits");
 	*out = (struct span){ content.data + 1, content.len - 1 };
 	return CODE_OK;
 }
@@ -166,7 +166,7 @@ enum code der_check_oid(struct span content, struct err *err)
 	size_t at = 0;
 
 	if (content.len == 0)
-		return syntax(err, "zero length OBJECT IDENTIFIER");
+		return der_syntax_error(err, "zero length OBJECT IDENTIFIER");
 	while (at < content.len) {
 		uint64_t arc;
 

@@ -53,6 +53,7 @@ enum code der_bits(struct span content, struct span *out, struct err *err);
 /* Checks the content of an OBJECT IDENTIFIER, of an INTEGER (minimal, not empty). */
 enum code der_check_oid(struct span content, struct err *err);
 enum code der_check_integer(struct span content, struct err *err);
+enum code der_syntax_error(struct err *err, const char *text); /* with the prefix of Go's encoding/asn1 */
 
 static inline bool span_is(struct span span, const void *data, size_t len)
 {

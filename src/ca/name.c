@@ -19,11 +19,6 @@ static const uint8_t arcs[NAME_PARTS] = {
 
 enum { RDN_OVERHEAD = 3 * DER_HEAD_MAX + 5 }; /* SET, SEQUENCE, the value's header, the attribute type */
 
-static enum code bad_string(struct err *err, const char *text)
-{
-	return err_set(err, CODE_INVALID_ARGUMENT, "asn1: syntax error: %s", text);
-}
-
 static enum code check_printable(struct span text, struct err *err)
 {
 	for (size_t i = 0; i < text.len; i++) {
@@ -32,7 +27,7 @@ static enum code check_printable(struct span text, struct err *err)
 
 		if (!letter &&
 		    (c == '\0' || strchr(" '()+,-./:=?*&", c) == NULL)) /* '*' and '&' are not in the set, but occur */
-			return bad_string(err, "PrintableString contains invalid character");
+			return der_syntax_error(err, "PrintableString contains invalid character");
 	}
 	return CODE_OK;
 }
@@ -41,7 +36,7 @@ static enum code check_numeric(struct span text, struct err *err)
 {
 	for (size_t i = 0; i < text.len; i++)
 		if (text.data[i] != ' ' && (text.data[i] < '0' || text.data[i] > '9'))
-			return bad_string(err, "NumericString contains invalid character");
+			return der_syntax_error(err, "NumericString contains invalid character");
 	return CODE_OK;
 }
 
@@ -49,7 +44,7 @@ static enum code check_ascii(struct span text, struct err *err)
 {
 	for (size_t i = 0; i < text.len; i++)
 		if (text.data[i] >= 0x80)
-			return bad_string(err, "IA5String contains invalid character");
+			return der_syntax_error(err, "IA5String contains invalid character");
 	return CODE_OK;
 }
 

@@ -40,4 +40,9 @@ enum code view_restore_token(struct view *view, Pb__ObjectWrite *write, struct a
 enum code view_compare(struct view *view, const Pb__CompareAndSet *command, struct arena *arena,
 		       Pb__CompareAndSetResult *out, struct err *err);
 
+static inline bool entry_has_expired(const Pb__Entry *entry, int64_t now_s)
+{
+	return entry->expires_at != 0 && entry->expires_at <= now_s;
+}
+
 #endif

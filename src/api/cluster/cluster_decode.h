@@ -4,6 +4,7 @@
 
 #include "cluster.pb-c.h"
 #include "raft/cluster_states.h"
+#include <stdbool.h>
 
 /* The states in a ClusterStatus from a server of any release. Its strings are only for printing. */
 
@@ -20,6 +21,11 @@ static inline enum cluster_role member_role_of(const Pb__ClusterMember *member)
 static inline enum cluster_health cluster_health_of(const Pb__ClusterStatus *status)
 {
 	return (enum cluster_health)cluster_decode_state(status->health_number, status->health, cluster_health_names);
+}
+
+static inline bool member_is_present(const Pb__ClusterMember *member)
+{
+	return member_state_of(member) != STATE_REMOVED;
 }
 
 #endif

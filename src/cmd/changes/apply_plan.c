@@ -172,18 +172,13 @@ static const char *conflict_text(const struct comparison *c, const Pb__Entry *si
 	return arena_printf(arena, "entry '%s' has the same SPIFFE ID, parent and selectors. %s", similar->id, remedy);
 }
 
-static bool has_expired(const Pb__Entry *entry, int64_t now_s)
-{
-	return entry->expires_at != 0 && entry->expires_at <= now_s;
-}
-
 /* Whether the plan gives the entry a new SPIFFE ID, parent or selectors, which no other entry may have. */
 static bool takes_new_place(const struct comparison *c, const struct desired_entry *wanted, int64_t now_s)
 {
 	const struct match *match = &c->matches[wanted - c->desired->entries];
 
 	if (!match->exists)
-		return !has_expired(wanted->entry, now_s);
+		return !entry_has_expired(wanted->entry, now_s);
 	return match->differing != NULL && !entries_are_similar(match->differing, wanted->entry);
 }
 
@@ -225,7 +220,7 @@ static void plan_entries(struct comparison *c)
 		if (conflicts[i] != NULL) {
 			plan_set_problem(&step, PB__WRITE_PROBLEM__CAUSE__SIMILAR, conflicts[i]->id,
 					 conflict_text(c, conflicts[i]));
-		} else if (!match->exists && has_expired(wanted->entry, now_s)) {
+		} else if (!match->exists && entry_has_expired(wanted->entry, now_s)) {
 			/* The server would delete it again. */
 			step.state = STEP_SKIPPED;
 			step.problem = arena_printf(arena, "it expired at %s",

@@ -70,11 +70,6 @@ static const char *time_until(const struct page *page, int64_t unix_s)
 	return duration_rounded(unix_s > page->report->now_s ? unix_s - page->report->now_s : 0, page->arena);
 }
 
-static bool is_present(const Pb__ClusterMember *member)
-{
-	return member_state_of(member) != STATE_REMOVED;
-}
-
 /* --- the figures --- */
 
 static void print_verdict(const struct page *page)
@@ -217,7 +212,7 @@ static bool is_name_reused(const Pb__ClusterStatus *status, const Pb__ClusterMem
 	for (size_t i = 0; i < status->n_members; i++) {
 		const Pb__ClusterMember *other = status->members[i];
 
-		if (strcmp(other->name, member->name) == 0 && (is_present(other) || other->id > member->id))
+		if (strcmp(other->name, member->name) == 0 && (member_is_present(other) || other->id > member->id))
 			return true;
 	}
 	return false;
@@ -226,7 +221,7 @@ static bool is_name_reused(const Pb__ClusterStatus *status, const Pb__ClusterMem
 /* A released script may wait for a member's row to say "removed". So a pipe keeps the row until the name is reused. */
 static bool is_listed(const struct page *page, const Pb__ClusterMember *member)
 {
-	return is_present(member) || page->detail == STATUS_ALL ||
+	return member_is_present(member) || page->detail == STATUS_ALL ||
 	       (!page->is_terminal && !is_name_reused(page->status, member));
 }
 

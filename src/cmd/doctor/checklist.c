@@ -28,18 +28,13 @@ static const char *duration(struct assessment *a, int64_t seconds)
 	return duration_exact(seconds * GO_SECOND, a->arena);
 }
 
-static bool is_present(const Pb__ClusterMember *member)
-{
-	return member_state_of(member) != STATE_REMOVED;
-}
-
 /* With `name` NULL: whether any member is a signer. */
 static bool is_signer(const struct assessment *a, const char *name)
 {
 	const Pb__ClusterStatus *status = a->evidence->status;
 
 	for (size_t i = 0; i < status->n_members; i++)
-		if (is_present(status->members[i]) && member_role_of(status->members[i]) == CLUSTER_SIGNER &&
+		if (member_is_present(status->members[i]) && member_role_of(status->members[i]) == CLUSTER_SIGNER &&
 		    (name == NULL || strcmp(status->members[i]->name, name) == 0))
 			return true;
 	return false;
@@ -106,8 +101,8 @@ static void check_failure_domains(struct assessment *a)
 		for (size_t k = 0; k < status->n_members && len > 0; k++) {
 			const Pb__ClusterMember *other = status->members[k];
 
-			if (k == i || !one->voter || !other->voter || !is_present(one) || !is_present(other) ||
-			    strncmp(one->peer_address, other->peer_address, len + 1) != 0)
+			if (k == i || !one->voter || !other->voter || !member_is_present(one) ||
+			    !member_is_present(other) || strncmp(one->peer_address, other->peer_address, len + 1) != 0)
 				continue;
 			a->member = one->name;
 			WARN(a, "Give each voter its own machine.", "these voters share the address %.*s", (int)len,

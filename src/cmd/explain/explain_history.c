@@ -6,6 +6,7 @@
 #include "cmd/history_client.h"
 #include "cmd/input/entry_set.h"
 #include "store/codec.h"
+#include "store/object.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -111,11 +112,6 @@ static bool find_last_change(struct finding *f)
 	return true;
 }
 
-static bool has_expired(const Pb__Entry *entry, int64_t now_s)
-{
-	return entry->expires_at != 0 && entry->expires_at <= now_s;
-}
-
 /* NULL: the record does not explain why the subject is missing or banned. */
 static const char *event_text(const struct finding *f, struct arena *arena)
 {
@@ -133,7 +129,7 @@ static const char *event_text(const struct finding *f, struct arena *arena)
 	if (after != NULL)
 		return arena_printf(arena, "entry %s was changed to the SPIFFE ID %s", name,
 				    spiffe_id_text(after->spiffe_id, arena));
-	if (has_expired(f->entry, f->record->time_ms / 1000))
+	if (entry_has_expired(f->entry, f->record->time_ms / 1000))
 		return arena_printf(arena, "entry %s had expired, and was deleted", name);
 	if (f->is_orphaned_alias && count_deletions(f->change, PB__OBJECT_KIND__AGENT) > 0)
 		return "the agent with this alias was evicted";
@@ -187,7 +183,7 @@ static void put_undo(struct buf *out, const struct finding *f)
 static void put_entry_remedy(struct buf *out, const struct finding *f)
 {
 	const char *set = set_of_id(f->record->name, f->lookups->cli->arena);
-	bool is_expired = has_expired(f->entry, clock_wall_s());
+	bool is_expired = entry_has_expired(f->entry, clock_wall_s());
 
 	if (f->is_orphaned_alias) {
 		buf_printf(out,
