@@ -71,6 +71,11 @@ class Node(Server):
     def member(self, name):
         return next(m for m in self.status()["members"] if m["name"] == name and m["state"] != "removed")
 
+    def await_own_authorities(self):
+        """Until then, a new member needs another member to sign."""
+        for phrase in "X509 CA activated", "JWT key activated":
+            self.wait_log(phrase, 30)
+
     def token(self, *more):
         return self.cli("cluster", "token", *more).split(": ")[1].strip()
 

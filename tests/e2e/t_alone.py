@@ -17,7 +17,7 @@ def cluster_of_three(w, **more):
     """Whose nodes sign by themselves: what is cut off before it may is of no use to anybody."""
     c = Cluster(w, steady=True, **more)
     for n in c.nodes:
-        until("%s has an authority in use" % n.name, lambda: "X509 CA activated" in n.log() and "JWT key activated" in n.log(), 20)
+        n.await_own_authorities()
     until("all know it", lambda: all(m["x509_authority"] for n in c.nodes for m in n.status()["members"]), 20)
     return c
 

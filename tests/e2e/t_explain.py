@@ -86,6 +86,7 @@ def explained_in_a_cluster(w):
     w.attest(node, "agent", token)
     has("led", explain(node, "/web", issued=True)[0][0][1], "this server (n3) has contact with the leader and can sign")
     check("method=Pods" not in node.log(), "a follower without a registrar logs an error for each explain")
+    node.await_own_authorities()
     for other in cluster.nodes[:2]:
         other.kill()
     node.wait_log("state=alone", 30)  # until then, a read waits for a leader

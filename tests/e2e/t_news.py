@@ -216,6 +216,7 @@ def cluster(w):
         mark = a.mark
     histories = {node.call(AWAIT, {}, who)["history_id"] for node in (n1, n2, signer)}
     same("the number of history IDs", len(histories), 1)
+    signer.await_own_authorities()
     since = signer.mark()
     n1.kill()
     n2.kill()

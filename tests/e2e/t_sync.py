@@ -262,6 +262,7 @@ def cluster(w):
     a.move(signer)
     same("the changes at another node", a.changes(), ([], []))
     until("the signer signs", lambda: "svids" in a.call(keys=keys("one")), 30)
+    signer.await_own_authorities()
     since = signer.mark()
     n1.kill()
     n2.kill()
