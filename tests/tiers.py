@@ -35,8 +35,8 @@ PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
 KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-scheduler kubectl kubelet trust " \
                 "spire 0.3.0 0.3.0-agent"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
-        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 glibc-2.34-amd64 " \
-        "containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider actionlint"
+        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
+        "glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider actionlint"
 GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)

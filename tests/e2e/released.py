@@ -6,19 +6,20 @@ from cluster import *
 from lib import *
 
 HOME = os.path.join(ROOT, "tests", "released")
-RELEASES = {"0.1.0": "0bd362a", "0.2.0": "b9c9b0e", "0.3.0": "90cc74f9"}  # version: commit
+RELEASES = {"0.1.0": "0bd362a", "0.2.0": "b9c9b0e", "0.3.0": "90cc74f9", "0.4.0": "b5ef2465"}  # version: commit
 BEFORE_HISTORY = ("0.1.0", "0.2.0")  # these also lack atomic changes, roles and logins
+BEFORE_SETTINGS = (*BEFORE_HISTORY, "0.3.0")  # these also lack -may-stop and the leader's quorum check
 DENIED = {7: "denied", 16: "unauthenticated"}
 
 
 def for_each_release(register, name, *args, runs_it=True, releases=RELEASES, older_in_soak=False, **more):
     """Registers the test NAME-VERSION for each release. The function gets the version as the argument `release`.
     register: `test` or a decorator like it. runs_it: the test needs the release's server.
-    older_in_soak: CI runs the test only with the last release."""
+    older_in_soak: the interop tier runs the test only with the last of these releases."""
     def mark(function):
         for release in releases:
             bound = functools.update_wrapper(functools.partial(function, release=release), function)
-            soak = older_in_soak and release != list(RELEASES)[-1]
+            soak = older_in_soak and release != list(releases)[-1]
             register("%s-%s" % (name, release), *args, needs=release if runs_it else "", soak=soak, **more)(bound)
     return mark
 

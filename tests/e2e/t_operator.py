@@ -7,7 +7,7 @@ import signal
 from cluster import Cluster
 from fleet import Cuts
 from lib import check, has, same, test, until
-from released import for_each_release
+from released import BEFORE_SETTINGS, for_each_release
 from t_autopilot import IMPATIENT, autopilot, join, problems, refused, roles, wait_problem, wait_roles
 from t_health import Disks, await_healthy
 from t_quorum_check import check_writes
@@ -165,7 +165,7 @@ def leader_dies(w):
     has("the command again", survivor.cli("cluster", "remove", target.name), "3 voters left")
 
 
-@for_each_release(test, "operator-older-members", limit=240)
+@for_each_release(test, "operator-older-members", releases=BEFORE_SETTINGS, limit=240)
 def older_members(w, release):
     """An older leader does not know the question, and an older member joins and stores the probe."""
     old = lib.peer_tool(release)

@@ -5,7 +5,7 @@ import signal
 
 from cluster import Cluster
 from lib import OWN_UID, create_entry, has, same, test, until
-from released import for_each_release
+from released import BEFORE_SETTINGS, for_each_release
 from t_autopilot import autopilot, join, roles, wait_roles
 from t_health import Disks, await_healthy
 import lib
@@ -78,7 +78,7 @@ def five_voters(w):
     disks.order(leader, "0")
 
 
-@for_each_release(test, "quorum-check-older-leader", limit=240)
+@for_each_release(test, "quorum-check-older-leader", releases=BEFORE_SETTINGS, limit=240)
 def older_leader(w, release):
     """An older leader would accept the change, so the member that forwards it refuses."""
     c = Cluster(w, 2, binary=lib.peer_tool(release), steady=True)

@@ -11,7 +11,7 @@ import wire
 from cluster import Cluster, Node
 from lib import SERVER, TD, Process, Server, check, has, peer_tool, same, test, tool, until
 from pods import Pods
-from released import for_each_release
+from released import BEFORE_SETTINGS, for_each_release
 from s3_mock import QUIET, REGION, S3Mock
 from t_setup import Site
 
@@ -326,7 +326,7 @@ def in_pods(w):
     same("restarts as a member", [restarts(pod) for pod in pods.all], [1, 1, 1])
 
 
-@for_each_release(test, "settings-beside-release", older_in_soak=True)
+@for_each_release(test, "settings-beside-release", releases=BEFORE_SETTINGS, older_in_soak=True)
 def beside_release(w, release):
     """A node joins through a member that makes no offer. Settings wait for the last upgrade."""
     old = Node(w, "n1", binary=peer_tool(release)).start("-bootstrap")
