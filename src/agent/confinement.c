@@ -5,6 +5,7 @@
 
 #include "agent/attest/node.h"
 #include "agent/attest/workload.h"
+#include "agent/cache/kept.h"
 #include "config/agent.h"
 #include "confine/confine.h"
 
@@ -40,7 +41,7 @@ static const char *confine_agent(const struct config *config, struct arena *aren
 		directory_of(config->agent->keys_path, arena),
 		directory_of(config->log.file, arena),
 		directory_of(realpath(config->log.file ?: "", arena_alloc(arena, PATH_MAX)), arena),
-		arena_printf(arena, "%s/.", getenv("RUNTIME_DIRECTORY") ?: config->data_dir), /* without its parent */
+		arena_printf(arena, "%s/.", kept_base_directory(arena)), /* without its parent */
 	};
 
 	for (size_t i = 0; i < config->n_plugins; i++)

@@ -39,14 +39,14 @@ static int next_delay_s(const char *path)
 
 void restart_delay(const char *why)
 {
-	const char *directory = getenv("RUNTIME_DIRECTORY"), *path;
 	OWN_STRUCT(arena) arena = arena_new();
+	const char *directory = systemd_runtime_directory(arena), *path;
 	FILE *file;
 	int delay_s;
 
-	if (!systemd_listens() || directory == NULL || directory[0] != '/')
+	if (!systemd_listens() || directory == NULL)
 		return;
-	path = arena_printf(arena, "%.*s/last-failure", (int)strcspn(directory, ":"), directory);
+	path = arena_printf(arena, "%s/last-failure", directory);
 	delay_s = next_delay_s(path);
 	unlink(path);
 	if (delay_s > 0)

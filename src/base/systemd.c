@@ -50,3 +50,10 @@ int systemd_watchdog_ms(int longest_ms)
 
 	return ms > 0 && ms < (unsigned)longest_ms ? (int)ms : longest_ms;
 }
+
+const char *systemd_runtime_directory(struct arena *arena)
+{
+	const char *list = getenv("RUNTIME_DIRECTORY");
+
+	return list != NULL && list[0] == '/' ? arena_strndup(arena, list, strcspn(list, ":")) : NULL;
+}

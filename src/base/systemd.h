@@ -2,6 +2,8 @@
 #ifndef BASE_SYSTEMD_H
 #define BASE_SYSTEMD_H
 
+#include "base/arena.h"
+
 #include <stdbool.h>
 
 /* sd_notify(3). Without NOTIFY_SOCKET nothing is said. */
@@ -10,5 +12,8 @@ bool systemd_listens(void);
 bool systemd_say(const char *lines, const char *status); /* does not wait; false: it was not sent */
 int systemd_watchdog_ms(int longest_ms);                 /* the pause between two WATCHDOG=1 */
 #define SYSTEMD_STARTING "EXTEND_TIMEOUT_USEC=900000000\n" /* an armed watchdog waits as long as for a start */
+
+/* The first directory in $RUNTIME_DIRECTORY, or NULL unless that is an absolute path. */
+const char *systemd_runtime_directory(struct arena *arena);
 
 #endif

@@ -205,7 +205,7 @@ def confinement(w):
         w.write("token", issuer.token(instance=name))
         agent = new_agent(w, s, name, **keys)
         os.mkdir("%s/%s/data" % (w.dir, name))
-        del agent.env["RUNTIME_DIRECTORY"]
+        agent.env["RUNTIME_DIRECTORY"] = "%s/%s" % (w.dir, name)  # the default, /dev/shm, can contain w.dir
         conf, hook = pathlib.Path(agent.conf), Hook(agent)
         conf.write_text(conf.read_text().replace('/%s"' % name, '/%s/data"' % name))
         agent.start()

@@ -245,7 +245,7 @@ def agent(w):
     s = w.server().start()
     a = w.agent(s, binary=OUR_AGENT)
     os.mkdir(w.dir + "/agent/data")
-    del a.env["RUNTIME_DIRECTORY"]
+    a.env["RUNTIME_DIRECTORY"] = w.dir + "/agent"  # the default, /dev/shm, can contain w.dir
     conf = pathlib.Path(a.conf)
     text, hook = conf.read_text().replace('/agent"', '/agent/data"'), Hook(a)
     token = s.call("Agent.CreateJoinToken", {"ttl": 600})["value"]

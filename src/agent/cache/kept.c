@@ -9,6 +9,7 @@
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/sum.h"
+#include "base/systemd.h"
 #include "ca/der.h"
 #include "proto/pb.h"
 
@@ -44,7 +45,8 @@ static int open_folder(struct kept *kept)
 	struct stat st;
 	int fd;
 
-	mkdir(buf_text(&kept->folder), 0700);
+	if (mkdir(buf_text(&kept->folder), 0700) != 0 && errno != EEXIST)
+		return -1;
 	fd = open(buf_text(&kept->folder), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	if (fd < 0 || (fstat(fd, &st) == 0 && st.st_uid == geteuid() && (st.st_mode & 0007) == 0 && fchmod(fd, 0700) == 0))
 		return fd;
@@ -164,9 +166,11 @@ static bool write_anew(struct cache *cache, int folder)
 {
 	struct kept *kept = cache->kept;
 	size_t bucket;
+	int fd;
 
 	close_file(kept);
-	kept->file = fdopen(openat(folder, NEW_NAME, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600), "w");
+	fd = openat(folder, NEW_NAME, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+	kept->file = fd < 0 ? NULL : fdopen(fd, "w");
 	if (kept->file == NULL)
 		return false;
 	kept->len = 0;
@@ -301,15 +305,20 @@ static bool read_notes(struct cache *cache, FILE *file, struct span owner)
 	return is_ours && !ferror(file);
 }
 
+const char *kept_base_directory(struct arena *arena)
+{
+	return systemd_runtime_directory(arena) ?: "/dev/shm";
+}
+
 void kept_open(struct cache *cache, const char *data_dir, struct span owner)
 {
-	const char *given = getenv("RUNTIME_DIRECTORY"), *base = given != NULL && given[0] == '/' ? given : "/dev/shm";
+	OWN_STRUCT(arena) arena = arena_new();
 	struct kept *kept = xcalloc(1, sizeof *kept);
 	char *whole = realpath(data_dir, NULL);
 	FILE *file;
 	int folder;
 
-	buf_printf(&kept->folder, "%.*s/" NAME "-agent-%u-%016" PRIx64, (int)strcspn(base, ":"), base, (unsigned)geteuid(),
+	buf_printf(&kept->folder, "%s/" NAME "-agent-%u-%016" PRIx64, kept_base_directory(arena), (unsigned)geteuid(),
 		   sum_add(0, whole, whole != NULL ? strlen(whole) : 0));
 	free(whole);
 	buf_append(&kept->owner, owner.data, owner.len);

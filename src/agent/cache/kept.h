@@ -7,6 +7,10 @@
 /* The cache outlives the process, not the machine: it has workloads' keys, so its file is in memory, in $RUNTIME_DIRECTORY or below /dev/shm.
  * What goes wrong with it is a line of the log; then nothing is kept. */
 
+/* The agent must be able to write anywhere in this directory, because it creates its subdirectory again if logind has
+ * removed it. */
+const char *kept_base_directory(struct arena *arena);
+
 /* From now on the cache is kept. Before that it is filled with what the agent of `data_dir` has left, if that one had this SVID (`owner`). */
 void kept_open(struct cache *cache, const char *data_dir, struct span owner);
 void kept_set_owner(struct cache *cache, struct span owner); /* before that SVID is stored */

@@ -227,14 +227,14 @@ enum code sockets_open(struct agent *agent, struct err *err)
 
 void sockets_open_status(struct agent *agent)
 {
-	const char *directories = getenv("RUNTIME_DIRECTORY"), *path;
 	struct rpc_socket *socket = &agent->sockets->status;
 	OWN_STRUCT(arena) arena = arena_new();
+	const char *directory = systemd_runtime_directory(arena), *path;
 	struct err err = { 0 };
 
-	if ((!systemd_listens() && agent->handover == NULL) || directories == NULL || directories[0] != '/')
+	if ((!systemd_listens() && agent->handover == NULL) || directory == NULL)
 		return;
-	path = arena_printf(arena, "%.*s/" AGENT_STATUS_SOCKET, (int)strcspn(directories, ":"), directories);
+	path = arena_printf(arena, "%s/" AGENT_STATUS_SOCKET, directory);
 	*socket = (struct rpc_socket){ agent, { &status_service, &probe_service } };
 	socket->max[RESOURCE_CONNECTIONS] = STATUS_CONNECTIONS;
 	socket->max[RESOURCE_BYTES] = BYTES_MAX;
