@@ -264,7 +264,7 @@ static int run_configured(struct run *run)
 		return 0;
 	}
 	systemd_say("", plain_error(run->err.text));
-	log_error("Agent crashed", KV("error", plain_error(run->err.text)));
+	log_error("Agent crashed", KV("error", inline_error(run->err.text)));
 	restart_delay(run->err.text);
 	return 1;
 }
@@ -299,7 +299,7 @@ int cmd_agent_run(int argc, char **argv)
 		return run_configured(run);
 	}
 	systemd_say("", plain_error(run->err.text));
-	fprintf(stderr, "%s\n", plain_error(run->err.text));
+	show_error("", run->err.text);
 	return 1;
 }
 
@@ -327,7 +327,7 @@ int cmd_agent_validate(int argc, char **argv)
 	if (!flags_parse(&agent_validate_flags, &flags, arena, argc, argv, NULL, &status))
 		return status;
 	if (validate(&flags, arena, &err) != CODE_OK) {
-		fprintf(stderr, "SPIRE agent configuration file is invalid: %s\n", plain_error(err.text));
+		show_error("SPIRE agent configuration file is invalid: ", err.text);
 		return 1;
 	}
 	printf("SPIRE agent configuration file is valid.\n");

@@ -68,6 +68,11 @@ static bool skip_prefix(const char **text, const char *prefix)
 	return found;
 }
 
+bool foreign_is_wrapped(const char *text)
+{
+	return strstr(text, "rpc error: code = ") != NULL || strstr(text, "connection error: desc = \"") != NULL;
+}
+
 void foreign_unwrap(char *text)
 {
 	const char *in = text;

@@ -5,6 +5,8 @@
 #include "base/arena.h"
 #include "base/reason.h"
 
+#include <stdbool.h>
+
 /* The only module that reads the wording of messages (`tests/lint confined`). It is for texts that come without a
  * reason and that this version cannot change. Ask it where such a text is received, and test the reason elsewhere. */
 enum foreign_source {
@@ -23,6 +25,7 @@ int foreign_reason(enum foreign_source source, const char *text); /* 0: none */
 const char *foreign_rpc_message(const char *text);
 /* Removes each such wrapper, and each `connection error: desc = "..."`, in place. The causes stay. */
 void foreign_unwrap(char *text);
+bool foreign_is_wrapped(const char *text); /* in either of these */
 
 /* Today's wording of a refusal whose text is replicated state (store/README.md). */
 const char *foreign_reword_stored(const char *text, struct arena *arena);

@@ -131,7 +131,7 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	if (rc == CODE_OK && written != CODE_OK)
 		err = broken;
 	if (rc != CODE_OK || written != CODE_OK)
-		fprintf(stderr, "%s%s\n", command->bare ? "" : "Error: ", plain_error(err.text));
+		show_error(command->bare ? "" : "Error: ", err.text);
 	if (rc != CODE_OK && advice != NULL)
 		fprintf(stderr, "%s\n", advice);
 	interrupt_deliver();
@@ -312,17 +312,15 @@ enum code cli_call(struct cli *cli, struct rpc rpc, struct err *err)
 
 void cli_word_refusal(enum code rc, struct err *err)
 {
-	const char *text = printable(plain_error(err->text));
+	const char *name = code_name((int)rc);
+	const char *text = err->text[0] != '\0' || flags_are_spires() ? printable(err->text) : name;
 
-	if (flags_are_spires())
-		err_because(err, rc, err->reason, "rpc error: code = %s desc = %s", code_name((int)rc), text);
-	else
-		err_because(err, rc, err->reason, "%s", text[0] != '\0' ? text : code_name((int)rc));
+	err_because(err, rc, err->reason, "rpc error: code = %s desc = %s", name, text);
 }
 
 const char *cli_reason(const struct err *err)
 {
-	return foreign_rpc_message(err->text);
+	return flags_are_spires() ? foreign_rpc_message(err->text) : plain_error(err->text);
 }
 
 enum code cli_trust_domain(struct cli *cli, const char **out, struct err *err)

@@ -176,8 +176,8 @@ static inline struct arena *cli_replies(const struct cli *cli)
 }
 
 /* One call; with -server, servers that are unavailable are passed over until -timeout ends, and a write has one request
- * id over all attempts, so it is done once. The reply lives in cli_replies. Under SPIRE's names, the text of a
- * refusal is grpc-go's: `rpc error: code = NotFound desc = agent not found`. */
+ * id over all attempts, so it is done once. The reply lives in cli_replies. The text of a refusal is grpc-go's:
+ * `rpc error: code = NotFound desc = agent not found`. cli/print.h has the functions that show it. */
 enum code cli_call(struct cli *cli, struct rpc rpc, struct err *err);
 static inline enum code cli_call_in(struct cli *cli, struct arena *replies, struct rpc rpc, struct err *err)
 {
@@ -195,7 +195,7 @@ static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that
 	cli_word_refusal(rc, err);
 	return rc;
 }
-const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found" */
+const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found"; valid as plain_error's result */
 enum code cli_trust_domain(struct cli *cli, const char **out, struct err *err); /* asks the server */
 enum code cli_confirm(struct cli *cli, const char *what, struct err *err);      /* terminal_confirm, for the server */
 

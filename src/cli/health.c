@@ -19,7 +19,7 @@ static enum code check(struct cli *cli, const struct health_options *o, const st
 	rc = subject->call(cli, RPC(Check, &request, &reply), err);
 	if (rc != CODE_OK) {
 		if (o->verbose)
-			fprintf(stderr, "Failed to check health: %s\n", err->text);
+			show_error("Failed to check health: ", err->text);
 		return err_set(err, rc == CODE_UNIMPLEMENTED ? rc : CODE_UNAVAILABLE, "unable to determine health");
 	}
 	name = protobuf_c_enum_descriptor_get_value(&pb__health_check_response__serving_status__descriptor,

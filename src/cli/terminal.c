@@ -4,6 +4,7 @@
 #include "cli/terminal.h"
 
 #include "base/cond.h"
+#include "base/foreign_text.h"
 #include "cli/print.h"
 
 #include <stdarg.h>
@@ -152,21 +153,23 @@ void terminal_progress(const char *fmt, ...)
 	va_start(args, fmt);
 	vsnprintf(line.what, sizeof line.what, fmt, args);
 	va_end(args);
+	foreign_unwrap(line.what);
 	draw();
 	pthread_mutex_unlock(&line.lock);
 }
 
 void terminal_say(const char *fmt, ...)
 {
+	OWN_BUF text = { 0 };
 	va_list args;
 
+	va_start(args, fmt);
+	buf_vprintf(&text, fmt, args);
+	va_end(args);
 	pthread_mutex_lock(&line.lock);
 	erase();
 	fflush(stdout);
-	va_start(args, fmt);
-	vfprintf(stderr, fmt, args);
-	va_end(args);
-	fputc('\n', stderr);
+	show_error("", buf_text(&text)); /* many warnings quote an error */
 	pthread_mutex_unlock(&line.lock);
 }
 

@@ -1,14 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Errors name their cause and the next step. Under SPIRE's names, they keep SPIRE's texts."""
+"""Errors name their cause and the next step. Scripts also get the gRPC code. SPIRE's names keep SPIRE's texts."""
+import contextlib
 import json
 import os
 import re
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Cluster
 from history import entry_flags
-from lib import OUR_AGENT, SERVER, TD, check, has, run, same, test, until
+from lib import OUR_AGENT, SERVER, TD, check, has, peer_tool, run, same, test, until
 from logins import Laptop
+from released import for_each_release
 
 
 def as_spire(w, binary):
@@ -19,9 +22,19 @@ def as_spire(w, binary):
 
 
 def plain_failure(*argv):
-    status, out, err = run(list(argv))
-    check(status == 1 and not re.search("rpc error|desc =|transport:", out + err), "%s: %d\n%s" % (argv, status, err))
-    return err
+    """Runs a command on a terminal, and returns its output."""
+    screen, terminal = os.openpty()
+    child = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=terminal, stderr=terminal)
+    os.close(terminal)
+    output = b""
+    with contextlib.suppress(OSError):  # the end of a terminal's output is an error
+        while chunk := os.read(screen, 65536):
+            output += chunk
+    os.close(screen)
+    text = output.decode()
+    check(child.wait() == 1 and not re.search("rpc error|desc =|transport:", text),
+          "%s: %d\n%s" % (argv, child.returncode, text))
+    return text
 
 
 @test("errors-plain")
@@ -40,6 +53,8 @@ def plain(w):
         has(words, plain_failure(binary, *argv), phrase)
         status, _, err = run([as_spire(w, binary), *argv])
         same(words + " as SPIRE", (status, "rpc error: code = " in err, refusals in err), (1, True, False))
+        first, second = run([binary, *argv])[2].splitlines()[:2]
+        same(words + " in a script", ("rpc error" in first, second), (False, err.splitlines()[0]))
     for words in "status", "doctor", "history", "whoami", "ca rotate", "drill failover", "snapshot save %s/s" % w.dir:
         has(words, plain_failure(SERVER, *words.split(), "-socketPath", nowhere), "no such file")
     until("files names the next step", lambda: refusals in plain_failure(
@@ -47,9 +62,37 @@ def plain(w):
     broken = w.server("broken", plugins='UpstreamAuthority "disk" { plugin_data { cert_file_path = [] } }')
     for command in "validate", "run":
         plain_failure(SERVER, command, *broken.argv[2:])
+        has(command, "".join(run([SERVER, command, *broken.argv[2:]])[1:]), ": rpc error: code = InvalidArgument")
+    has("JSON", run([SERVER, "validate", "-config", broken.conf, "-output", "json"])[1], "code = InvalidArgument")
 
 
-@test("errors-frozen-majority")
+FAILING = """agent ban -spiffeID ID, agent count, agent evict -spiffeID ID, agent list, agent purge,
+agent show -spiffeID ID, agent token, bundle count, bundle delete -id spiffe://b.org, bundle list, bundle show, ca list,
+cluster demote x, cluster promote x, cluster remove x, cluster status, cluster token, cluster transfer x, debug tasks,
+entry count, entry create -parentID ID -spiffeID ID -selector a:b, entry delete -entryID x, entry show,
+entry show -entryID x, explain -spiffeID ID, federation list, federation refresh -id b.org,
+federation show -trustDomain b.org, healthcheck -verbose, history, history undo 999, jwt mint -spiffeID ID -audience a,
+localauthority x509 show, localauthority jwt taint -authorityID x, logger get, login list, role delete x, role show,
+snapshot backup, snapshot save FILE, status, token generate, upstreamauthority taint -subjectKeyID x,
+x509 mint -spiffeID ID"""
+
+
+@for_each_release(test, "errors-as-in", releases=["0.3.0", "0.4.0"])
+def as_in_release(w, release):
+    """A script finds each line of the release's errors, with or without a gRPC code, in this version's errors."""
+    s, compared = w.server().start(), 0
+    values = {"ID": "spiffe://%s/spire/agent/x" % TD, "FILE": w.dir + "/state.snap"}
+    for socket in w.dir + "/none", s.sock:
+        for command in FAILING.split(","):
+            argv = [*(values.get(word, word) for word in command.split()), "-socketPath", socket]
+            old, new = (run([binary, *argv])[2].splitlines() for binary in (peer_tool(release), SERVER))
+            if any("rpc error" in line for line in old + new):
+                compared += 1
+                check(old[0] in new, "%s: %r is not in %r" % (command, old[0], new))
+    check(compared >= 40, "only %d errors have a gRPC code" % compared)
+
+
+@test("errors-frozen-majority", slow=True)
 def frozen_majority(w):
     """The only server that answers explains the failure, wherever it is in the list."""
     cluster = Cluster(w)

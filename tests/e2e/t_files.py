@@ -74,7 +74,7 @@ def many_entries(w):
     same("entries", s.cli("entry", "count"), "0 registration entries\n")
 
 
-@test("files-progress")
+@test("files-progress", slow=True)
 def progress(w):
     """On a terminal one sees how far it is; anywhere else the output is as ever."""
     s = w.server().start()
@@ -96,7 +96,7 @@ def half_done(w):
     s.kill()
     out, err = child.communicate()
     same("exit status", child.returncode, 1)
-    has("standard error", err.decode(), "Error: failed at entries 5001 ", " of 6000: ",
+    has("standard error", err.decode(), "Error: failed at entries 5001 ", " of 6000: rpc error: code = ",
         "run the command again")
     same("results of the first part", len(json.loads(begun + out)["results"]), 5000)
 

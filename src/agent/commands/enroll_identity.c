@@ -107,7 +107,7 @@ static enum code await_verified_server(const struct enrollment *e, struct err *e
 				       "no server has a valid certificate from a CA that the token pins; check this "
 				       "machine's clock, or " ENROLL_NEW_TOKEN ": %s",
 				       printable(why.text));
-		TRY(waiter_pause(&waiter, printable(plain_error(why.text)), err));
+		TRY(waiter_pause(&waiter, printable(why.text), err));
 	}
 	return CODE_OK;
 }
@@ -157,7 +157,7 @@ static enum code attest(const struct enrollment *e, struct err *err)
 		if (agent_error_is_final(&why))
 			return err_because(err, why.code, why.reason, "the agent could not attest: %s%s",
 					   printable(why.text), remedy_for(e, why.reason));
-		TRY(waiter_pause(&waiter, printable(plain_error(why.text)), err));
+		TRY(waiter_pause(&waiter, printable(why.text), err));
 	}
 	return CODE_OK;
 }

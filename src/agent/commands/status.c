@@ -84,7 +84,7 @@ static void print_details(const Pb__AgentReportDetails *d, struct arena *arena)
 		   arena_printf(arena, "%" PRIu32 " X.509, %" PRIu32 " JWT", d->x509_svids, d->jwt_svids));
 	print_line("Started", moment(d->started_at, arena));
 	print_line("Version", d->version);
-	print_line("Last error", d->last_error_at == 0 ? "none" : plain_error(d->last_error));
+	print_line("Last error", d->last_error_at == 0 ? "none" : inline_error(d->last_error));
 	if (d->last_error_at != 0)
 		print_line("Last error at", moment(d->last_error_at, arena));
 }

@@ -235,7 +235,7 @@ static enum code watch(struct cli *cli, const void *options __attribute__((unuse
 			pause_s = 0;
 			continue;
 		}
-		fprintf(stderr, "%s\n", err->text);
+		show_error("", err->text);
 		ask_print_advice();
 		pause_s += pause_s < PAUSE_MAX_S;
 		sleep(pause_s);

@@ -301,7 +301,7 @@ static void print_problems(const struct page *page)
 		if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
 			continue;
 		print_labeled(page->out, "Warning: ", problem->degrades ? STYLE_BAD : STYLE_WARNING,
-			      plain_error(problem->text), STYLE_PLAIN);
+			      inline_error(problem->text), STYLE_PLAIN);
 		print_remedy(page->out, problem->remedy, page->arena);
 	}
 	cluster_print_strays_note(page->out, status->stray_authorities, status->n_stray_authorities);

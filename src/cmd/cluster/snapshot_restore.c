@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `snapshot restore` (peers.md "Commands"), and its restore into a running cluster. snapshot_rebuild.c has the offline
  * restore. */
+#include "base/gotext.h"
 #include "cli/reach.h"
 #include "cmd/cluster/snapshot_input.h"
 #include "cmd/cluster/snapshot_rebuild.h"
@@ -159,7 +160,7 @@ static enum code restore_whole(struct cli *cli, const struct snapshot_file *file
 	close(fd);
 	if (rc != CODE_OK) {
 		cli->exit_code = cli->lost ? EXIT_UNKNOWN_OUTCOME : 0;
-		return err_set(err, rc, "%s%s", err->text,
+		return err_set(err, rc, "%s%s", go_status_text(cli->arena, rc, err->text),
 			       cli->lost ? "\nThe restore may still have been applied (outcome unknown). You can "
 					   "safely run the command again"
 					 : "");

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `snapshot save`, and the download that other commands share. A file has a temporary name until it is complete,
  * verified and synced, so an interrupted save leaves the previous file in place. */
+#include "base/gotext.h"
 #include "cmd/cluster/snapshot.h"
 
 #include "base/file.h"
@@ -78,9 +79,11 @@ static enum code receive_from_any(struct cli *cli, int fd, const char *path, str
 {
 	struct reach_call call = { SAVE, attempt_download, &(struct download){ fd, path }, .transfer = true };
 	struct reach *reach;
+	enum code rc;
 
 	TRY(cli_reach(cli, &reach, err));
-	return reach_call(reach, &cli->client, &call, err);
+	rc = reach_call(reach, &cli->client, &call, err);
+	return rc == CODE_OK ? rc : err_set(err, rc, "%s", go_status_text(cli->arena, rc, err->text));
 }
 
 static enum code fetch(struct cli *cli, const struct io_file *to, struct snapshot_file *out, struct err *err)

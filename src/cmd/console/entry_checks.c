@@ -108,7 +108,7 @@ static struct entry_problem *find_problem(struct lookups *lookups, const struct 
 	void **slot;
 
 	if (explain_entry(lookups, entry_message(row, scratch), &step, &err) != CODE_OK) {
-		failed = (struct explain_step){ LINK_NOTE, .label = "not checked", .finding = err.text };
+		failed = (struct explain_step){ LINK_NOTE, .label = "not checked", .finding = plain_error(err.text) };
 		step = &failed;
 	}
 	if (step == NULL)

@@ -305,7 +305,7 @@ static enum code run_load(struct cli *cli, struct bench *bench, struct worker *w
 		return err_set(err, CODE_RESOURCE_EXHAUSTED, "only %" PRId64 " of %" PRId64 " threads could be started", started, clients);
 	report(cli, bench, workers, (double)(clock_mono_ms() - began_ms) / 1000);
 	if (done > 0 && err->text[0] != '\0')
-		fprintf(stderr, "The last failure: %s\n", err->text);
+		show_error("The last failure: ", err->text);
 	return done > 0 ? CODE_OK : err->code;
 }
 

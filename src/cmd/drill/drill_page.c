@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The result of `drill failover` as an HTML page that needs no other file and no script. */
+#include "cli/print.h"
 #include "cmd/drill/drill.h"
 
 #include <inttypes.h>
@@ -97,7 +98,7 @@ static void put_verdict(FILE *out, const struct drill_report *report)
 		passed ? "passed" : "failed");
 	if (passed)
 		fputs("<p>No acknowledged write was lost, and no SVID request was refused.</p>\n", out);
-	put_problem(out, "Ended early", report->ended);
+	put_problem(out, "Ended early", plain_error(report->ended));
 	put_problem(out, "Last refusal", report->load.refusal);
 	put_problem(out, "Not checked", report->unchecked);
 	if (report->missing > 0)

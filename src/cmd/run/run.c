@@ -522,8 +522,8 @@ static int finish(struct run *run, enum code rc)
 		return 0;
 	}
 	systemd_say("", plain_error(run->err.text));
-	log_error("Fatal run error", KV("error", plain_error(run->err.text)));
-	log_error("Server crashed", KV("error", plain_error(run->err.text)));
+	log_error("Fatal run error", KV("error", inline_error(run->err.text)));
+	log_error("Server crashed", KV("error", inline_error(run->err.text)));
 	return 1;
 }
 
@@ -638,7 +638,7 @@ int cmd_run(int argc, char **argv)
 		run->code = monitor_resume(run->handover.monitor, run->handover.settings, &run->err);
 	if (load(run) != CODE_OK) {
 		systemd_say("", plain_error(run->err.text));
-		fprintf(stderr, "%s\n", plain_error(run->err.text));
+		show_error("", run->err.text);
 		return 1;
 	}
 	return run_configured(run);

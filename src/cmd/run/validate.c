@@ -25,7 +25,7 @@ const struct flag_set validate_flags = { "validate", validate_flag_rows };
 
 static int invalid(const struct err *err)
 {
-	fprintf(stderr, "SPIRE server configuration file is invalid: %s\n", plain_error(err->text));
+	show_error("SPIRE server configuration file is invalid: ", err->text);
 	return 1;
 }
 
@@ -96,7 +96,7 @@ static int validate_as_json(const struct config_flags *flags, struct arena *aren
 	valid = load(flags, arena, &config, &err) == CODE_OK;
 	dup2(out, STDOUT_FILENO);
 	close(out);
-	print_object(stdout, J_BOOL("valid", valid), J_STR("error", valid ? "" : plain_error(err.text)));
+	print_object(stdout, J_BOOL("valid", valid), J_STR("error", valid ? "" : err.text));
 	return valid ? 0 : 1;
 }
 
