@@ -30,7 +30,7 @@ PATIENCE = 6
 
 SEED = int(os.environ.get("SEED") or 1)  # of all random choices; the runner seeds `random` with it
 
-Test = collections.namedtuple("Test", "name function limit tier")
+Test = collections.namedtuple("Test", "name function limit tier needs")
 TESTS = []
 WAITS = []  # (seconds, what for) of the test that runs
 
@@ -64,7 +64,7 @@ def test(name, limit=120, agent=False, cli=False, needs="", slow=False, soak=Fal
             function(world)
         run.__module__ = function.__module__
         usual = "soak" if soak else "interop" if words else "slow" if slow else "own"
-        TESTS.append(Test(name, run, limit, tier or usual))
+        TESTS.append(Test(name, run, limit, tier or usual, words))
         return run
     return mark
 
@@ -418,7 +418,8 @@ class Agent(Process):
         self.conf = conf = world.write(name + ".conf", AGENT % dict(agent=agent, plugins=plugins, top=top, dir=folder, port=server.port, sock=self.sock, attestor=attestor,
                                                         attestor_data=data, address=address, td=getattr(server, "td", TD)))
         inside = ["unshare", "-m", "--", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts] if hosts else []
-        super().__init__(world, name, inside + [binary or STOCK_AGENT, "run", "-config", conf], {"RUNTIME_DIRECTORY": world.dir, **({"GODEBUG": "netdns=go"} if hosts else {})})
+        super().__init__(world, name, inside + [binary or STOCK_AGENT, "run", "-config", conf],
+                         {"GODEBUG": "netdns=go"} if hosts else {})
         if binary:
             world.servers.append(self)  # its log is shown, and searched for sanitizers' reports
 
@@ -470,6 +471,22 @@ class Agent(Process):
 def claims(token):
     part = token.split(".")[1]
     return json.loads(base64.urlsafe_b64decode(part + "=" * (-len(part) % 4)))
+
+
+def agent_cache_suffix(data_dir):
+    """The end of the name of an agent's cache directory: FNV-1a of its data directory (src/agent/cache/kept.c)."""
+    value = 0xcbf29ce484222325
+    for byte in os.fsencode(os.path.realpath(data_dir)):
+        value = (value ^ byte) * 0x100000001b3 % 2**64
+    return "%016x" % value
+
+
+def check_quiet(what, log, *expected):
+    """Fails if the log has a warning or an error that matches none of the `expected` patterns."""
+    expected += ("Current umask .* is too permissive",)  # SPIRE logs this too, with the usual umask of 0022
+    lines = re.findall(r"(?m)^.*(?:level=(?:warning|error|fatal)\b|\b(?:WARN|ERRO|FATA)\[|^Warning: ).*", log)
+    lines = [line for line in lines if not any(re.search(pattern, line) for pattern in expected)]
+    check(not lines, "%s has unexpected warnings:\n%s" % (what, "\n".join(lines[:20])))
 
 
 class World:
@@ -551,6 +568,11 @@ class World:
         svid = answer(result, "AttestAgent")["result"]["svid"]
         return (self.save_chain(name, svid["cert_chain"]), key), "spiffe://%s%s" % (TD, svid["id"]["path"])
 
+    def agent_caches(self):
+        """The directories in /dev/shm in which this test's agents keep their caches."""
+        ours = {agent_cache_suffix(path) for depth in range(5) for path in glob.glob(self.dir + "/*" * depth + "/")}
+        return [path for path in glob.glob("/dev/shm/trefoil-agent-*") if path[-16:] in ours]
+
     def find_reports(self):
         """A sanitizer's report fails the test, also of a process that was to end."""
         for s in self.servers:
@@ -566,6 +588,8 @@ class World:
                 child.wait()
         for path in reversed(self.mounts):
             subprocess.run(["umount", path], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        for path in self.agent_caches():
+            shutil.rmtree(path, ignore_errors=True)
         if keep:
             print("     kept %s" % self.dir)
         else:

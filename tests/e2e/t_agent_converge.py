@@ -428,7 +428,7 @@ def forgets_keys(w):
     create(s, entry("a"))
     a = joined(w, s)
     secrets = values(served(a, "a"), 1, 3) + values(ask(a, API + "FetchJWTSVID", field(1, "x")), 1, 2)
-    path = pathlib.Path(glob.glob(w.dir + "/trefoil-agent*/cache")[0])
+    path = pathlib.Path(w.agent_caches()[0], "cache")
     same("secrets in the cache file", [secret in path.read_bytes() for secret in secrets], [True, True])
     s.cli("entry", "delete", "-entryID", "a")
     until("the key and the token are gone", lambda: not any(secret in path.read_bytes() for secret in secrets), 20)

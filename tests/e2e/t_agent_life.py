@@ -11,7 +11,7 @@ JWT = API + "FetchJWTSVID", field(1, "x")
 
 
 def kept(w):
-    return [path for path in glob.glob(w.dir + "/trefoil-agent*/*") if os.path.getsize(path)]
+    return [path for cache in w.agent_caches() for path in glob.glob(cache + "/*") if os.path.getsize(path)]
 
 
 def is_closed(stream):

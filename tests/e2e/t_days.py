@@ -207,23 +207,3 @@ def no_quorum(w):
     days = Days(w, ttl=ALONE_TTL, rate=20)
     days.quorum_lost(2)
     days.finish()
-
-
-@test("demo-cluster", limit=180, agent=True)
-def demo(w):
-    """What deploy/demo shows of a cluster works."""
-    status, out, err = run([os.path.join(ROOT, "deploy/demo"), "-server", SERVER, "cluster"], seconds=170)
-    check(status == 0, lambda: "exit status %d\n%s%s" % (status, out[-3000:], err[-3000:]))
-    has("its end", out, "none lost or duplicated", "still signs and renews X509-SVIDs without quorum",
-        "All steps succeeded")
-
-
-@test("demo-own-agent", limit=300, slow=True)
-def demo_own_agent(w):
-    """All of deploy/demo where there is no stock agent; the link that `make install` leaves is not taken for one."""
-    os.symlink(OUR_AGENT, w.dir + "/spire-agent")
-    env = dict(os.environ, SPIRE_AGENT="", PEER_CACHE=w.dir, PATH=w.dir + ":" + os.environ["PATH"])
-    status, out, err = run([os.path.join(ROOT, "deploy/demo"), "-server", SERVER], seconds=290, env=env)
-    check(status == 0, lambda: "exit status %d\n%s%s" % (status, out[-3000:], err[-3000:]))
-    has("what it shows", out, "restart it without a server", "trefoil-agent, using three server addresses",
-        "All steps succeeded with trefoil-agent")

@@ -2,7 +2,8 @@
 """The pages with which a user begins: the README, the quick start, and the cluster guide."""
 import glob
 
-from lib import ROOT, same, test
+from defaults import EARLY_FETCH
+from lib import ROOT, check_quiet, same, test
 from page_setups import BY_HAND, GUIDE, INIT, JOIN, VERIFY, first_agent, installed, is_served, new_node, three
 from page_text import PageText, commands, compare
 from pages import TYPED, types
@@ -34,6 +35,9 @@ def quickstart(room, readme, page):
     *steps, clean_up = page.blocks
     for heading in steps:
         page.type(host, heading)
+    check_quiet("the commands' output", "\n".join(room.transcript))
+    for shell in (shell for machine in room.all for shell in machine.shells):
+        check_quiet(shell.name, shell.log(), EARLY_FETCH)
     host.end_running()
     page.type(host, clean_up)
 

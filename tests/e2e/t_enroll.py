@@ -62,7 +62,7 @@ class Host:
 
     def spawn(self, *flags, **env):
         self.agent = Process(self.w, self.name, [OUR_AGENT, "run", "-config", str(self.conf)],
-                             {"RUNTIME_DIRECTORY": self.w.dir, **env}).spawn(*flags)
+                             env).spawn(*flags)
         self.w.servers.append(self.agent)
         return self.agent
 
@@ -254,9 +254,9 @@ def restart_delay(w):
                                                           'server_port = 1 insecure_bootstrap = true' % TD})
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(w.dir + "/notify")
-        same("the exit status", host.spawn(NOTIFY_SOCKET=w.dir + "/notify").exit_code(), 1)
+        same("the exit status", host.spawn(NOTIFY_SOCKET=w.dir + "/notify", RUNTIME_DIRECTORY=w.dir).exit_code(), 1)
         check("keeps failing" not in host.agent.log(), "the first failure waits")
-        same("the exit status", host.spawn(NOTIFY_SOCKET=w.dir + "/notify").exit_code(), 1)
+        same("the exit status", host.spawn(NOTIFY_SOCKET=w.dir + "/notify", RUNTIME_DIRECTORY=w.dir).exit_code(), 1)
         has("the log", host.agent.log(), "Agent keeps failing", "seconds=2")
 
 
