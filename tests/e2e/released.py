@@ -20,6 +20,8 @@ def for_each_release(register, name, *args, runs_it=True, releases=RELEASES, old
         for release in releases:
             bound = functools.update_wrapper(functools.partial(function, release=release), function)
             soak = older_in_soak and release != list(releases)[-1]
+            if not runs_it:  # the default tier has time for only one release
+                more["slow"] = release != list(releases)[-1]
             register("%s-%s" % (name, release), *args, needs=release if runs_it else "", soak=soak, **more)(bound)
     return mark
 

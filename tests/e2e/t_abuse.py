@@ -217,7 +217,7 @@ def client_gone(w):
                 stages(secure)
 
 
-@test("abuse-slow-readers")
+@test("abuse-slow-readers", slow=True)
 def slow_readers(w):
     """One that does not read holds its own stream, and neither the other streams of its connection nor anybody else."""
     s = started(w)

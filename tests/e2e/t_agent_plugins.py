@@ -24,7 +24,7 @@ def token(server):
     return server.cli("token", "generate").split()[1]
 
 
-@test("agent-plugin-of-spire", agent=True)
+@test("agent-plugin-of-spire", agent=True, needs="plugins")
 def of_spire(w):
     """sshpop is found by its name on both sides; unix runs as a program, and gets other data by SIGUSR1."""
     folder = os.path.dirname(os.path.dirname(peer_tool("plugins")))

@@ -299,7 +299,7 @@ def late(w):
     same_record(c, agent_id)
 
 
-@test("alone-recovered", limit=180)
+@test("alone-recovered", limit=180, slow=True)
 def recovered(w):
     """V4: the survivor whose data makes a new cluster lacks a renewal: its record of the agent takes over the SVID that a lost member signed, once;
     what is older than the record is denied."""

@@ -188,7 +188,7 @@ def revoke_is_never_skipped(w):
     has("at another member", remove(leader, other), "Revoked 2 authorities")
 
 
-@test("autopilot-replaces-hung-disk")
+@test("autopilot-replaces-hung-disk", slow=True)
 def replaces_hung_disk(w):
     """A voter that answers but cannot store the log is replaced, even if it is the leader."""
     shim = w.preload("faultio")
@@ -314,7 +314,7 @@ def commands(w):
     wait_roles([n1], voter="n1 n2 n3 n6", signer="n4 n5")
 
 
-@test("autopilot-fills-and-removes")
+@test("autopilot-fills-and-removes", slow=True)
 def fills_and_removes(w):
     """A spare takes the place of a voter that leaves. A silent spare is removed, and its authorities are named."""
     c = Cluster(w, 5, cluster=autopilot("0", 'voters = 3 remove_after = "5s"'))
@@ -327,7 +327,7 @@ def fills_and_removes(w):
     check("n5" in [a["node"] for a in n1.status()["stray_authorities"]], "the authorities of n5 are not named")
 
 
-@test("autopilot-five-voters")
+@test("autopilot-five-voters", slow=True)
 def five_voters(w):
     """With five voters, a newcomer replaces the dead voter and does not become a sixth."""
     c = Cluster(w, 5, cluster=autopilot(), env=QUICK)
@@ -340,7 +340,7 @@ def five_voters(w):
     until("the cluster survives two failures", lambda: n1.status()["survives"] == 2, 20)
 
 
-@test("autopilot-zones")
+@test("autopilot-zones", slow=True)
 def zones(w):
     """A spare in a third zone breaks the majority of one zone. A replacement comes from the zone that lost."""
     c = Cluster(w, 2, cluster=autopilot("3s", zone="a"))
@@ -386,7 +386,7 @@ def full_cluster(w):
         "n4, n5, n6, n7, n8")
 
 
-@test("autopilot-recover-spare")
+@test("autopilot-recover-spare", slow=True)
 def recover_spare(w):
     """A spare that is the only survivor becomes the voter of the recovered cluster."""
     c = Cluster(w, cluster=autopilot("0"))

@@ -10,7 +10,7 @@ from t_backup_restore import lose
 from t_backup_storage import block, files_in
 
 
-@test("backup-epochs")
+@test("backup-epochs", slow=True)
 def backup_epochs(w):
     """`latest` and retention follow the newest epoch, in a directory and in S3."""
     s3, directory, keep = S3Mock(), w.dir + "/backups", "keep = 1 keep_daily = 0"

@@ -180,7 +180,7 @@ me=$(sed -nE 's/^\{[^{]*"node":"([^"]+)".*/\1/p' <<< "$answer")
     return run(["bash", "-c", script], stdin=node.cli("cluster", "status", "-output", "json"))[1].splitlines()
 
 
-@test("backup-status-cluster")
+@test("backup-status-cluster", slow=True)
 def cluster(w):
     """Every member shows the backups of all members. A failing block leaves the cluster healthy."""
     local, offsite = Block(w, "local", RARE, "n1"), Block(w, "offsite", "2s", "n2")

@@ -94,7 +94,7 @@ def acme_server(w, ca, name, keys="disk"):
     return s
 
 
-@test("bundles-acme-sparing", limit=120)
+@test("bundles-acme-sparing", limit=120, slow=True)
 def bundles_acme_sparing(w):
     """Certificates of a CA are few: none is ordered in vain."""
     ca = AcmeCa(w)

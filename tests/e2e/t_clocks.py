@@ -20,7 +20,7 @@ def made_at(n, path):
     return int(next(e for e in page["entries"] if e["spiffe_id"]["path"] == path)["created_at"])
 
 
-@test("v13-clocks", limit=180)
+@test("v13-clocks", limit=180, slow=True)
 def clocks(w):
     """The leader's clock is two hours ahead: times stay right. A joiner's is two days off: it is told so, and its token stays good. Two of
     three are ahead and are set right again: so is the time of the cluster."""

@@ -38,7 +38,7 @@ def address(node):
     return "127.0.0.1:%d" % node.peer_port
 
 
-@test("clones-original-wins")
+@test("clones-original-wins", slow=True)
 def original_wins(w):
     """Clones of the leader and of a follower exit, also when started again, and leave no trace in the cluster."""
     c = Cluster(w, env=PATIENT)

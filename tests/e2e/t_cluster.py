@@ -103,7 +103,7 @@ def members(w):
     w.note = "%d writes acknowledged, slowest %.2f s, failures %s" % (load.acknowledged, load.slowest, sum(load.failures.values()))
 
 
-@test("cluster-leave", limit=120)
+@test("cluster-leave", limit=120, slow=True)
 def leave(w):
     """A leader that leaves hands over first; who leaves is told so, closes its port, and ends; what it leaves behind is refused."""
     c = Cluster(w, 4)

@@ -157,7 +157,7 @@ def configmap(w):
     same("what is there of each", {key for there in kube.maps.values() for key in there}, {"bundle", "ca.crt"})
 
 
-@test("configmap-trouble", limit=150)
+@test("configmap-trouble", limit=150, slow=True)
 def configmap_trouble(w):
     """Whatever is wrong with one cluster: it is named with the way out, the others have the bundle, and it has it when that is mended."""
     authority(w, "kube-ca")

@@ -89,7 +89,7 @@ def test_client(w):
     check(len(sockets) >= 3, "the client has used only %d connections" % len(sockets))
 
 
-@test("connection-age-balance")
+@test("connection-age-balance", slow=True)
 def balance(w):
     """Agents that go to the other node after each GOAWAY end up evenly spread, and then stay."""
     nodes = Cluster(w, n=2, env={"TREFOIL_SET": LARGE_FLEET}).nodes

@@ -103,7 +103,7 @@ def ask(address, pair, ca):
         link.close()
 
 
-@test("consul-services", limit=120, agent=True)
+@test("consul-services", limit=120, agent=True, needs="consul trust")
 def services(w):
     """A service with a certificate of Consul's and a workload of ours ask each other by mTLS, once the workload's entry federates with Consul."""
     env = {"SSL_CERT_FILE": authority(w)}

@@ -69,7 +69,7 @@ def cluster_from_archives(room, page):
         host.off()
 
 
-@types("docs-install", "docs/install.md", limit=700)
+@types("docs-install", "docs/install.md", limit=700, needs="dist")
 def install(room, page):
     build_packages(room)
     cluster_from_archives(room, page)
@@ -113,7 +113,7 @@ def install(room, page):
     host.run("ls /etc/trefoil/server.conf /var/lib/private/trefoil/keys.json")
 
 
-@types("docs-agent", "docs/deploy/agent.md", BY_HAND)
+@types("docs-agent", "docs/deploy/agent.md", BY_HAND, needs="dist")
 def agent(room, guide, page):
     build_packages(room)
     server = service(room.boot(1), 's/# (agent_ttl *= )"1h"/\\1"40s"/')

@@ -35,7 +35,7 @@ def identity(server, token, query=""):
     return re.search(r"URI:%s(\S+)" % ID, certificate(server, token, query))[1]
 
 
-@test("exchange-invalid-tokens")
+@test("exchange-invalid-tokens", slow=True)
 def invalid_tokens(w):
     """The client learns no reason, but explain and the log have it."""
     issuer, other, now = Issuer(w), Issuer(w, "other"), int(time.time())
@@ -161,7 +161,7 @@ def keys(w):
     same("fetches during the pause", len(issuer.web.hits), hits)
 
 
-@test("exchange-issuer-failures")
+@test("exchange-issuer-failures", slow=True)
 def issuer_failures(w):
     issuer, hung = Issuer(w), Issuer(w, "hung")
     silent, port = socket.create_server(("127.0.0.1", 0)), free_port()
@@ -192,7 +192,7 @@ def issuer_failures(w):
     until("the cached keys expire", lambda: x509(s, token)[0] == 503, 20)
 
 
-@test("exchange-configuration")
+@test("exchange-configuration", slow=True)
 def configuration(w):
     issuer = Issuer(w)
     good = issuer.block()
@@ -224,7 +224,7 @@ def configuration(w):
     has("without https_web", run([SERVER, "validate", "-config", plain.conf])[2], "with the profile https_web")
 
 
-@test("exchange-shared-settings")
+@test("exchange-shared-settings", slow=True)
 def shared_settings(w):
     """One command configures all members. Without a leader, fail_closed applies."""
     issuer, ports = Issuer(w), {"n%d" % n: free_port() for n in (1, 2, 3)}

@@ -27,7 +27,7 @@ def answering(w, status, **headers):
     return web
 
 
-@test("exchange-cli")
+@test("exchange-cli", slow=True)
 def commands(w):
     issuer, s, job = start(w)
     token, stdin = job.env[TOKEN], {TOKEN: "", FILE: "-"}

@@ -80,7 +80,7 @@ class Client(h2.Peer):
         return int(self.headers[stream][":status"])
 
 
-@test("exchange-http-statuses")
+@test("exchange-http-statuses", slow=True)
 def table_of_statuses(w):
     def curl(status, path, *words, says=()):
         out = tool("curl", "-sSi", "--noproxy", "*", version, "--cacert", issuer.ca, *words,
@@ -208,7 +208,7 @@ def port_closes(w):
     node.stop()
 
 
-@test("exchange-http-rate")
+@test("exchange-http-rate", slow=True)
 def rate(w):
     """Clients behind one address wait, and are not refused. A slow machine only lowers the rate."""
     s, _, token = start(w)

@@ -95,7 +95,7 @@ def stop_all(process, plugins, port):
     has("the log", process.log(), "remedy=")
 
 
-@test("hung-plugin-stopped")
+@test("hung-plugin-stopped", slow=True)
 def stopped(w):
     """Each of the server's types is restarted after SIGSTOP, although nobody calls it."""
     port = free_port()

@@ -76,7 +76,7 @@ def looks(path):
     return re.findall(r"(?:URI|DNS):[^,\s]+", text), re.search(r"(?:[0-9A-F]{2}:){19}[0-9A-F]{2}", text)[0]
 
 
-@test("istio", agent=True, limit=300)
+@test("istio", agent=True, limit=300, needs="kube")
 def istio(w):
     """A server that has been there before gets the block: its certificate gets the names, and stock agent and CLI go on; a proxy gets a certificate for its
     pod's account, whatever it asks for; others get none, and the log says why."""
@@ -207,7 +207,7 @@ class PilotAgent(Process):
         return until("pilot-agent has a certificate", lambda: serial() not in (but, "", False) and serial(), seconds, (lambda: not self.alive(), self.log))
 
 
-@test("istio-pilot-agent", agent=True, limit=300, soak=True)
+@test("istio-pilot-agent", agent=True, limit=300, soak=True, needs="kube pilot-agent")
 def istio_pilot_agent(w):
     """Istio's own agent gets its certificates of this server by the recipe, also after that was killed; where it finds an agent's socket it leaves them
     to that one."""

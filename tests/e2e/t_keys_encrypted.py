@@ -107,7 +107,7 @@ def lifecycle(w):
     same("the authorities without a key", after_start(configure(s)), first)
 
 
-@test("keys-encrypted-killed")
+@test("keys-encrypted-killed", slow=True)
 def killed(w):
     """A kill at each step of an encryption, a key rotation and a decryption leaves the previous file."""
     s = w.server()
@@ -131,7 +131,7 @@ def killed(w):
         same("key files", glob.glob(path + "*"), [path])
 
 
-@test("keys-encrypted-refusals")
+@test("keys-encrypted-refusals", slow=True)
 def refusals(w):
     (key, recipient), (other, _) = keygen(w, "key"), keygen(w, "other")
     s = with_key(w.server(), key)

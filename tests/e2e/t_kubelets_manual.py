@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Types the commands of docs/kubernetes on real kubelets. CI runs kubelets-install."""
+"""Types the commands of docs/kubernetes on real kubelets. The interop tier runs kubelets-install."""
 import contextlib
 import os
 import re

@@ -37,7 +37,7 @@ def can(kube, account, verb, what, space="spire", name=None):
     return kube.kubectl(*words, code=None)[1].strip() == "yes"
 
 
-@test("kubernetes-applied", agent=True, limit=240)
+@test("kubernetes-applied", agent=True, limit=240, needs="kube kubectl")
 def applied(w):
     """Both ways to apply make the same objects, and take nothing from what the servers write; the roles are enough and no more; agents take their file."""
     kube = Kube(w)
@@ -106,7 +106,7 @@ def workload(machine, pod, space):
         until("its groups are gone", lambda: remove(group) and remove(os.path.dirname(group)), 10)
 
 
-@test("kubernetes-three", agent=True, limit=400)
+@test("kubernetes-three", agent=True, limit=400, needs="kube kubectl")
 def three(w):
     """Under names of one's own: three pods that start at the same moment are one cluster, and the manifests' agent attests to it through the Service, as does
     SPIRE's in its place. The pod of the page gets its SVID, also from an agent that is started again without a server."""

@@ -52,7 +52,7 @@ def logging_to(w, path, more=CHAIN, **options):
     return w.server(server='  log_file = "%s"\n%s' % (path, more), **options)
 
 
-@test("log-audit-edits")
+@test("log-audit-edits", slow=True)
 def edits(w):
     """Each kind of edit fails, in both formats. An edit of the log's end needs a hash from elsewhere."""
     for form in "text", "json":
@@ -248,7 +248,7 @@ def closed_streams(w):
     same("the exit status", a.stop(), 0)
 
 
-@test("log-rotation")
+@test("log-rotation", slow=True)
 def rotation(w):
     """Rotation under load loses no record, keeps max_files, and deletes nothing else."""
     path = w.dir + "/server.log"

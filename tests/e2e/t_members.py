@@ -51,7 +51,7 @@ def known(w):
     same("its cluster", (other.status()["voters"], other.status()["trust_domain"]), (1, "other.test"))
 
 
-@test("members-refused", limit=180)
+@test("members-refused", limit=180, slow=True)
 def joins_refused(w):
     """Joins that cannot be: each has its own text, and the same data directory takes a good token afterwards."""
     c = Cluster(w, 1)

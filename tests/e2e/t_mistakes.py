@@ -109,7 +109,7 @@ def in_entries(w):
     same("with a second agent", create(s, "unit", "/host/web1", "systemd:id:a.service"), "")
 
 
-@test("mistakes-refused-workloads")
+@test("mistakes-refused-workloads", slow=True)
 def refused_workloads(w):
     """Any node names the nearest entry, without a write, and also after the agent's node has failed."""
     cluster = Cluster(w, 3, steady=True)

@@ -73,7 +73,7 @@ def recorded(w):
     same("the longest note, and none", [note for _, note in changes(server)[-2:]], ["ä" * 128, ""])
 
 
-@test("note-one-change", limit=180)
+@test("note-one-change", limit=180, slow=True)
 def one_change(w):
     """A command with several calls is one change, also if its first server is down."""
     cluster = Cluster(w)

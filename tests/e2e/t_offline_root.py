@@ -414,7 +414,7 @@ def downstream_ca(w, server, name):
     return w.save_chain(name, server.call("SVID.NewDownstreamX509CA", {"csr": csr}, caller)["ca_cert_chain"]), key
 
 
-@test("root-restore-adoption")
+@test("root-restore-adoption", slow=True)
 def restore_adoption(w):
     """Which SVIDs a restored cluster adopts, after the intermediate CA was renewed before and after the loss."""
     pki = Pki(w)

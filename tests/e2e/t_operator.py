@@ -57,7 +57,7 @@ def frozen(w):
     unwell_follower(w, lambda disks, node: node.freeze(), "it is unreachable")[2].kill()
 
 
-@test("operator-hung-disks", limit=240)
+@test("operator-hung-disks", limit=240, slow=True)
 def hung_disks(w):
     """The sick node itself may stop. With two hung disks there is no quorum, and no remedy changes the cluster."""
     c, disks, unwell = unwell_follower(w, lambda disks, node: disks.order(node, "h"), "has a stalled disk")
@@ -107,7 +107,7 @@ def stops_take_turns(w):
         node.kill()
 
 
-@test("operator-cut-off-node", limit=240)
+@test("operator-cut-off-node", limit=240, slow=True)
 def cut_off(w):
     """A node that knows of a leader warns against a recovery. A removal that it began is not applied later."""
     cuts = Cuts()

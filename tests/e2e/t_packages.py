@@ -76,7 +76,7 @@ SOCK = "/run/trefoil/api.sock"
 MAIN_PID = "systemctl show -P MainPID trefoil"
 
 
-@test("packages-deb", limit=400, agent=True)
+@test("packages-deb", limit=400, agent=True, needs="root systemd dpkg")
 def deb(w):
     """From its installation to its purge: the main job, an update under an agent, one that must not be, and when the data goes."""
     needs_packages()

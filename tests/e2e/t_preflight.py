@@ -199,7 +199,7 @@ def agree(w, rows):
             server.kill()
 
 
-@test("preflight-paths-and-ports")
+@test("preflight-paths-and-ports", slow=True)
 def paths_and_ports(w):
     file, port = w.write("file", ""), free_port()
     os.symlink(w.dir + "/unmounted/volume", w.dir + "/dangling")
@@ -315,7 +315,7 @@ def api_server(w):
     configure(kubeconfig(w, "closed")).expect_import("unreachable", False, NOT_TRIED, "connection refused")
 
 
-@test("preflight-plugins")
+@test("preflight-plugins", slow=True)
 def plugins(w):
     def external(program, more=""):
         return dict(plugins=block("NodeAttestor", "own", more='plugin_cmd = "%s" %s' % (program, more)))
@@ -334,7 +334,7 @@ def plugins(w):
     ])
 
 
-@test("preflight-migration")
+@test("preflight-migration", slow=True)
 def migration(w):
     """Configurations that are fine for a new server, but not for the agents or the files of this SPIRE server."""
     root, ca, expired = authority(w, "root"), authority(w, "ca"), authority(w, "expired", expired=True)

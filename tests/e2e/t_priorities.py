@@ -42,7 +42,7 @@ def first_records(s, mark, ids):
     return sorted((one for one in ids if one in records), key=records.index)
 
 
-@test("priorities-calls", 240)
+@test("priorities-calls", 240, slow=True)
 def calls(w):
     """An administrator and an agent whose SVID expires soon pass a fleet whose calls arrived earlier."""
     s = start(w, 1, server=SETTINGS)
@@ -62,7 +62,7 @@ def calls(w):
     check(places[0] < places[1] < AGENTS // 2, "the administrator had place %d, and the urgent agent %d" % places)
 
 
-@test("priorities-caller-left", 240)
+@test("priorities-caller-left", 240, slow=True)
 def caller_left(w):
     """The server does not sign for waiting calls that were canceled, or whose connections were closed."""
     s = start(w, 1, server=SETTINGS)

@@ -33,7 +33,7 @@ def attest(w, s, token, cluster="demo", csr=None):
     return "spiffe://%s%s" % (TD, answers[0]["result"]["svid"]["id"]["path"]) if code == 0 else None, code, text
 
 
-@test("psat", agent=True, limit=240)
+@test("psat", agent=True, limit=240, needs="kube")
 def psat(w):
     """The account that deploy/kubernetes/attestation.yaml gives its role to, an agent, its selectors; again with a new pod; the log has no token."""
     kube = Kube(w)
@@ -65,7 +65,7 @@ def psat(w):
         check(part not in s.log(), "no token is in the log")
 
 
-@test("psat-refused", agent=True, limit=240)
+@test("psat-refused", agent=True, limit=240, needs="kube")
 def psat_refused(w):
     """What an API server says of bad tokens; what it costs the agent; and that it goes on as soon as the fault is mended."""
     kube = Kube(w)
@@ -127,7 +127,7 @@ def psat_refused(w):
     until("the agent attests by itself", lambda: os.path.exists(b.sock), 40, (lambda: not b.alive(), b.log))
 
 
-@test("psat-away", agent=True, limit=240, soak=True)
+@test("psat-away", agent=True, limit=240, soak=True, needs="kube")
 def psat_away(w):
     """The API server is away for twice as long as an agent's SVID lasts: the agent goes on, and nobody whom the server does not know comes in."""
     kube = Kube(w)
@@ -201,7 +201,7 @@ def psat_crowd(w):
     same("the server stops all the same", s.stop(), 0)
 
 
-@test("psat-chart", agent=True, limit=240, soak=True)
+@test("psat-chart", agent=True, limit=240, soak=True, needs="kube")
 def psat_chart(w):
     """The server's file in the form of SPIRE's Helm chart (JSON, clusters in a list), in a pod with its own account."""
     kube = Kube(w)

@@ -44,7 +44,7 @@ class Setup:
         self.server.start().wait_log(KEYS_READ, 20, mark)
 
 
-@test("psat-caller-failures")
+@test("psat-caller-failures", slow=True)
 def caller_failures(w):
     """A short deadline, a disconnect and a full lane do not make the server accept a withdrawn token."""
     s = Setup(w)

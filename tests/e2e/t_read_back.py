@@ -127,7 +127,7 @@ def recording_server(w, **more):
     return s
 
 
-@test("read-back-grown-entry")
+@test("read-back-grown-entry", slow=True)
 def grown_entry(w):
     """Updates of single fields make an entry larger than any one write. A record of the history holds it twice."""
     s = recording_server(w)

@@ -148,7 +148,7 @@ def federates(w):
     until("then the registrar's takes its place", lambda: "registrar.demo." + other in entries(s), 40)
 
 
-@test("registrar-leader", limit=240)
+@test("registrar-leader", limit=240, slow=True)
 def leader(w):
     """Of three nodes the leader alone asks the API server. It is killed in the middle of 200 new pods: each has one entry."""
     pods = Pods(w)
@@ -246,7 +246,7 @@ def quick(w):
         print("     processor time in 30 quiet s: %.2f s; memory %d MiB" % (cpu_s(t) - used, t.rss() >> 10))
 
 
-@test("registrar-lists", limit=240)
+@test("registrar-lists", limit=240, slow=True)
 def lists(w):
     """Lists in pages, cut off, and too old by the next page; a watch that lags behind, or is told nothing any more: none too many, none too few, and none is deleted for it."""
     pods = Pods(w)
@@ -354,7 +354,7 @@ class Kubelet:
         threading.Thread(target=server.serve_forever, daemon=True).start()
 
 
-@test("registrar-workload", agent=True, limit=240)
+@test("registrar-workload", agent=True, limit=240, needs="kube")
 def workload(w):
     """The whole way with stock programs: an annotated pod is scheduled, and its process gets the SVID from the stock agent of its node."""
     groups = "/sys/fs/cgroup/pids"

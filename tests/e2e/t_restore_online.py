@@ -118,7 +118,7 @@ def check_origin(server, path, other):
     check("bootstrapping" not in out and ("Usable until" in out) == (other is None), out)
 
 
-@test("restore-from-another-cluster")
+@test("restore-from-another-cluster", slow=True)
 def from_another_cluster(w):
     def save(server, name):
         create_entry(server, name, "spiffe://%s/node" % TD, "a:b")

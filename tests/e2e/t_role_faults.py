@@ -89,7 +89,7 @@ def leader_killed(w):
     check_digests(c.settle())
 
 
-@test("role-raft-snapshot", limit=180)
+@test("role-raft-snapshot", limit=180, slow=True)
 def raft_snapshot(w):
     """A node that joins late, or repairs its state, gets the roles from a Raft snapshot."""
     c = Cluster(w, 2, env=SOON, steady=True)

@@ -155,7 +155,7 @@ def reconciler(w):
     same("its count", node.call("Entry.CountEntries", who=controller.identity), {})
 
 
-@test("roles-certificates")
+@test("roles-certificates", slow=True)
 def certificates(w):
     """A role needs a certificate that a voter issued, and cannot obtain one that attests as an agent."""
     cluster = Cluster(w, 2, plugins='NodeAttestor "x509pop" { plugin_data { mode = "spiffe" } }')

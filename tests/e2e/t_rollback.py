@@ -84,7 +84,7 @@ def restarted_without_witness(w):
     return c, leader, restored, other, paths
 
 
-@test("rollback-outlasts-restart")
+@test("rollback-outlasts-restart", slow=True)
 def outlasts_restart(w):
     """The two nodes without the acknowledged entries wait for the node that has them."""
     c, leader, restored, other, paths = restarted_without_witness(w)
@@ -116,7 +116,7 @@ def recover(w):
     create(restored.start(), "recovered", 1)
 
 
-@test("rollback-undetected")
+@test("rollback-undetected", slow=True)
 def undetected(w):
     """No running member knows of the lost entries. The node that has them exits with the cause and the remedy."""
     c, leader, restored, other = three_nodes(w)

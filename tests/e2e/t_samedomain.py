@@ -91,7 +91,7 @@ def signers(w):
     same("voters", edge[0].status()["voters"], 3)
 
 
-@test("samedomain-broken-into", limit=120, agent=True)
+@test("samedomain-broken-into", limit=120, agent=True, needs="trust")
 def broken_into(w):
     """V9: a signer is removed; any member taints and revokes the authorities that it leaves behind, and its agents go to another one."""
     c = Cluster(w, cluster=PERMITTED)
@@ -129,7 +129,7 @@ def broken_into(w):
     check(status == 1 and err.strip().endswith("unexpected authority ID"), "it is not there any more: %r" % err)
 
 
-@test("samedomain-nested", limit=300, agent=True)
+@test("samedomain-nested", limit=300, agent=True, needs="trust")
 def nested(w):
     """A cluster above, a cluster below it in each place, each node with an intermediate of its own. Leaders die at both levels, no request fails."""
     root = Cluster(w, names="root-%d")

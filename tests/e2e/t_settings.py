@@ -167,7 +167,7 @@ def last_word(w):
     check("settings_overridden" not in problems(n3), "equal values are no problem")
 
 
-@test("settings-upstream-ca")
+@test("settings-upstream-ca", slow=True)
 def upstream(w):
     """Every member, and every joining node, needs the same files. A joining node without them keeps its token."""
     cluster = Apart(w)
@@ -235,7 +235,7 @@ def failed_start(w):
     same("problems", problems(server), {})
 
 
-@test("settings-backups")
+@test("settings-backups", slow=True)
 def backups(w):
     """One command turns on backups for present and future voters, but not for signers."""
     s3 = S3Mock()

@@ -135,7 +135,7 @@ def bad_input(w):
     same("files in the shared directory", os.listdir(shared), [])
 
 
-@test("svid-files-renewals")
+@test("svid-files-renewals", slow=True)
 def renewals(w):
     """A reader always sees a key with its certificate, and the process does not grow."""
     s, done = Setup(w), threading.Event()

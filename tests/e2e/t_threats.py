@@ -81,7 +81,7 @@ def extras(w, port, alpn):
     return lines
 
 
-@test("threat-post-quantum", limit=120, agent=True)
+@test("threat-post-quantum", limit=120, agent=True, needs="openssl")
 def post_quantum(w):
     """With an OpenSSL that has them, stock agents and the bundle endpoint's readers get a post-quantum key exchange; on demand nobody gets another."""
     new = peer_tool("openssl")
@@ -177,7 +177,7 @@ def raw_uri(raw):
     return "subjectAltName=DER:30:%02X:86:%02X:%s" % (len(raw) + 2, len(raw), ":".join("%02X" % b for b in raw))
 
 
-@test("threat-client-certificates", limit=180)
+@test("threat-client-certificates", limit=180, slow=True)
 def forged_certificates(w):
     """None of these opens a connection, though the trust domain's own key has signed most of them; one that is as it should be does."""
     s = w.server(server='  admin_ids = ["spiffe://example.org/admin"]').start()
