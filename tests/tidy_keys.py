@@ -4,7 +4,7 @@
 KEY is a checksum of $SETTINGS, the file and the project's headers that it includes. The folder $CLEAN has a file for
 each accepted key. Asking the compiler for the headers would take half a minute, because it also reads the system's.
 
-$CHANGED lists the files that differ from the last release, which clang-tidy has accepted. Only those are checked, and
+$CHANGED lists the files that differ from the commit that tests/base prints. Only those are checked, and
 a changed header through one file that includes it. A change to the rules selects all files.
 """
 import functools

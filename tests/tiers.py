@@ -3,6 +3,8 @@
 import os
 from typing import NamedTuple
 
+from records import HARNESS, PRODUCT, UNIT_HARNESS
+
 CORES = len(os.sched_getaffinity(0))
 
 
@@ -17,6 +19,13 @@ class Step(NamedTuple):
     lane: str = "cpu"
     after: tuple = ()     # the names of the steps that must have passed
     single: bool = False  # the command is one test, and its exit status is the result
+    awaits: tuple = ()    # the steps that must have finished, with any result, if the run has them
+    reads: str = ""       # a pattern for the paths that decide the result; "": all. None: the step always runs
+    harness: str = ""     # "e2e" or "unit": tests/records.py knows the inputs of each test
+    items: tuple = ()     # the tests to run, as more arguments
+
+    def line(self):
+        return " ".join((self.command, *self.items))
 
 
 class Tier(NamedTuple):
@@ -26,21 +35,41 @@ class Tier(NamedTuple):
 
 
 def build(mode, targets="all"):
-    return Step("build-" + mode, "make -j%d MODE=%s %s" % (CORES, mode, targets), single=True)
+    return Step("build-" + mode, "make -j%d MODE=%s %s" % (CORES, mode, targets), single=True, reads=None)
 
 
-RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan")
-RELEASE_TESTS = build("release", "test-programs")._replace(name="build-tests", after=(RELEASE.name,))
+def end_to_end(*fields, **more):
+    return Step(*fields, harness="e2e", **more)
+
+
+def unit(name, flags, *fields, **more):
+    return Step(name, "tests/unit/run -v " + flags, *fields, harness="unit", **more)
+
+
+def simulation(name, mode, seeds):
+    program = "build/%s/tests/simulator" % mode
+    return Step(name, "make -s -j%d MODE=%s %s && %s -s $SEED -n %d" % (CORES, mode, program, program, seeds),
+                after=("build-" + mode,), single=True, reads=PRODUCT + "|tests/(sim|lib)/")
+
+
+def lint(name, reads=None, lane="lint", **more):
+    return Step("lint-" + name, "tests/lint " + name, lane, reads=reads and reads + "|tests/lint", **more)
+
+
+def get_peers(name, peers):
+    return Step(name, 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
+                      'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % peers, reads=None)
+
+
+RELEASE, ASAN, TSAN = build("release"), build("asan"), build("tsan")
 PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
 KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-scheduler kubectl kubelet trust " \
                 "spire 0.3.0 0.3.0-agent"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
         "glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider actionlint"
-GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
-                          'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
+GET_PEERS = get_peers("peers", PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
-WITH_TESTS = (RELEASE.name, RELEASE_TESTS.name)
 
 # Go programs need less CPU if they seldom collect garbage, and have no idle threads that look for work.
 LEAN_GO = "GOGC=400 GOMEMLIMIT=1GiB GOMAXPROCS=1"
@@ -76,54 +105,71 @@ PORTABLE = "backup-s3 backup-s3-failures backup-s3-moto publish-s3-dots federati
            "takeover-01-sqlite agent-x509pop cluster-leader-killed"
 WITH_PORTABLE = "SERVER=build/portable/amd64/trefoil"
 # Debian's ccache has a link for each compiler. Only the release tier builds for arm64 too.
-DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist ARCHS=$DIST_ARCHS", single=True)
+DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist ARCHS=$DIST_ARCHS", single=True, reads=None)
 
+GOLDEN_FILES = PRODUCT + "|tests/golden/"
+SCENARIO_FILES = HARNESS + "|tests/(sim|crash)/|tests/e2e/(?!t_)"
 
 OWN = [
     Step("layers", "make layers", single=True),
     Step("named", "tests/named", single=True),
     Step("links", "tests/links", single=True),
-    Step("words", "tests/words"),
+    Step("words", "tests/words", single=True),
     Step("published", "tests/peer/publish -check"),
     RELEASE,
-    Step("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE),
-    Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE),
-    RELEASE_TESTS,
-    Step("unit", "tests/unit/run -v -release", after=WITH_TESTS),
-    Step("sim", "build/release/tests/simulator -s $SEED -n 4", "golden", WITH_TESTS, single=True),
-    Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE),
+    end_to_end("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE),
+    Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE, reads=GOLDEN_FILES),
+    unit("unit", "-release", after=WITH_RELEASE),
+    simulation("sim", "release", 4),
 ]
 
+SCRIPTS = r"(.*/)?[^./]+$"  # their names have no extension
+# They start at once, beside the build, so that a finding appears within a minute.
+QUICK_LINT = [
+    *map(lint, "format json columns confined fuzzed cited planted".split()),
+    lint("python", SCRIPTS + r"|.*\.py$"),
+    lint("shell", r"(?!.*\.([ch]|py|md|go)$)"),
+    lint("types", r"(?!tests/)(%s|.*\.py$)" % SCRIPTS),
+    lint("actions", r"\.github/|tests/peer/pins/"),
+]
+# These check what differs from the commit of tests/base. They run make or a compiler, so they use the builds' lane.
+CHANGE_LINT = [lint("c", lane="cpu"), lint("go", lane="cpu")]
+UNUSED = lint("unused", PRODUCT + "|tests/unused", "cpu", after=WITH_ASAN)
+
 EXPLORER = "build/release/tests/test_membership_explore"
+FUZZ = Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", after=WITH_ASAN, reads=UNIT_HARNESS + "|tests/fuzz/")
 SLOW = [
     RELEASE,
     ASAN,
-    Step("unit-asan", "tests/unit/run -v", after=WITH_ASAN),
-    Step("membership", "make -s %s && MEMBERS=5 %s" % (EXPLORER, EXPLORER), after=WITH_RELEASE, single=True),
-    Step("sim-asan", "build/asan/tests/simulator -s $SEED -n 1", after=WITH_ASAN, single=True),
-    Step("e2e-slow", "%s -slow -j %d" % (E2E, 4 * CORES), "e2e", WITH_RELEASE),
-    # After the interop tier, this lane uses the CPU that the last tests of e2e-interop leave idle.
-    Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", "more", WITH_ASAN),
-    Step("crash", "tests/crash/run -n 12 -seed $SEED", "more", WITH_ASAN),
+    unit("unit-asan", "", after=WITH_ASAN),
+    Step("membership", "make -s %s && MEMBERS=5 %s" % (EXPLORER, EXPLORER), after=WITH_RELEASE, single=True,
+         reads=UNIT_HARNESS + "|tests/unit/test_membership_explore"),
+    simulation("sim-asan", "asan", 1),
+    end_to_end("e2e-slow", "%s -slow -j %d" % (E2E, 4 * CORES), "e2e", WITH_RELEASE),
+    Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE, reads=SCENARIO_FILES),
+    FUZZ,
+    Step("crash", "tests/crash/run -n 12 -seed $SEED", "more", WITH_ASAN, reads=SCENARIO_FILES),
 ]
 
+GOLDEN_STOCK = Step("golden-stock-agent", "%s %s %s agent-purge agent-stock agent-workload nested" % (
+    STOCK_AGENT, GOLDEN, SERVER), "more", WITH_PEERS, reads=GOLDEN_FILES + "|tests/peer/")
 INTEROP = [
     RELEASE,
     ASAN,
     GET_PEERS,
     DIST,
-    Step("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS + (DIST.name,)),
+    end_to_end("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS, awaits=(DIST.name,)),
     # It follows e2e-interop in this lane, and takes precedence over the other lanes: Kubernetes has fixed deadlines.
-    Step("kubelets", "nice -n -10 env %s kubelets-install" % E2E, "e2e", WITH_PEERS + (DIST.name,)),
+    end_to_end("kubelets", "nice -n -10 env %s kubelets-install" % E2E, "e2e", WITH_PEERS + (DIST.name,)),
     Step("suites", SUITES, "suites", WITH_PEERS),
     Step("suites-our-agent", "%s -agent %s %s" % (SUITES, AGENT, AGENT_SUITES), "suites", WITH_PEERS),
     Step("suites-stock-server", "%s -agent %s -server stock join-token" % (SUITES, AGENT), "suites", WITH_PEERS),
-    Step("e2e-stock", "%s -j %d %s" % (E2E, CORES, MORE_WITH_STOCK), "more", WITH_PEERS),
-    Step("golden-stock-agent", "%s %s %s agent-purge agent-stock agent-workload nested" % (STOCK_AGENT, GOLDEN, SERVER),
-         "more", WITH_PEERS),
-    Step("e2e-asan", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_ASAN), "more",
-         WITH_PEERS + WITH_ASAN),
-    Step("e2e-portable", "%s %s -j %d %s" % (WITH_PORTABLE, E2E, CORES, PORTABLE), "more", WITH_PEERS + (DIST.name,)),
+    end_to_end("e2e-stock", "%s -j %d %s" % (E2E, CORES, MORE_WITH_STOCK), "more", WITH_PEERS),
+    GOLDEN_STOCK,
+    end_to_end("e2e-asan", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_ASAN), "more",
+               WITH_PEERS + WITH_ASAN),
+    end_to_end("e2e-portable", "%s %s -j %d %s" % (WITH_PORTABLE, E2E, CORES, PORTABLE), "more",
+               WITH_PEERS + (DIST.name,)),
     Step("platforms", "tests/platforms/run archive-debian-12 glibc-2.34-amd64 image-podman", "more", (DIST.name,)),
     Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
@@ -137,22 +183,42 @@ INTEROP = [
     Step("jepsen-gray", "jepsen/run gray -untimed -j 6 %s" % GRAY, "more", WITH_RELEASE),
 ]
 
+# CI must finish within 70 minutes on two cores with empty caches. Stock SPIRE's build alone takes 11 of them.
+CI_PEERS = "spire plugins trust 0.4.0"
+CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh-keygen").split())
+CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rotation force-rotation-jwt-authority"
+GET_CI_PEERS = get_peers("peers-ci", CI_PEERS)
+WITH_CI_PEERS = (RELEASE.name, GET_CI_PEERS.name)
+CI = [
+    *QUICK_LINT,
+    *OWN,
+    *CHANGE_LINT,
+    GET_CI_PEERS,  # before the ASan build, which then uses the CPU while the tests with SPIRE wait
+    *SLOW,
+    UNUSED,
+    end_to_end("e2e-ci", "%s -interop -with %s -j %d" % (E2E, CI_NEEDS, 4 * CORES), "e2e", WITH_CI_PEERS),
+    end_to_end("e2e-asan-ci", "SERVER=build/asan/trefoil %s -with %s -j %d %s" % (E2E, CI_NEEDS, CORES, UNDER_ASAN),
+               "e2e", WITH_CI_PEERS + WITH_ASAN),
+    Step("suites-ci", "%s %s" % (SUITES, CI_SUITES), "suites", WITH_CI_PEERS, awaits=("e2e-ci",)),
+    GOLDEN_STOCK._replace(name="golden-stock-ci", lane="golden", after=WITH_CI_PEERS),
+]
+
 TSAN_STEPS = [
     TSAN,
     # In this lane it follows e2e-interop, whose many processes would leave these slow programs too little CPU.
-    Step("unit-tsan", "tests/unit/run -v -tsan", "e2e", (TSAN.name,)),
+    unit("unit-tsan", "-tsan", "e2e", (TSAN.name,)),
     GET_PEERS,
-    Step("e2e-tsan", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_TSAN),
-         after=(TSAN.name, GET_PEERS.name)),
+    end_to_end("e2e-tsan", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_TSAN),
+               after=(TSAN.name, GET_PEERS.name)),
 ]
 
 # Checks that compile Trefoil several more times. Run them before a release.
 RELEASE_STEPS = [
     RELEASE,
     DIST,
-    Step("e2e-portable-all", "%s %s -own -j %d" % (WITH_PORTABLE, E2E, 6 * CORES), after=(DIST.name,)),
-    Step("e2e-dist-all", "%s dist-files dist-sbom image-contents" % E2E, after=(RELEASE.name, DIST.name)),
-    Step("kubelets-all", "%s -kubelets -j %d" % (E2E, min(CORES, 4)), after=(RELEASE.name, DIST.name)),
+    end_to_end("e2e-portable-all", "%s %s -own -j %d" % (WITH_PORTABLE, E2E, 6 * CORES), after=(DIST.name,)),
+    end_to_end("e2e-dist-all", "%s dist-files dist-sbom image-contents" % E2E, after=(RELEASE.name, DIST.name)),
+    end_to_end("kubelets-all", "%s -kubelets -j %d" % (E2E, min(CORES, 4)), after=(RELEASE.name, DIST.name)),
     Step("platforms-all", "tests/platforms/run", after=(DIST.name,)),
 ]
 
@@ -169,7 +235,7 @@ SOAK = [
     Step("golden-cluster", "%s %s -cluster 3 %s" % (STOCK_AGENT, GOLDEN, SERVER), after=WITH_PEERS),
     Step("unit-soak", "tests/unit/run config hcl store_random topics", after=WITH_ASAN),
     Step("fuzz-soak", "tests/fuzz/run -n 1000000 -seed $SEED", after=WITH_ASAN),
-    Step("sim-soak", "build/asan/tests/simulator -s $SEED -n 2000", after=WITH_ASAN, single=True),
+    simulation("sim-soak", "asan", 2000),
     Step("sim-servers-soak", "tests/sim/servers/run -t 900 -first $SEED", after=WITH_RELEASE),
     Step("crash-soak", "tests/crash/run", after=WITH_ASAN),
     Step("e2e-soak", "%s -long -j %d" % (E2E, 3 * CORES), after=WITH_PEERS),
@@ -208,8 +274,10 @@ TIERS = {
     "slow": Tier("--tests", SLOW),
     "interop": Tier("--interop", INTEROP, PEERS),
     "tsan": Tier("--interop", TSAN_STEPS, PEERS),
-    "lint": Tier("--interop", [ASAN, Step("lint", "nice -n 19 tests/lint", "more", WITH_ASAN)]),
+    "lint": Tier("--interop", [*QUICK_LINT, ASAN, UNUSED, *CHANGE_LINT]),
     "release": Tier("--interop", RELEASE_STEPS, PLATFORM_PEERS + " " + KUBELET_PEERS),
     "soak": Tier("--interop", SOAK, PEERS),
     "coverage": Tier("--coverage", COVERAGE),
+    "ci": Tier("--interop", CI, CI_PEERS),
+    "gate": Tier("--interop", QUICK_LINT + OWN + CHANGE_LINT),  # tests/gate.py adds the affected tests
 }
