@@ -1,4 +1,5 @@
-# Runs the test tiers and `make dist` for each change. For a tag, it also drafts the release. See CONTRIBUTING.md.
+# Runs .ci/run and `make dist` for each change, and all other tests each week and on request. For a tag, it runs all
+# but the soak tier, and drafts the release. See CONTRIBUTING.md.
 name: Build
 
 on:
@@ -6,13 +7,15 @@ on:
     branches: [main]
     tags: ['v[0-9]*']
   pull_request:
+  schedule:
+    - cron: '17 2 * * 6'
   workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 defaults:
@@ -20,16 +23,41 @@ defaults:
     shell: bash
 
 jobs:
+  plan:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      commands: ${{ steps.list.outputs.commands }}
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      # A job may last six hours, so each step of the soak tier is a job of its own.
+      - id: list
+        run: |
+          echo .ci/run > commands
+          if [ "$EVERYTHING" = true ] || [ "$GITHUB_REF_TYPE" = tag ]; then
+            printf 'tests/run %s\n' interop tsan release >> commands
+            echo "BASE=$(tests/released/last) tests/run lint" >> commands
+          fi
+          if [ "$EVERYTHING" = true ]; then
+            tests/run -list soak | awk '$1 !~ /^(build-|peers)/ { print "tests/run", $1 }' >> commands
+          fi
+          echo "commands=$(jq -Rnc '[inputs]' commands)" >> "$GITHUB_OUTPUT"
+        env:
+          EVERYTHING: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
+
   test:
+    needs: plan
     name: ${{ matrix.command }} on ${{ matrix.image }}, ${{ matrix.runner }}
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 150
+    timeout-minutes: ${{ matrix.command == '.ci/run' && 90 || 360 }}
     strategy:
       fail-fast: false
       matrix:
+        runner: [ubuntu-24.04]
+        image: ['debian:12']
+        command: ${{ fromJSON(needs.plan.outputs.commands) }}
         include:
-          - { runner: ubuntu-24.04, image: 'debian:12', command: .ci/run }
-          - { runner: ubuntu-24.04, image: 'debian:12', command: tests/run release }
           - { runner: ubuntu-24.04, image: 'debian:13', command: tests/run }
           - { runner: ubuntu-24.04-arm, image: 'debian:13', command: tests/run }
     container:
@@ -48,12 +76,16 @@ jobs:
       - if: matrix.command != 'tests/run'
         uses: mamba-org/setup-micromamba@v2
         with: { init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba }
-      - uses: actions/cache@v4
+      # The caches of the weekly jobs would displace those that each change needs.
+      - if: matrix.command == '.ci/run' || matrix.command == 'tests/run'
+        uses: actions/cache@v4
         with:
           path: ~/.cache
           key: ${{ matrix.runner }}-${{ matrix.image }}-${{ matrix.command }}-${{ github.sha }}
           restore-keys: ${{ matrix.runner }}-${{ matrix.image }}-${{ matrix.command }}-
       - run: ${{ matrix.command }}
+        env:
+          BASE: ${{ github.event.pull_request.base.sha || !github.event.created && !github.event.forced && github.event.before || '' }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
