@@ -110,21 +110,8 @@ DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist ARCHS=$DIST_ARCHS", si
 GOLDEN_FILES = PRODUCT + "|tests/golden/"
 SCENARIO_FILES = HARNESS + "|tests/(sim|crash)/|tests/e2e/(?!t_)"
 
-OWN = [
-    Step("layers", "make layers", single=True),
-    Step("named", "tests/named", single=True),
-    Step("links", "tests/links", single=True),
-    Step("words", "tests/words", single=True),
-    Step("published", "tests/peer/publish -check"),
-    RELEASE,
-    end_to_end("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE),
-    Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE, reads=GOLDEN_FILES),
-    unit("unit", "-release", after=WITH_RELEASE),
-    simulation("sim", "release", 4),
-]
-
 SCRIPTS = r"(.*/)?[^./]+$"  # their names have no extension
-# They start at once, beside the build, so that a finding appears within a minute.
+# They start at once, beside the build. The end-to-end tests wait for them, and would otherwise leave them little CPU.
 QUICK_LINT = [
     *map(lint, "format json columns confined fuzzed cited planted".split()),
     lint("python", SCRIPTS + r"|.*\.py$"),
@@ -135,6 +122,19 @@ QUICK_LINT = [
 # These check what differs from the commit of tests/base. They run make or a compiler, so they use the builds' lane.
 CHANGE_LINT = [lint("c", lane="cpu"), lint("go", lane="cpu")]
 UNUSED = lint("unused", PRODUCT + "|tests/unused", "cpu", after=WITH_ASAN)
+
+OWN = [
+    Step("layers", "make layers", single=True),
+    Step("named", "tests/named", single=True),
+    Step("links", "tests/links", single=True),
+    Step("words", "tests/words", single=True),
+    Step("published", "tests/peer/publish -check"),
+    RELEASE,
+    end_to_end("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE, awaits=(QUICK_LINT[-1].name,)),
+    Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE, reads=GOLDEN_FILES),
+    unit("unit", "-release", after=WITH_RELEASE),
+    simulation("sim", "release", 4),
+]
 
 EXPLORER = "build/release/tests/test_membership_explore"
 FUZZ = Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", after=WITH_ASAN, reads=UNIT_HARNESS + "|tests/fuzz/")
