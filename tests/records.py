@@ -18,9 +18,9 @@ PRODUCT = r"Makefile|(src|deploy)/(?!.*\.md$)"
 HARNESS = PRODUCT + r"|tests/(peer|released|golden)/(?!.*\.md$|cases/)|tests/e2e/(?!.*\.py$)|tests/tsan"
 UNIT_HARNESS = PRODUCT + r"|tests/lib/|tests/unit/(?!test_)|tests/tsan"
 VARIABLES = "SEED CC CFLAGS LDFLAGS SPIRE_AGENT SPIRE_SERVER TMPDIR E2E_LONG QUICK_IMAGE DIST_ARCHS".split()
-FINDS_THE_TREE = re.compile(r"\b(ROOT|HERE|__file__)\b")
-# These modules find the tree too, but read only files that HARNESS matches.
-WITHIN_HARNESS = {"tests/e2e/%s.py" % name for name in ("lib", "preloads", "plugin", "released", "hsm")}
+# A test with one of these strings may read files that HARNESS does not match: pages, other tests, or all of a clone.
+READS_MORE = re.compile(r"""\.md["']|["'/]docs["'/]|["']/?(tests/(?!peer|released|golden)|jepsen)|"""
+                        r'"make"|"mkdocs"|deploy/stage|"SOURCES"|"/tests"|Path\(ROOT\)')
 
 
 def digest(*parts):
@@ -50,8 +50,8 @@ def inputs(step, item):
         return "" if re.search(r'"(docs|tests/released)/', sources.text(path)) else UNIT_HARNESS, [path]
     if step.harness == "e2e" and (test := sources.end_to_end_tests().get(item)):
         modules = sources.imports(test.path)
-        readers = {test.path} | {path for path in modules - WITHIN_HARNESS if "/t_" not in path}
-        return "" if any(FINDS_THE_TREE.search(sources.text(path)) for path in readers) else HARNESS, modules
+        readers = {test.path} | {path for path in modules if "/t_" not in path}
+        return "" if any(READS_MORE.search(sources.text(path)) for path in readers) else HARNESS, modules
     return step.reads, []
 
 
