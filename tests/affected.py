@@ -30,7 +30,7 @@ class Change(NamedTuple):
 
 
 def phrases(string):
-    """The runs of three words. A placeholder or an escape ends a run."""
+    """Each sequence of three words that has no placeholder or escape in it."""
     for part in re.split(r"%[-.*\d]*[a-z]+|\\[nt]", string):
         words = re.findall(r"\w+", part)
         yield from zip(words, words[1:], words[2:])
@@ -41,7 +41,7 @@ def git(*words):
 
 
 def change_between(*commits):
-    """With one commit, the change ends at the working tree, and includes files that git does not track yet."""
+    """With one commit, compares it with the working tree, including files that git does not track yet."""
     lines, removed = {}, collections.Counter()
     for row in filter(None, git("diff", "--numstat", "--no-renames", "-z", *commits).split("\0")):
         *counts, path = row.split("\t", 2)
