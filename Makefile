@@ -131,7 +131,7 @@ $(GEN)/libraft-checked-%: src/raft/check-libraft src/raft/consensus/libraft_priv
 	$(Q)CC='$(CC)' $<
 	@mkdir -p $(@D) && touch $@
 
-$(B)/$(NAME): $(B)/main.o $(B)/redirect.o $(OBJ)
+$(B)/$(NAME): $(B)/main.o $(OBJ)
 	@echo "  LD $@"
 	$(Q)$(CC) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 
@@ -389,5 +389,5 @@ format:
 clean:
 	rm -rf build/release build/asan build/tsan build/libfuzzer build/coverage build/gen build/portable build/site
 
--include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(B)/redirect.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)
+-include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)
 -include $(wildcard $(GEN)/*.proto.d)

@@ -232,7 +232,8 @@ groups:
             The newest backup {{ $labels.name }} of cluster {{ $labels.cluster_id }}
             {{ if gt $value 0.0 }}is usable for only {{ $value | humanizeDuration }}{{ else }}is not usable{{ end }}
           remedy: >-
-            Run `trefoil snapshot backup` now, and fix any error that it reports. See docs/operate/backup-restore.md.
+            Run `trefoil snapshot backup` now, and fix what it and `trefoil status` report.
+            See docs/operate/backup-restore.md.
 
       # Fires when all of a node's attempts for a `backup` block have failed, been skipped or hung for 15 minutes.
       - alert: BackupIsFailing

@@ -609,7 +609,7 @@ static const struct command commands[] = {
 	  .description = "Makes the files in DIR on each node the upstream CA, as a shared setting. Copy the node "
 			 "files of `trefoil upstreamauthority init` there first. Then run `trefoil ca rotate -kind "
 			 "x509`.",
-	  .examples = "upstreamauthority use /etc/trefoil/upstream" },
+	  .examples = "upstreamauthority use /var/lib/trefoil-upstream" },
 	{ "validate", "Checks a server's configuration file", .run = cmd_validate, .flags = &validate_flags,
 	  .description = "Checks a configuration file without starting the server, and lists the keys that have no "
 			 "effect. Run it on the server's machine and as the server's user, because it also checks "
@@ -717,7 +717,6 @@ static const struct term environment[] = {
 	{ "KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT",
 	  "Address of the Kubernetes API server, set in every pod. In a pod, the server does not warn if other "
 	  "users can write to its directories or read its secrets." },
-	{ "LD_LIBRARY_PATH", "Further directories from which the confined server may load libraries." },
 	{ "PATH", "Directories in which the `exec` command of a kubeconfig is looked up." },
 	{ "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN",
 	  "Static credentials for the built-in AWS plugins." },

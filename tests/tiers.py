@@ -84,7 +84,7 @@ SUITES = "nice -n -10 tests/peer/suites -j %d" % (2 * CORES)
 # Tests of the default tier that also use stock SPIRE when it is there.
 MORE_WITH_STOCK = "recover-quorum-lost restore-new-cluster"
 # End-to-end tests that run a second time on a build with a sanitizer: hostile input, and threads that hand work over.
-UNDER_ASAN = "key-process-killed key-process-recipient " \
+UNDER_ASAN = "key-process-killed backup-without-keys monitor-reloaded-file " \
              "abuse config-hostile config-broken-state kill9-writers agent-join-token agent-x509pop agent-as-stock " \
              "agent-told agent-caller-dies federation-hostile federation-endpoint-abuse trust-go-spiffe-reads " \
              "samedomain-broken-into pod-certificates-versions pod-certificates-config pod-identities " \

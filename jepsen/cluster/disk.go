@@ -85,11 +85,11 @@ func (n *Node) CutPower() error {
 
 // freeze returns when no thread of the process runs any more.
 func (n *Node) freeze() error {
-	if err := n.process.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := n.signalServer(syscall.SIGSTOP); err != nil {
 		return err
 	}
 	return await("all threads of "+n.Name+" stand still", 10*time.Second, func() bool {
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.process.Process.Pid))
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.serverPid()))
 		for _, thread := range threads {
 			text, err := os.ReadFile(thread)
 			if _, state, _ := strings.Cut(string(text), ") "); err == nil && !strings.HasPrefix(state, "T") {

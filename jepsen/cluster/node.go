@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -131,8 +132,13 @@ func (n *Node) end() {
 	if n.process == nil {
 		return
 	}
-	n.process.Process.Kill()
+	mounts := fmt.Sprintf("/proc/%d/ns/mnt", n.serverPid())
+	n.signalServer(syscall.SIGKILL)
 	<-n.ended
+	await("the server process of "+n.Name+" exits", 10*time.Second, func() bool {
+		_, err := os.Stat(mounts)
+		return err != nil
+	})
 	n.process = nil
 }
 
@@ -181,11 +187,34 @@ func (n *Node) Ends(within time.Duration) bool {
 	return true
 }
 
+// serverPid returns the server process below the monitor, or the main process if there is none.
+func (n *Node) serverPid() int {
+	main := n.process.Process.Pid
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", main, main))
+	for _, child := range strings.Fields(string(children)) {
+		if name, _ := os.ReadFile("/proc/" + child + "/comm"); string(name) == "trefoil-server\n" {
+			pid, _ := strconv.Atoi(child)
+			return pid
+		}
+	}
+	return main
+}
+
+// signalServer also signals the server process, because the monitor cannot pass on SIGSTOP or SIGKILL at once.
+func (n *Node) signalServer(s syscall.Signal) error {
+	server := n.serverPid()
+	err := n.process.Process.Signal(s)
+	if err == nil && server != n.process.Process.Pid {
+		syscall.Kill(server, s)
+	}
+	return err
+}
+
 func (n *Node) signal(s syscall.Signal) {
 	n.lock.Lock()
 	defer n.lock.Unlock()
 	if n.process != nil {
-		n.process.Process.Signal(s)
+		n.signalServer(s)
 	}
 }
 

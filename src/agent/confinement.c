@@ -6,13 +6,16 @@
 #include "agent/attest/node.h"
 #include "agent/attest/workload.h"
 #include "agent/cache/kept.h"
+#include "base/file.h"
+#include "base/file_access.h"
 #include "config/agent.h"
 #include "confine/confine.h"
 
+#include <errno.h>
 #include <libgen.h>
-#include <limits.h>
 #include <mntent.h>
-#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
 
 static bool hides_processes(void)
 {
@@ -26,37 +29,50 @@ static bool hides_processes(void)
 	return hides;
 }
 
-static const char *directory_of(const char *path, struct arena *arena)
+/* Sockets and directories stay free, because the agent creates them again when someone has deleted them. */
+static const char *limit_writes(const struct config *config, struct arena *arena)
 {
-	return path != NULL ? dirname(arena_strdup(arena, path)) : NULL;
-}
+	struct confine_rules rules;
+	struct stat log;
+	int why;
 
-/* Returns what prevents the full confinement, or NULL. */
-static const char *confine_agent(const struct config *config, struct arena *arena)
-{
-	bool runs_command = node_attestor_of(config).command != NULL; /* which inherits all other limits */
-	const char *directories[] = {
-		runs_command ? "/dev/null" : NULL,
-		config->data_dir,
-		directory_of(config->agent->keys_path, arena),
-		directory_of(config->log.file, arena),
-		directory_of(realpath(config->log.file ?: "", arena_alloc(arena, PATH_MAX)), arena),
-		arena_printf(arena, "%s/.", kept_base_directory(arena)), /* without its parent */
-	};
-
-	for (size_t i = 0; i < config->n_plugins; i++)
-		if (config->plugins[i].enabled && config->plugins[i].cmd != NULL)
-			return "external plugins would inherit the limits";
-	if (!confine_calls(runs_command ? CONFINE_SERVER : CONFINE_NO_EXEC))
-		return "seccomp is not available";
 	for (const struct workload_attestor *at = config->agent->workload_attestors; at != NULL; at = at->next)
 		if (at->reads_programs)
 			return "discover_workload_path does not work with Landlock";
 	if (hides_processes())
 		return "/proc is mounted with hidepid, which does not work with Landlock";
-	if (!confine_writes(directories, sizeof directories / sizeof *directories))
+	file_make_folders(config->data_dir, 0755, NULL); /* a rule needs its directory; the start reports an error */
+	if (config->agent->keys_path != NULL)
+		file_make_folders(dirname(arena_strdup(arena, config->agent->keys_path)), 0755, NULL);
+	rules = confine_begin(CONFINE_WRITE);
+	confine_allow(&rules, config->data_dir, CONFINE_WRITE);
+	confine_allow_beside(&rules, config->agent->keys_path, CONFINE_WRITE);
+	confine_allow(&rules, kept_base_directory(arena), CONFINE_WRITE);
+	confine_allow(&rules, config->log.file, CONFINE_WRITE);
+	if (config->log.file != NULL && strstr(config->log.file, "/dev/std") != config->log.file &&
+	    stat(config->log.file, &log) == 0 && S_ISREG(log.st_mode))
+		confine_allow_beside(&rules, config->log.file, CONFINE_WRITE);
+	why = confine_enforce(&rules);
+	if (why == 0)
+		file_access_hint = "the confinement allows only the directories of the start; restart the agent";
+	if (why == ENOSYS)
 		return "Landlock is not available";
-	return runs_command ? "token_command needs the right to run programs" : NULL;
+	return why != 0 ? arena_printf(arena, "a Landlock rule has failed: %s", strerror(why)) : NULL;
+}
+
+/* Returns what prevents the full confinement, or NULL. */
+static const char *confine_agent(const struct config *config, struct arena *arena)
+{
+	bool runs_command = node_attestor_of(config).command != NULL;
+	const char *gap;
+
+	for (size_t i = 0; i < config->n_plugins; i++)
+		if (config->plugins[i].enabled && config->plugins[i].cmd != NULL)
+			return "external plugins would inherit the limits";
+	gap = runs_command ? "token_command needs the right to run programs and to write its files"
+			   : limit_writes(config, arena);
+	return confine_calls(runs_command ? CONFINE_WITH_PROGRAMS : CONFINE_NO_PROGRAMS) ? gap
+											 : "seccomp is not available";
 }
 
 void agent_confine(const struct config *config)

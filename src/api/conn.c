@@ -78,7 +78,7 @@ static pid_t identify_local(struct caller *caller, int fd, bool needs_program)
 	caller->uid = who.uid;
 	caller->gid = who.gid;
 	if (needs_program)
-		caller->program = monitor_program_of(who.pid);
+		caller->program = monitor_caller_program(fd);
 	return who.pid;
 }
 

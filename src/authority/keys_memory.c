@@ -31,6 +31,7 @@ struct memory {
 static struct {
 	atomic_bool current;
 	char texts[2][64 << 10];
+	struct piped_identities piped;
 } *shared;
 
 struct span keys_memory_share_with_children(void)
@@ -38,6 +39,7 @@ struct span keys_memory_share_with_children(void)
 	void *pages = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 
 	shared = pages == MAP_FAILED ? NULL : pages;
+	key_cipher_piped = shared != NULL ? &shared->piped : NULL;
 	return (struct span){ (const uint8_t *)shared, shared != NULL ? sizeof *shared : 0 };
 }
 

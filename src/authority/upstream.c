@@ -3,6 +3,9 @@
 #include "authority/upstream.h"
 
 #include "base/list.h"
+#include "base/string_list.h"
+#include "ca/chain.h"
+#include "ca/x509.h"
 #include "proto/pb.h"
 
 static void deliver(struct message *message)
@@ -92,4 +95,22 @@ void upstream_close(const struct config *config)
 	upstream->close(upstream->self);
 	upstream->self = NULL;
 	buf_done(&upstream->news.bundle);
+}
+
+const char *upstream_root_ids(const struct config *config, struct arena *arena)
+{
+	OWN_CERTS roots = { 0 };
+	const char **ids;
+
+	if (config->upstream == NULL || config->upstream->roots_file == NULL ||
+	    certs_load(config->upstream->roots_file, &roots, &(struct err){ 0 }) != CODE_OK)
+		return "";
+	ids = arena_alloc(arena, roots.n * sizeof *ids);
+	for (size_t i = 0; i < roots.n; i++) {
+		struct x509_facts facts = { 0 };
+
+		x509_read(cert_der(roots.list[i], arena), arena, &facts, NULL);
+		ids[i] = arena_strdup(arena, facts.subject_key_id);
+	}
+	return strings_join(arena, ids, strings_sort_unique(ids, roots.n), ", ");
 }

@@ -57,6 +57,7 @@ struct upstream {
 	struct strings files; /* that `open` reads; some may be NULL */
 	const char *roots_file; /* the file with its root certificates; NULL if they are not known in advance */
 	const char *cert_file;  /* the file with its own certificate and intermediates; NULL likewise */
+	const char *key_file;   /* NULL likewise */
 	bool is_server; /* of our trust domain: others have SVIDs of its CA, too, and an agent of its gives us ours */
 
 	/* Sets `self`, and may still change what it can do. Before anything is written; `validate` has those opened that read files. The text
@@ -90,6 +91,9 @@ void upstream_add(struct check *c, const struct upstream *upstream);
 enum code upstream_open(const struct config *config, struct err *err);
 /* Call it after all loops that used the plugin have stopped. Does nothing if no plugin is open. */
 void upstream_close(const struct config *config);
+
+/* The IDs of the root CAs in the files of the configured upstream CA; "" if they are unknown. May wait in a task. */
+const char *upstream_root_ids(const struct config *config, struct arena *arena);
 
 /* `publish_jwt`; UNIMPLEMENTED: there is none, or nothing above. */
 enum code upstream_publish_jwt(struct upstream *upstream, const Pb__JWTKey *key, int64_t deadline_ms,

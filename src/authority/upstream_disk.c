@@ -298,6 +298,7 @@ static enum code check(struct check *c, void *data, struct err *err __attribute_
 		.files = { arena_memdup(c->arena, files, sizeof files), sizeof files / sizeof files[0] },
 		.roots_file = keys->bundle_file_path != NULL ? keys->bundle_file_path : keys->cert_file_path,
 		.cert_file = keys->cert_file_path,
+		.key_file = keys->key_file_path,
 		.open = open_disk,
 		.close = close_disk,
 		.mint = mint,

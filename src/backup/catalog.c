@@ -93,6 +93,12 @@ static const char *format_marker(const struct catalog_entry *entry, struct arena
 	return arena_printf(arena, "%s" MARKER "%" PRIu64 "-%08" PRIx32, entry->key, entry->epoch, entry->branch);
 }
 
+const char *catalog_key_of(const char *trust_domain, struct catalog_entry entry, bool of_marker, struct arena *arena)
+{
+	entry.key = format_key(trust_domain, &entry, arena);
+	return of_marker ? format_marker(&entry, arena) : entry.key;
+}
+
 bool catalog_parse_marker(const char *key, const char *trust_domain, struct arena *arena, struct catalog_entry *out)
 {
 	const char *suffix = strrchr(key, '.');

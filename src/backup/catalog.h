@@ -42,6 +42,9 @@ bool catalog_parse_key(const char *key, const char *trust_domain, struct arena *
 /* The same for the key of a marker. *out describes the marked backup. */
 bool catalog_parse_marker(const char *key, const char *trust_domain, struct arena *arena, struct catalog_entry *out);
 
+/* The reverse of those two. */
+const char *catalog_key_of(const char *trust_domain, struct catalog_entry entry, bool of_marker, struct arena *arena);
+
 /* Writes the marker of a backup. */
 enum code catalog_mark(struct storage *storage, const struct catalog_entry *entry, struct err *err);
 

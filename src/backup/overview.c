@@ -33,7 +33,8 @@ static void add_own_blocks(struct server *server, const char *node, struct arena
 		block->interval_s = own[i].interval_s;
 		block->started_at = out->now - (clock_mono_ms() - server->started_ms) / 1000;
 		block->taken_at = own[i].taken_at_s;
-		block->usable_until = own[i].usable_until_s;
+		block->lacks_keys = own[i].lacks_keys;
+		block->usable_until = own[i].lacks_keys ? 0 : own[i].usable_until_s;
 		block->expires_at = own[i].expires_s;
 		block->size_bytes = own[i].sum.len;
 		block->has_keys = own[i].has_keys;

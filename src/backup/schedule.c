@@ -8,6 +8,7 @@
 #include "backup/schedule.h"
 
 #include "availability/availability.h"
+#include "backup/delegate.h"
 #include "backup/take.h"
 #include "backup/watch.h"
 #include "base/blocking.h"
@@ -16,14 +17,11 @@
 #include "base/letter.h"
 #include "base/list.h"
 #include "base/log.h"
-#include "base/path.h"
-#include "config/settings.h"
 #include "raft/clocks.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 enum {
@@ -47,7 +45,6 @@ struct worker {
 	atomic_bool cancelled;
 
 	/* Only for the worker's thread. */
-	off_t approvals_size; /* of the approved settings, when the keys were last requested */
 	struct reader *reader;
 	struct fetcher *fetcher;
 	struct storage *storage;
@@ -137,6 +134,8 @@ static void status_of(struct worker *w, struct backup_status *out)
 				       .has_keys = record->has_keys,
 				       .upstream = record->validity.upstream,
 				       .failures = w->failures };
+	out->lacks_keys =
+		out->taken_at_s != 0 && !out->has_keys && !out->upstream && w->server->config->key_manager->is_local;
 	err_shorten(out->location, sizeof out->location, storage_location(w->block, record->key, arena));
 	memcpy(out->problem, w->problem, sizeof out->problem);
 	memcpy(out->warning, w->warning, sizeof out->warning);
@@ -293,10 +292,6 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	if (warning[0] != '\0')
 		log_warn("The destination has backups of another history of this cluster", ABOUT(w),
 			 KV("error", warning));
-	if (capture.keys_refused != NULL && w->server->config->upstream == NULL) { /* else a restore needs no keys */
-		warning = capture.keys_refused;
-		log_warn("A shared setting needs approval", ABOUT(w), KV("error", warning));
-	}
 	if (prune(w, &capture, &entry, true, err) != CODE_OK && !task_cancelled()) {
 		log_warn("Failed to delete old backups", ABOUT(w), KV("error", err->text));
 		if (warning[0] == '\0')
@@ -368,17 +363,10 @@ static bool skips(struct worker *w)
 	return true;
 }
 
-/* A backup without the keys is repeated after an approval, and after a restart, which has forgotten the warning. */
-static bool may_get_keys_now(struct worker *w)
+/* Release 0.4.0 left the keys out until an operator had approved the recipient. */
+static bool can_add_keys(const struct worker *w)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	off_t before = w->approvals_size;
-	struct stat st;
-
-	if (!w->record.has_keys && w->block->include_keys && key_process_backs_up(w->server->config) &&
-	    stat(path_join(arena, w->server->config->data_dir, SETTINGS_APPROVED_FILE), &st) == 0)
-		w->approvals_size = st.st_size;
-	return w->approvals_size != before;
+	return !w->record.has_keys && w->block->include_keys && key_process_backs_up(w->server->config);
 }
 
 static void poll_once(struct worker *w)
@@ -393,7 +381,7 @@ static void poll_once(struct worker *w)
 	reason = timing_due(&w->timing, &facts);
 	if (reason == NULL && w->doubts_destination && !w->timing.has_attempted)
 		reason = "start";
-	if (availability_now(w->server->availability) != NODE_OUT && may_get_keys_now(w) && reason == NULL)
+	if (reason == NULL && !w->timing.has_attempted && can_add_keys(w))
 		reason = "keys missing";
 	if (!list_empty(&w->requests))
 		attempt(w, "requested", facts.authorities);
@@ -486,6 +474,7 @@ static enum code worker_open(struct worker *w, struct err *err)
 				 w->block->name);
 	w->fetcher = fetcher_new(w->loop);
 	w->storage = storage_new(w->block, w->fetcher);
+	w->storage->confined = monitor_limits_writes() ? w->server->config : NULL;
 	w->timing = (struct timing){ w->block->interval_s, fault_number("backup.retry_ms", RETRY_MS),
 				     fault_number("backup.gap_ms", GAP_MS) };
 	TRY(replica_reader(w->server->replica, &w->reader, err));

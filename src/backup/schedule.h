@@ -24,6 +24,7 @@ struct backup_status {
 	struct archive_sum sum;
 	char location[BACKUP_TEXT_MAX];
 	bool has_keys, upstream;
+	bool lacks_keys; /* the backup cannot restore the trust domain without the node's own disk or memory */
 	uint64_t failures;             /* since the start */
 	char problem[BACKUP_TEXT_MAX]; /* why the last attempt failed, was skipped or hangs; "": it succeeded */
 	char warning[BACKUP_TEXT_MAX]; /* what needs attention although the newest backup is verified, or "" */

@@ -4,7 +4,7 @@
  * Another user may own the directory while root runs a command. So every path below the configured directory is opened
  * one level at a time, without following symbolic links. The code needs neither O_TMPFILE nor hard links, which network
  * file systems may lack. */
-#include "backup/storage_inside.h"
+#include "backup/delegate.h"
 
 #include "base/fault.h"
 #include "base/file.h"
@@ -116,9 +116,10 @@ static enum code create_directory(const char *directory, struct err *err)
 }
 
 /* Opens the folder that `key` names up to its last slash. NOT_FOUND: a folder below the directory is missing. */
-static enum code open_folder(const struct storage *storage, const char *key, bool create, int *out, struct err *err)
+static enum code open_folder(const struct config_backup *backup, const char *key, bool create, int *out,
+			     struct err *err)
 {
-	const char *directory = storage->backup->directory;
+	const char *directory = backup->directory;
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_DESCRIPTOR fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
@@ -134,8 +135,7 @@ static enum code open_folder(const struct storage *storage, const char *key, boo
 	for (const char *name = key, *slash; (slash = strchr(name, '/')) != NULL; name = slash + 1) {
 		const char *folder = arena_strndup(arena, key, (size_t)(slash - key));
 
-		TRY(enter_folder(&fd, folder + (name - key), storage_location(storage->backup, folder, arena), create,
-				 err));
+		TRY(enter_folder(&fd, folder + (name - key), storage_location(backup, folder, arena), create, err));
 	}
 	*out = fd;
 	fd = -1;
@@ -162,36 +162,97 @@ static enum code open_regular(int folder, const char *path, int *fd, struct err 
 	return CODE_OK;
 }
 
-/* --- writing --- */
-
-struct file_upload {
-	int folder, fd;
-	const char *path, *partial_path;
-	const char *created; /* the path that this upload's file has at present, or NULL */
-	uint64_t synced;
-};
+/* --- changes --- */
 
 static enum code already_exists(const char *path, struct err *err)
 {
 	return err_set(err, CODE_ALREADY_EXISTS, "\"%s\" already exists, and a backup is never overwritten", path);
 }
 
+static enum code create_partial(int folder, const char *path, const char *partial, int *fd, struct err *err)
+{
+	struct stat st;
+
+	if (fstatat(folder, base_name(path), &st, AT_SYMLINK_NOFOLLOW) == 0)
+		return already_exists(path, err);
+	unlinkat(folder, base_name(partial), 0);
+	*fd = openat(folder, base_name(partial), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	if (*fd < 0)
+		return failed(errno, "create", partial, err);
+	file_give(*fd, partial);
+	return CODE_OK;
+}
+
+static bool rename_without_replacing(int folder, const char *from, const char *to)
+{
+	struct stat st;
+
+	if (renameat2(folder, from, folder, to, RENAME_NOREPLACE) == 0)
+		return true;
+	if (errno != EINVAL && errno != ENOSYS && errno != ENOTSUP)
+		return false;
+	/* NFS lacks the flag. Only this node writes this name, so a check in advance is enough. */
+	if (fstatat(folder, to, &st, AT_SYMLINK_NOFOLLOW) != 0)
+		return errno == ENOENT && renameat(folder, from, folder, to) == 0;
+	errno = EEXIST;
+	return false;
+}
+
+static enum code publish(int folder, const char *path, const char *partial, struct err *err)
+{
+	enum code rc;
+
+	if (!rename_without_replacing(folder, base_name(partial), base_name(path)))
+		return errno == EEXIST ? already_exists(path, err) : failed(errno, "rename", partial, err);
+	if (sync_directory(folder))
+		return CODE_OK;
+	rc = failed(errno, "sync the directory of", path, err);
+	unlinkat(folder, base_name(path), 0);
+	return rc;
+}
+
+enum code directory_perform(const struct config_backup *backup, enum directory_step step, const char *key, int *fd,
+			    struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = storage_location(backup, key, arena), *partial = arena_printf(arena, "%s" PARTIAL, path);
+	OWN_DESCRIPTOR folder = -1;
+
+	TRY(open_folder(backup, key, step == DIRECTORY_CREATE, &folder, err));
+	if (step == DIRECTORY_CREATE)
+		return create_partial(folder, path, partial, fd, err);
+	if (step == DIRECTORY_READ_BACK)
+		return open_regular(folder, partial, fd, err);
+	if (step == DIRECTORY_PUBLISH)
+		return publish(folder, path, partial, err);
+	path = step == DIRECTORY_DISCARD ? partial : path;
+	return unlinkat(folder, base_name(path), 0) == 0 ? CODE_OK : failed(errno, "delete", path, err);
+}
+
+static enum code perform(const struct storage *storage, enum directory_step step, const char *key, int *fd,
+			 struct err *err)
+{
+	return storage->confined != NULL ? backup_delegate(storage->confined, storage->backup, step, key, fd, err)
+					 : directory_perform(storage->backup, step, key, fd, err);
+}
+
+/* --- writing --- */
+
+struct file_upload {
+	int fd;
+	const char *partial_path;
+	bool was_created;
+	uint64_t synced;
+};
+
 static enum code begin_upload(struct upload *upload, struct err *err)
 {
 	struct file_upload *file = upload->state = arena_alloc(upload->arena, sizeof *file);
 	const char *path = storage_location(upload->storage->backup, upload->key, upload->arena);
-	struct stat st;
 
-	*file = (struct file_upload){ -1, -1, path, arena_printf(upload->arena, "%s" PARTIAL, path) };
-	TRY(open_folder(upload->storage, upload->key, true, &file->folder, err));
-	if (fstatat(file->folder, base_name(path), &st, AT_SYMLINK_NOFOLLOW) == 0)
-		return already_exists(path, err);
-	unlinkat(file->folder, base_name(file->partial_path), 0);
-	file->fd = openat(file->folder, base_name(file->partial_path), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	if (file->fd < 0)
-		return failed(errno, "create", file->partial_path, err);
-	file->created = file->partial_path;
-	file_give(file->fd, file->partial_path);
+	*file = (struct file_upload){ -1, arena_printf(upload->arena, "%s" PARTIAL, path) };
+	TRY(perform(upload->storage, DIRECTORY_CREATE, upload->key, &file->fd, err));
+	file->was_created = true;
 	return CODE_OK;
 }
 
@@ -218,21 +279,6 @@ static enum code write_upload(struct upload *upload, struct span bytes, struct e
 	return sync_and_evict(file, err);
 }
 
-static bool rename_without_replacing(int folder, const char *from, const char *to)
-{
-	struct stat st;
-
-	if (renameat2(folder, from, folder, to, RENAME_NOREPLACE) == 0)
-		return true;
-	if (errno != EINVAL && errno != ENOSYS && errno != ENOTSUP)
-		return false;
-	/* NFS lacks the flag. Only this node writes this name, so a check in advance is enough. */
-	if (fstatat(folder, to, &st, AT_SYMLINK_NOFOLLOW) != 0)
-		return errno == ENOENT && renameat(folder, from, folder, to) == 0;
-	errno = EEXIST;
-	return false;
-}
-
 static enum code commit_upload(struct upload *upload, struct err *err)
 {
 	struct file_upload *file = upload->state;
@@ -240,20 +286,14 @@ static enum code commit_upload(struct upload *upload, struct err *err)
 
 	TRY(sync_and_evict(file, err));
 	close_fd(&file->fd);
-	TRY(open_regular(file->folder, file->partial_path, &file->fd, err));
+	TRY(perform(upload->storage, DIRECTORY_READ_BACK, upload->key, &file->fd, err));
 	stored.fd = file->fd;
 	TRY(upload_verify(upload, io_from_file(&stored), err));
 	posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
 	close_fd(&file->fd); /* SMB cannot rename an open file */
 	if (fault_at("backup.directory.rename"))
 		return failed(EIO, "rename", file->partial_path, err);
-	if (!rename_without_replacing(file->folder, base_name(file->partial_path), base_name(file->path)))
-		return errno == EEXIST ? already_exists(file->path, err)
-				       : failed(errno, "rename", file->partial_path, err);
-	file->created = file->path;
-	if (!sync_directory(file->folder))
-		return failed(errno, "sync the directory of", file->path, err);
-	return CODE_OK;
+	return perform(upload->storage, DIRECTORY_PUBLISH, upload->key, NULL, err);
 }
 
 static void end_upload(struct upload *upload)
@@ -261,9 +301,8 @@ static void end_upload(struct upload *upload)
 	struct file_upload *file = upload->state;
 
 	close_fd(&file->fd);
-	if (!upload->committed && file->created != NULL)
-		unlinkat(file->folder, base_name(file->created), 0);
-	close_fd(&file->folder);
+	if (!upload->committed && file->was_created)
+		perform(upload->storage, DIRECTORY_DISCARD, upload->key, NULL, &(struct err){ 0 });
 }
 
 /* --- reading --- */
@@ -274,7 +313,7 @@ static enum code begin_download(struct download *download, struct err *err)
 	OWN_DESCRIPTOR folder = -1;
 
 	*file = (struct io_file){ -1, storage_location(download->storage->backup, download->key, download->arena) };
-	TRY(open_folder(download->storage, download->key, false, &folder, err));
+	TRY(open_folder(download->storage->backup, download->key, false, &folder, err));
 	return open_regular(folder, file->name, &file->fd, err);
 }
 
@@ -308,7 +347,7 @@ static enum code read_folder(struct storage *storage, const char *folder, struct
 	OWN(DIR) dir = NULL;
 	OWN_BUF key = { 0 };
 	OWN_DESCRIPTOR fd = -1;
-	enum code rc = open_folder(storage, folder, false, &fd, err);
+	enum code rc = open_folder(storage->backup, folder, false, &fd, err);
 
 	if (rc != CODE_OK)
 		return rc == CODE_NOT_FOUND ? CODE_OK : rc;
@@ -354,16 +393,16 @@ static enum code list(struct storage *storage, const char *folder, struct file_l
 	return CODE_OK;
 }
 
+static enum code remove_if_present(struct storage *storage, enum directory_step step, const char *key, struct err *err)
+{
+	enum code rc = perform(storage, step, key, NULL, err);
+
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+}
+
 static enum code remove_file(struct storage *storage, const char *key, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	const char *path = storage_location(storage->backup, key, arena);
-	OWN_DESCRIPTOR folder = -1;
-	enum code rc = open_folder(storage, key, false, &folder, err);
-
-	if (rc == CODE_OK && unlinkat(folder, base_name(key), 0) != 0)
-		rc = failed(errno, "delete", path, err);
-	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+	return remove_if_present(storage, DIRECTORY_DELETE, key, err);
 }
 
 static enum code sweep(struct storage *storage, const char *folder, storage_filter *is_mine, void *ctx, struct err *err)
@@ -376,7 +415,7 @@ static enum code sweep(struct storage *storage, const char *folder, storage_filt
 		const char *key = key_without_suffix(found.files[i].key, PARTIAL, arena);
 
 		if (key != NULL && is_mine(key, ctx))
-			TRY(remove_file(storage, found.files[i].key, err));
+			TRY(remove_if_present(storage, DIRECTORY_DISCARD, key, err));
 	}
 	return CODE_OK;
 }

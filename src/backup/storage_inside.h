@@ -14,6 +14,7 @@ struct storage {
 	const struct storage_ops *ops;
 	const struct config_backup *backup;
 	struct bucket *bucket; /* NULL for a directory */
+	const struct config *confined; /* of a server that cannot write in the directory (delegate.h), or NULL */
 	_Atomic int64_t progress_ms;
 };
 
@@ -57,6 +58,18 @@ struct storage_ops {
 			   struct err *err);
 };
 extern const struct storage_ops storage_directory_ops, storage_s3_ops;
+
+/* All that storage_directory.c does with the name of a new or an old backup. No step replaces a complete backup. */
+enum directory_step {
+	DIRECTORY_CREATE,    /* the partial file, and its folders; sets *fd */
+	DIRECTORY_READ_BACK, /* the partial file; sets *fd */
+	DIRECTORY_PUBLISH,
+	DIRECTORY_DISCARD, /* the partial file */
+	DIRECTORY_DELETE,
+	DIRECTORY_STEPS,
+};
+enum code directory_perform(const struct config_backup *backup, enum directory_step step, const char *key, int *fd,
+			    struct err *err);
 
 /* Reads `stored` to its end. DATA_LOSS: those are not the bytes that were written. Call it once. */
 enum code upload_verify(struct upload *upload, struct io_reader stored, struct err *err);

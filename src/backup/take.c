@@ -126,14 +126,9 @@ static uint32_t branch_of(const struct snapshot_authorities *authorities)
 static enum code copy_in_key_process(struct capture *c, struct err *err)
 {
 	struct age_recipients recipients;
-	enum code rc;
 
 	TRY(backup_recipients(c->block, c->arena, &recipients, err));
-	rc = key_backup_begin(recipients, &c->key_process, &c->keys, err);
-	if (rc != CODE_PERMISSION_DENIED)
-		return rc;
-	c->keys_refused = arena_strdup(c->arena, err->text); /* the state is still worth a backup */
-	return CODE_OK;
+	return key_backup_begin(recipients, &c->key_process, &c->keys, err);
 }
 
 enum code capture_take(struct capture *c, const struct server *server, struct key_manager *keys, struct err *err)
@@ -157,7 +152,7 @@ enum code capture_take(struct capture *c, const struct server *server, struct ke
 			keys->ops->copy_keys(keys, &c->keys);
 		c->has_keys = c->keys.n > 0;
 		/* With an HSM, the copy has only the keys that the node still takes from a file. */
-		if (!c->config->key_manager->is_local || c->keys_refused != NULL ||
+		if (!c->config->key_manager->is_local ||
 		    validity_check_keys(&authorities, server->node, &c->keys, err) == CODE_OK)
 			return CODE_OK;
 		capture_done(c);

@@ -24,7 +24,6 @@ struct capture {
 	bool has_keys;
 	struct key_table keys; /* with `key_process`, only their public halves */
 	struct key_backup *key_process;
-	const char *keys_refused; /* why the key process has not given the keys; NULL: it has not refused */
 };
 void capture_done(struct capture *capture);
 #define OWN_CAPTURE __attribute__((cleanup(capture_done))) struct capture

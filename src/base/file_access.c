@@ -172,6 +172,8 @@ static const char *find_obstacle(const char *path, bool needs_directory, struct 
 	return parent;
 }
 
+const char *file_access_hint;
+
 void file_access_error_text(struct err *err, enum code code, int number, const char *what, const char *path,
 			    bool is_input)
 {
@@ -186,7 +188,12 @@ void file_access_error_text(struct err *err, enum code code, int number, const c
 	buf_puts(&text, plain.text);
 	if (number == EACCES || number == EPERM)
 		obstacle = find_obstacle(path, needs_directory, arena, &st);
-	if (obstacle != NULL && st.st_uid != geteuid()) {
+	/* Landlock does not affect faccessat. */
+	if (obstacle != NULL && number == EACCES && file_access_hint != NULL &&
+	    faccessat(AT_FDCWD, obstacle, is_input ? R_OK : R_OK | W_OK, AT_EACCESS) == 0 &&
+	    (access(path, F_OK) == 0 || errno == ENOENT)) {
+		buf_printf(&text, ": %s", file_access_hint);
+	} else if (obstacle != NULL && st.st_uid != geteuid()) {
 		const char *remedy = is_system_directory(obstacle) ? "use a directory that belongs to this user" : NULL;
 
 		buf_puts(&text, ": ");

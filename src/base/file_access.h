@@ -45,4 +45,7 @@ void file_access_copy(int fd, const struct stat *from); /* the same for a file t
 /* Notes a warning about that path and mode. Returns false if this process has already logged one. */
 bool file_access_is_first_warning(const char *path, mode_t mode);
 
+/* Set by a confined process. It explains a denial for which the file's owner and mode are not the cause. */
+extern const char *file_access_hint;
+
 #endif

@@ -14,6 +14,7 @@
 static struct {
 	int terminal; /* the controlling terminal of the start; -1: none, or nohup */
 	pid_t parent, session;
+	_Atomic pid_t child;
 	atomic_bool terminal_closed, requested, serving;
 	uv_async_t async;
 	struct wait wait;
@@ -28,6 +29,8 @@ static bool is_from_terminal(const siginfo_t *info)
 
 	if (hangup.terminal < 0)
 		return false;
+	if (info->si_code == SI_QUEUE && info->si_pid == getppid())
+		return info->si_value.sival_int != 0;
 	if (info->si_code == SI_KERNEL)
 		return true;
 	if (info->si_pid <= 1 || (info->si_pid != hangup.parent && info->si_pid != hangup.session))
@@ -40,7 +43,9 @@ static void on_signal(int number __attribute__((unused)), siginfo_t *info, void 
 {
 	int saved = errno;
 
-	if (!is_from_terminal(info)) {
+	if (hangup.child > 0) {
+		sigqueue(hangup.child, SIGHUP, (union sigval){ .sival_int = is_from_terminal(info) });
+	} else if (!is_from_terminal(info)) {
 		hangup.requested = true;
 		if (hangup.serving)
 			uv_async_send(&hangup.async);
@@ -60,6 +65,11 @@ void hangup_catch(void)
 	hangup.parent = getppid();
 	hangup.session = getsid(0);
 	sigaction(SIGHUP, &action, NULL);
+}
+
+void hangup_forward_to(pid_t child)
+{
+	hangup.child = child;
 }
 
 void hangup_before_exec(void)

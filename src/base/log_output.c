@@ -27,6 +27,8 @@
 enum { CHECK_MS = 1000, REPORT_MS = 60 * 1000 };
 enum operation { OPERATION_WRITE, OPERATION_OPEN, OPERATION_RENAME, OPERATIONS };
 
+int (*log_file_delegate)(int *fd);
+
 static const char *const operation_names[OPERATIONS] = { "write", "open", "rename" };
 static atomic_int failures[OPERATIONS]; /* the errno of the last attempt */
 
@@ -173,11 +175,21 @@ static int open_file(const char *path)
 	return fd;
 }
 
+int log_file_access(const char *path, const struct log_rotation *rotation, int *fd)
+{
+	if (log_file_delegate != NULL)
+		return log_file_delegate(fd);
+	if (fd == NULL)
+		return log_rotation_move_aside(path, rotation);
+	*fd = open_file(path);
+	return *fd < 0 ? errno : 0;
+}
+
 static int reopen(void)
 {
-	int fd = open_file(output.path), error = fd < 0 ? errno : 0;
+	int fd = -1, error = log_file_access(output.path, &output.rotation, &fd);
 
-	if (fd >= 0)
+	if (error == 0)
 		use_descriptor(fd);
 	set_result(OPERATION_OPEN, error);
 	return error;
@@ -189,7 +201,7 @@ static int rotate(void)
 	struct stat opened, named;
 	bool moves = output.is_regular && fstat(output.fd, &opened) == 0 && stat(output.path, &named) == 0 &&
 		     opened.st_ino == named.st_ino && opened.st_size > 0;
-	int error = moves ? log_rotation_move_aside(output.path, &output.rotation) : 0;
+	int error = moves ? log_file_access(output.path, &output.rotation, NULL) : 0;
 
 	set_result(OPERATION_RENAME, error);
 	moves = moves && error == 0;

@@ -9,6 +9,12 @@
 
 /* The destination of the log: standard output or `log_file`. base/log.h opens it. */
 
+/* Opens the log file again, or moves it aside if `fd` is NULL. Returns 0 or an errno. A confined server cannot write in
+ * the file's directory, and sets a delegate. */
+struct log_rotation;
+int log_file_access(const char *path, const struct log_rotation *rotation, int *fd);
+extern int (*log_file_delegate)(int *fd);
+
 /* The field that a record has if records were lost just before it. Its value is their number. */
 #define LOG_RECORDS_LOST "records_lost"
 

@@ -79,7 +79,7 @@ static const char table[] =
 	       "Unix time of this node's newest verified backup, or 0 if there is none.")
 	METRIC(NAME "_backup_keys_end_timestamp_seconds", gauge, "name",
 	       "Unix time until which this node's newest backup restores without disturbing agents, or 0 if there is "
-	       "no backup.")
+	       "no backup or it lacks the keys.")
 	METRIC(NAME "_backup_size_bytes", gauge, "name", "Size of this node's newest backup, or 0 if there is none.")
 	METRIC(NAME "_backup_interval_seconds", gauge, "name", "Configured time between this node's backups.")
 	METRIC(NAME "_backup_failures_total", counter, "name", "Backups that failed on this node.")
@@ -89,7 +89,7 @@ static const char table[] =
 	       "Unix time of the newest verified backup of any member, or 0 if there is none.")
 	METRIC(NAME "_cluster_backup_keys_end_timestamp_seconds", gauge, "cluster_id name",
 	       "Unix time until which the newest backup of any member restores without disturbing agents, or 0 if "
-	       "there is no backup.")
+	       "there is no backup or it lacks the keys.")
 	METRIC(NAME "_cluster_backup_interval_seconds", gauge, "cluster_id name",
 	       "Shortest time between backups that any member has configured.")
 

@@ -84,14 +84,11 @@ bool resolve_at_once(const char *host, const char *port, struct addresses **out,
 	return *status != EAI_NONAME;
 }
 
-bool (*resolve_delegate)(const char *host, const char *port, struct addresses **out, int *status);
-
 int resolve(const char *host, const char *port, struct addresses **out)
 {
 	int status;
 
-	if (resolve_at_once(host, port, out, &status) ||
-	    (resolve_delegate != NULL && resolve_delegate(host, port, out, &status)))
+	if (resolve_at_once(host, port, out, &status))
 		return status;
 	return ask(host, port, 0, out);
 }

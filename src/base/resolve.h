@@ -29,8 +29,6 @@ enum { RESOLVE_MAX = 32 }; /* of a name that has more the rest is passed over */
 int resolve(const char *host, const char *port, struct addresses **out);
 /* Only what needs no waiting: IP addresses and localhost; false: ask resolve. */
 bool resolve_at_once(const char *host, const char *port, struct addresses **out, int *status);
-/* If it is set, resolve asks it before the C library. It returns false to decline. */
-extern bool (*resolve_delegate)(const char *host, const char *port, struct addresses **out, int *status);
 const char *resolve_error(int status); /* as Go says it: "no such host" */
 
 bool resolve_is_localhost(const char *host);

@@ -30,11 +30,15 @@ void systemd_open(void)
 	unsetenv("NOTIFY_SOCKET");
 }
 
+bool (*systemd_relay)(const char *lines, const char *status);
+
 bool systemd_say(const char *lines, const char *status)
 {
 	OWN_BUF text = { 0 };
 
-	buf_printf(&text, "%sSTATUS=%.*s\n", lines, (int)strcspn(status, "\n"), status);
+	if (systemd_relay != NULL && systemd_listens())
+		return systemd_relay(lines, status);
+	buf_printf(&text, "%sSTATUS=%.*s\n", lines, (int)strcspn(status, "\r\n"), status);
 	return systemd.fd >= 0 && sendto(systemd.fd, text.data, text.len, MSG_NOSIGNAL, (const struct sockaddr *)&systemd.address, systemd.len) >= 0;
 }
 

@@ -13,6 +13,9 @@ bool systemd_say(const char *lines, const char *status); /* does not wait; false
 int systemd_watchdog_ms(int longest_ms);                 /* the pause between two WATCHDOG=1 */
 #define SYSTEMD_STARTING "EXTEND_TIMEOUT_USEC=900000000\n" /* an armed watchdog waits as long as for a start */
 
+/* If it is set, it sends the message instead, because this is not the service's main process. */
+extern bool (*systemd_relay)(const char *lines, const char *status);
+
 /* The first directory in $RUNTIME_DIRECTORY, or NULL unless that is an absolute path. */
 const char *systemd_runtime_directory(struct arena *arena);
 

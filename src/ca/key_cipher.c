@@ -11,6 +11,8 @@
 #include "ca/age.h"
 
 #include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -27,6 +29,26 @@ static enum code add_remedy(struct err *err, enum code code, const char *remedy)
 
 /* --- the key --- */
 
+struct piped_identities *key_cipher_piped;
+
+static enum code load_identities(const char *path, struct age_identities *out, struct err *err)
+{
+	struct piped_identities *piped = key_cipher_piped;
+	struct stat st;
+
+	if (piped != NULL && piped->n > 0) {
+		*out = (struct age_identities){ xmemdup(piped->items, sizeof piped->items), piped->n };
+		return CODE_OK;
+	}
+	TRY(age_identities_load(path, out, err));
+	if (piped != NULL && stat(path, &st) == 0 && S_ISFIFO(st.st_mode)) {
+		mlock(piped, sizeof *piped);
+		memcpy(piped->items, out->items, out->n * sizeof *out->items);
+		piped->n = out->n;
+	}
+	return CODE_OK;
+}
+
 enum code key_cipher_open(const struct key_encryption *settings, struct key_cipher *out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -41,7 +63,7 @@ enum code key_cipher_open(const struct key_encryption *settings, struct key_ciph
 	path = settings->key_file;
 	if (settings->credential != NULL && credential_path(settings->credential, arena, &path, err) != CODE_OK)
 		return err_wrap(err, CODE_NOT_FOUND, "%s", failure);
-	rc = age_identities_load(path, &out->identities, err);
+	rc = load_identities(path, &out->identities, err);
 	if (rc != CODE_OK) {
 		err_wrap(err, rc, "%s", failure);
 		return add_remedy(err, rc,

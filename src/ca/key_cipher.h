@@ -22,6 +22,12 @@ struct key_cipher {
 	bool encrypts;
 };
 
+/* A pipe can be read only once. So key processes leave its keys for their successors in this memory, if it is set. */
+extern struct piped_identities {
+	struct age_identity items[AGE_IDENTITIES_MAX];
+	_Atomic size_t n;
+} *key_cipher_piped;
+
 /* Loads the identity file, if `settings` (which may be NULL) names one. NOT_FOUND: the credential is not available. */
 enum code key_cipher_open(const struct key_encryption *settings, struct key_cipher *out, struct err *err);
 void key_cipher_done(struct key_cipher *cipher);

@@ -3,9 +3,11 @@
  * the data of external plugins. */
 #include "config/reload.h"
 
+#include "base/file.h"
 #include "base/json_writer.h"
 #include "base/log_recent.h"
 #include "base/redact.h"
+#include "config/config_raw.h"
 #include "config/hcl_flatten.h"
 
 #include <errno.h>
@@ -31,6 +33,32 @@ enum code config_reload_open(const char *path, int *fd, struct err *err)
 	}
 	*fd = opened;
 	return CODE_OK;
+}
+
+struct position {
+	int fd;
+	const char *path;
+	uint64_t at;
+};
+
+static enum code read_at(void *ctx, void *out, size_t room, size_t *got, struct err *err)
+{
+	struct position *position = ctx;
+	ssize_t n = file_pread(position->fd, out, room, position->at);
+
+	if (n < 0)
+		return err_errno(err, CODE_UNAVAILABLE, errno, "read", position->path);
+	*got = (size_t)n;
+	position->at += *got;
+	return CODE_OK;
+}
+
+enum code config_reload_read(int fd, const char *path, bool expand_env, struct arena *arena, struct span *out,
+			     struct err *err)
+{
+	const struct io_reader source = { read_at, &(struct position){ fd, path } };
+
+	return read_config_source(source, path, expand_env, arena, out, err);
 }
 
 /* --- comparing --- */

@@ -14,10 +14,10 @@
  *   "backup.local.recipients" = ["age1..."]
  *   "server.ca_ttl" = "48h" */
 
-#define SETTINGS_FILE "settings"                       /* in data_dir: the settings with which the node starts */
-#define SETTINGS_UPSTREAM_DIR "/etc/" NAME "/upstream" /* the installers let the service read files in it */
-#define SETTINGS_APPROVED_FILE "approved-settings"     /* in data_dir; see keys/approval.h */
-#define SETTINGS_PROTECTED_FILE "protected-files"      /* in data_dir: the upstream keys that settings have named */
+#define SETTINGS_FILE "settings"                           /* in data_dir: the settings with which the node starts */
+#define SETTINGS_UPSTREAM_DIR "/var/lib/" NAME "-upstream" /* the server process cannot read the files in it */
+#define SETTINGS_OLD_UPSTREAM_DIR "/etc/" NAME "/upstream" /* of releases up to 0.4.0 */
+#define SETTINGS_APPROVED_FILE "approved-settings"         /* see keys/approval.h */
 #define SETTINGS_ENVIRONMENT "/etc/" NAME "/server.env"
 
 enum { SETTINGS_MAX = 512 << 10 /* bytes of the text */, SETTINGS_KEYS_MAX = 4096 };

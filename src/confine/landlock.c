@@ -6,20 +6,25 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
+#include <limits.h>
 #include <linux/capability.h>
 #include <linux/landlock.h>
 #include <stdint.h>
-#include <string.h>
+#include <stdlib.h>
 #include <sys/prctl.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #define FS(right) LANDLOCK_ACCESS_FS_##right
-#define FS_TRUNCATE (1ULL << 14) /* missing from the headers of Linux 6.1 */
+/* These are missing from the headers of Linux 6.1. */
+#define FS_TRUNCATE (1ULL << 14)
+#define SCOPE_SIGNAL (1ULL << 1)
+struct ruleset {
+	uint64_t files, network, scopes;
+};
 
-enum { ABI_TRUNCATE = 3 };
+enum { ABI_TRUNCATE = 3, ABI_SCOPES = 6 };
 
 static long query_abi(void)
 {
@@ -39,22 +44,24 @@ static void drop_raw_io(void)
 	syscall(SYS_capset, &header, sets);
 }
 
-/* The system call filter of a user's own unit may kill the caller, so a child tries first. */
-static bool is_safe_to_call(void)
+/* Returns 0 or an errno. The system call filter of a user's own unit may kill the caller, so a child tries first. */
+static int check_support(void)
 {
 	int status = 0;
 	pid_t child;
 
-	if (prctl(PR_GET_SECCOMP) <= 0)
-		return true;
-	child = fork();
-	if (child == 0) {
-		prctl(PR_SET_DUMPABLE, 0);
-		query_abi();
-		drop_raw_io();
-		_exit(0);
+	if (prctl(PR_GET_SECCOMP) > 0) {
+		child = fork();
+		if (child == 0) {
+			prctl(PR_SET_DUMPABLE, 0);
+			query_abi();
+			drop_raw_io();
+			_exit(0);
+		}
+		if (child < 0 || TEMP_FAILURE_RETRY(waitpid(child, &status, 0)) != child)
+			return errno;
 	}
-	return child > 0 && TEMP_FAILURE_RETRY(waitpid(child, &status, 0)) == child && status == 0;
+	return status == 0 && query_abi() > 0 ? 0 : ENOSYS;
 }
 
 static uint64_t access_of(unsigned rights)
@@ -62,63 +69,65 @@ static uint64_t access_of(unsigned rights)
 	uint64_t write = FS(WRITE_FILE) | FS(MAKE_REG) | (query_abi() >= ABI_TRUNCATE ? FS_TRUNCATE : 0);
 
 	return (rights & CONFINE_READ ? FS(READ_FILE) : 0) | (rights & CONFINE_WRITE ? write : 0) |
-	       (rights & CONFINE_REMOVE ? FS(REMOVE_FILE) | FS(REMOVE_DIR) : 0) |
-	       (rights & CONFINE_EXECUTE ? FS(EXECUTE) : 0);
+	       (rights & CONFINE_SOCKETS ? FS(MAKE_SOCK) | FS(REMOVE_FILE) : 0) |
+	       (rights & CONFINE_DIRECTORIES ? FS(MAKE_DIR) | FS(REMOVE_DIR) : 0);
 }
 
-int confine_ruleset(unsigned rights)
+struct confine_rules confine_begin(unsigned rights)
 {
-	struct landlock_ruleset_attr denied = { FS(MAKE_SYM) | FS(MAKE_CHAR) | FS(MAKE_BLOCK) | FS(MAKE_FIFO) };
+	struct ruleset denied = { FS(MAKE_SYM) | FS(MAKE_CHAR) | FS(MAKE_BLOCK) | FS(MAKE_FIFO) };
+	struct confine_rules rules = { -1, check_support() };
 
-	if (!is_safe_to_call())
-		return -1;
-	denied.handled_access_fs |= access_of(rights);
-	return (int)syscall(SYS_landlock_create_ruleset, &denied, sizeof denied, 0);
+	if (rules.error != 0)
+		return rules;
+	denied.files |= access_of(rights);
+	denied.scopes = query_abi() >= ABI_SCOPES ? SCOPE_SIGNAL : 0;
+	rules.fd = (int)syscall(SYS_landlock_create_ruleset, &denied, sizeof denied, 0);
+	rules.error = rules.fd < 0 ? errno : 0;
+	return rules;
 }
 
-void confine_allow(int ruleset, const char *path, unsigned rights)
+/* It does not call stat, which would wait for the server of a network file system. */
+void confine_allow(struct confine_rules *rules, const char *path, unsigned rights)
 {
-	struct landlock_path_beneath_attr rule = { access_of(rights), open(path, O_PATH | O_CLOEXEC) };
-	struct stat st;
+	struct landlock_path_beneath_attr rule;
 
+	if (path == NULL || rules->error != 0)
+		return;
+	rule.allowed_access = access_of(rights);
+	rule.parent_fd = open(path, O_PATH | O_CLOEXEC);
 	if (rule.parent_fd < 0)
 		return;
-	if (fstat(rule.parent_fd, &st) == 0 && !S_ISDIR(st.st_mode))
-		rule.allowed_access &= FS(READ_FILE) | FS(WRITE_FILE) | FS(EXECUTE) | FS_TRUNCATE;
-	syscall(SYS_landlock_add_rule, ruleset, LANDLOCK_RULE_PATH_BENEATH, &rule, 0);
+	if (syscall(SYS_landlock_add_rule, rules->fd, LANDLOCK_RULE_PATH_BENEATH, &rule, 0) != 0) {
+		rule.allowed_access &= FS(READ_FILE) | FS(WRITE_FILE) | FS_TRUNCATE; /* EINVAL: it is no directory */
+		if (errno == EINVAL && (rule.allowed_access == 0 || syscall(SYS_landlock_add_rule, rules->fd,
+									    LANDLOCK_RULE_PATH_BENEATH, &rule, 0) == 0))
+			errno = 0;
+		rules->error = errno == EBADFD ? 0 : errno; /* a pipe needs no rule */
+	}
 	close(rule.parent_fd);
 }
 
-bool confine_enforce(int ruleset)
-{
-	drop_raw_io();
-	return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 && syscall(SYS_landlock_restrict_self, ruleset, 0) == 0;
-}
-
-/* A rule does not follow a directory that is replaced, so the nearest existing parent gets one too. */
-bool confine_writes(const char *const *directories, size_t n)
+void confine_allow_beside(struct confine_rules *rules, const char *path, unsigned rights)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	int ruleset = confine_ruleset(CONFINE_WRITE);
-	bool enforced;
+	char *target = path != NULL ? realpath(path, arena_alloc(arena, PATH_MAX)) : NULL;
 
-	if (ruleset < 0)
-		return false;
-	for (size_t i = 0; i < n; i++) {
-		char *parent;
+	if (path != NULL)
+		confine_allow(rules, dirname(arena_strdup(arena, path)), rights);
+	if (target != NULL)
+		confine_allow(rules, dirname(target), rights);
+}
 
-		if (directories[i] == NULL)
-			continue;
-		confine_allow(ruleset, directories[i], CONFINE_WRITE);
-		if (strcmp(directories[i], "/dev/null") == 0) /* but no other device */
-			continue;
-		parent = dirname(arena_strdup(arena, directories[i]));
-		while (access(parent, F_OK) != 0 && strcmp(parent, ".") != 0 && strcmp(parent, "/") != 0)
-			parent = dirname(parent);
-		if (strcmp(parent, "/") != 0 || access(directories[i], F_OK) != 0)
-			confine_allow(ruleset, parent, CONFINE_WRITE);
+int confine_enforce(struct confine_rules *rules)
+{
+	if (rules->error == 0) {
+		drop_raw_io();
+		if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 ||
+		    syscall(SYS_landlock_restrict_self, rules->fd, 0) != 0)
+			rules->error = errno;
 	}
-	enforced = confine_enforce(ruleset);
-	close(ruleset);
-	return enforced;
+	if (rules->fd >= 0)
+		close(rules->fd);
+	return rules->error;
 }

@@ -12,6 +12,7 @@
 
 #include <openssl/x509.h>
 
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,6 +30,7 @@ static struct {
 	} claim;
 	uint32_t n_claimed;
 	char upstream_trouble[ERR_TEXT_MAX];
+	_Atomic bool upstream_is_closed; /* the key process was replaced, and has not loaded the upstream CA since */
 } self = { PTHREAD_MUTEX_INITIALIZER };
 
 static bool key_process_has_manager(const struct config *config)
@@ -131,6 +133,7 @@ static enum code reload(int *fd, struct err *err)
 	OWN_KEY_TABLE found = { 0 };
 	enum code rc = CODE_OK;
 
+	self.upstream_is_closed = true;
 	if (data.len == 0)
 		return CODE_OK;
 	call.deadline_ms = clock_mono_ms() + RELOAD_MS;
@@ -217,6 +220,12 @@ static enum code open_manager(const struct config *config __attribute__((unused)
 	return CODE_OK;
 }
 
+static enum code look(const struct config *config, const void *keys, const char *node __attribute__((unused)),
+		      struct err *err)
+{
+	return open_manager(config, keys, &(struct key_manager *){ NULL }, err);
+}
+
 /* --- the UpstreamAuthority --- */
 
 static enum code open_upstream(struct upstream *upstream, const struct config *config, struct err *err)
@@ -242,16 +251,39 @@ static const char *upstream_trouble(void *config __attribute__((unused)), struct
 	return text[0] != '\0' ? text : NULL;
 }
 
+static void set_upstream_trouble(const char *trouble)
+{
+	pthread_mutex_lock(&self.lock);
+	err_shorten(self.upstream_trouble, sizeof self.upstream_trouble, trouble);
+	pthread_mutex_unlock(&self.lock);
+	metric_set(metric_get(METRIC_GAUGE, NAME "_upstream_authority_files_unusable", NULL), trouble[0] != '\0');
+}
+
+const char *key_process_upstream_roots(const struct config *config, struct arena *arena)
+{
+	OWN_KEY_CALL load = { { KEY_OP_OPEN_UPSTREAM } }, roots = { { KEY_OP_UPSTREAM_ROOTS } };
+	struct err why = { 0 };
+
+	if (!key_process_has_upstream(config))
+		return upstream_root_ids(config, arena);
+	if (key_supervisor_check(&why) != CODE_OK)
+		return "";
+	if (atomic_exchange(&self.upstream_is_closed, false)) {
+		bool loaded = key_supervisor_call(NULL, &load, &why) == CODE_OK;
+
+		self.upstream_is_closed |= !loaded;
+		set_upstream_trouble(loaded ? "" : arena_printf(arena, "this node cannot create CAs: %s", why.text));
+	}
+	return key_supervisor_call(NULL, &roots, &why) == CODE_OK ? arena_strdup(arena, buf_text(&roots.reply)) : "";
+}
+
 static struct upstream_minted read_minted(struct span reply, struct arena *arena)
 {
 	struct span rest = { arena_memdup(arena, reply.data, reply.len), reply.len }, der;
 	const char *trouble = (const char *)key_next_field(&rest).data;
 	struct upstream_minted minted = { 0 };
 
-	pthread_mutex_lock(&self.lock);
-	err_shorten(self.upstream_trouble, sizeof self.upstream_trouble, trouble);
-	pthread_mutex_unlock(&self.lock);
-	metric_set(metric_get(METRIC_GAUGE, NAME "_upstream_authority_files_unusable", NULL), trouble[0] != '\0');
+	set_upstream_trouble(trouble);
 	while ((der = key_next_field(&rest)).len > 0) {
 		ARENA_PUSH(arena, minted.chain, minted.n_chain, der);
 	}
@@ -361,7 +393,7 @@ enum code key_process_start(struct config *config, struct arena *arena, struct e
 		struct key_manager_plugin *plugin = arena_memdup(arena, config->key_manager, sizeof *plugin);
 
 		plugin->open = open_manager;
-		plugin->look = NULL;
+		plugin->look = look;
 		config->key_manager = plugin;
 	}
 	if (key_process_has_upstream(config)) {

@@ -18,9 +18,13 @@ bool key_process_has_upstream(const struct config *config);
 enum code key_process_start(struct config *config, struct arena *arena, struct err *err);
 void key_process_stop(void);
 
+/* upstream_root_ids, from the process that has the upstream CA. Also makes a new key process load that CA, so that a
+ * missing file is reported before the next rotation. May wait. */
+const char *key_process_upstream_roots(const struct config *config, struct arena *arena);
+
 /* A stream that the key process encrypts, and into which it puts a copy of the keys. The functions block. */
 struct key_backup;
-/* `public_keys` describes the copy. PERMISSION_DENIED: a recipient is not approved (approval.h). */
+/* `public_keys` describes the copy. */
 enum code key_backup_begin(struct age_recipients recipients, struct key_backup **out, struct key_table *public_keys,
 			   struct err *err);
 /* Returns the writer for the plain text. The encrypted stream goes to `out`. */

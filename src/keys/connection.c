@@ -8,7 +8,6 @@
 #include "monitor/message.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -29,7 +28,6 @@ enum code key_connect(int control, int *fd, struct err *err)
 
 	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0 ||
 	    setsockopt(ends[0], SOL_SOCKET, SO_RCVTIMEO, &block, sizeof block) != 0 ||
-	    fcntl(control, F_SETFL, O_NONBLOCK) != 0 ||
 	    !message_send(control, &(struct monitor_message){ .fds = { ends[1] }, .n_fds = 1 })) {
 		err_errno_text(err, CODE_UNAVAILABLE, errno, "cannot connect to the key process", NULL);
 		key_disconnect(&ends[0]);

@@ -39,6 +39,8 @@ enum key_op {
 	KEY_OP_BACKUP_DATA,
 	KEY_OP_BACKUP_KEYS,
 	KEY_OP_BACKUP_END,
+	/* Reply: the result of upstream_root_ids. The certificates can be beside the key, or in the same file. */
+	KEY_OP_UPSTREAM_ROOTS,
 	KEY_OPS
 };
 

@@ -182,6 +182,14 @@ static enum code open_upstream(const struct job *job, struct err *err)
 	return upstream->self != NULL ? CODE_OK : upstream_open(job->config, err);
 }
 
+static enum code upstream_roots(const struct job *job, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+
+	buf_puts(job->reply, upstream_root_ids(job->config, arena));
+	return job->data.len == 0 ? CODE_OK : malformed(err);
+}
+
 /* Each part must be exactly one DER element. Further bytes could put another key or lifetime into the certificate. */
 static enum code read_subject(const struct job *job, struct span *subject, struct buf *spki, struct err *err)
 {
@@ -240,7 +248,6 @@ static enum code begin_backup(const struct job *job, struct err *err)
 	if (session->backup != NULL || claimed->ops->copy_keys == NULL || recipients.n == 0 ||
 	    job->data.len != recipients.n * sizeof *recipients.items)
 		return malformed(err);
-	TRY(approval_check_recipients(job->config, recipients, err));
 	TRY(age_writer_new(recipients, io_to_buf(&session->encrypted), &session->backup, err));
 	key_table_done(&session->backup_keys);
 	claimed->ops->copy_keys(claimed, &session->backup_keys);
@@ -289,6 +296,7 @@ static const struct {
 	[KEY_OP_BACKUP_DATA] = { continue_backup },
 	[KEY_OP_BACKUP_KEYS] = { continue_backup },
 	[KEY_OP_BACKUP_END] = { continue_backup },
+	[KEY_OP_UPSTREAM_ROOTS] = { upstream_roots },
 };
 
 bool key_request_is_exclusive(const struct key_request *request)

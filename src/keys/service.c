@@ -140,18 +140,20 @@ static void *serve_connection(void *fd)
 	return NULL;
 }
 
-void key_service_main(struct config *config, int control)
+void key_service_main(const struct config *config, int control)
 {
-	int fd;
+	struct monitor_message message;
 
 	configuration = config;
 	memory_protect_secrets(false);
 	use_one_heap();
 	log_divert(forward_log);
-	while ((fd = message_accept(control)) >= 0) {
+	while (message_receive(control, -1, &message)) {
 		pthread_t thread;
 
-		if (thread_start(&thread, serve_connection, xmemdup(&fd, sizeof fd), true))
+		if (message.n_fds != 1)
+			message_close(&message);
+		else if (thread_start(&thread, serve_connection, xmemdup(message.fds, sizeof *message.fds), true))
 			pthread_detach(thread);
 	}
 	_exit(0);

@@ -10,7 +10,7 @@
 /* The key process's side of the protocol. README.md has the rules that it enforces. */
 
 /* Serves the control socket, and exits when the server closes it. */
-_Noreturn void key_service_main(struct config *config, int control);
+_Noreturn void key_service_main(const struct config *config, int control);
 
 /* The state of one connection. Begin with { config }. */
 struct key_session {

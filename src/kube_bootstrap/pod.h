@@ -5,16 +5,19 @@
 #include "config/config.h"
 #include "raft/replica.h"
 
-/* A node that is a pod of a StatefulSet, with cluster { kubernetes {} } (docs/design/peers.md "Pods"). One that has data needs no API
- * server to start. */
+/* A node that is a pod of a StatefulSet, with cluster { kubernetes {} } (docs/design/peers.md "Pods"). One that has
+ * data needs no API server to start. */
 struct pod;
 
-/* Before the data directory is opened. What the others have refused is set aside, and a node that is the last with the cluster's state
- * becomes a cluster of one: an earlier run has found out that it is so. */
+/* Call it before the confinement, which forbids moves between directories. Sets aside the data of a node that the
+ * cluster has refused. It does not open the state. */
+enum code pod_discard_retired(const char *data_dir, struct err *err);
+/* Call it before the data directory is opened. If an earlier run has found that no other node has the cluster's state,
+ * this node becomes a cluster of one. ABORTED with REASON_RETIRED: it is no voter, and must restart empty. */
 enum code pod_settle(const char *data_dir, struct err *err);
 
-/* Without cluster {} each replica of a StatefulSet would be a server with a state of its own, behind one Service. FAILED_PRECONDITION: this
- * is a pod that is not the first of its set, and it has no data. */
+/* Without cluster {} each replica of a StatefulSet would be a server with a state of its own, behind one Service.
+ * FAILED_PRECONDITION: this is a pod that is not the first of its set, and it has no data. */
 enum code pod_check_single(const char *data_dir, struct err *err);
 
 /* Call this after all checks of a restore, and before it writes into the empty config->data_dir. With
@@ -23,10 +26,10 @@ enum code pod_check_single(const char *data_dir, struct err *err);
  * FAILED_PRECONDITION: another pod of the StatefulSet exists. */
 enum code pod_reserve_for_restore(const struct config *config, struct err *err);
 
-/* replica_start, and where there is no data the way to them: founding, or a join. Waits for as long as neither can be, and says for what.
- * `options` names the data directory and the node's id; both outlive the pod. */
-enum code pod_start(const struct config *config, struct replica_options *options, struct pod **out, struct replica **replica,
-		    struct err *err);
+/* replica_start, and where there is no data the way to them: founding, or a join. Waits for as long as neither can
+ * be, and says for what. `options` names the data directory and the node's id; both outlive the pod. */
+enum code pod_start(const struct config *config, struct replica_options *options, struct pod **out,
+		    struct replica **replica, struct err *err);
 
 /* Keeps a restarted pod unready until a leader has confirmed its state, for as long as a quorum of the other pods is
  * ready. A rollout therefore stops at a pod that cannot reach the others. `availability` must outlive pod_close. */

@@ -44,23 +44,26 @@ static enum code go_on_alone(const char *data_dir, struct arena *arena, struct e
 	return CODE_OK;
 }
 
-static enum code judge(const char *data_dir, struct arena *arena, struct err *err)
+enum code pod_settle(const char *data_dir, struct err *err)
 {
+	static const char why[] = "this node is not a voter, and the other members have lost their data";
+	OWN_STRUCT(arena) arena = arena_new();
 	const char *mark = arena_printf(arena, "%s/node/" LAST, data_dir);
 	struct offline_about about;
 
 	if (access(mark, F_OK) != 0)
 		return CODE_OK;
 	TRY(offline_look(data_dir, arena, &about, err));
-	if (!about.votes)
-		return begin_anew(data_dir, "this node is not a voter, and the other members have lost their data",
-				  arena, err);
+	if (!about.votes) {
+		TRY(node_retire(arena_printf(arena, "%s/node", data_dir), why, err));
+		return err_because(err, CODE_ABORTED, REASON_RETIRED, "%s", why);
+	}
 	if (!about.alone)
 		TRY(go_on_alone(data_dir, arena, err));
 	return unlink(mark) == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "unlink", mark);
 }
 
-enum code pod_settle(const char *data_dir, struct err *err)
+enum code pod_discard_retired(const char *data_dir, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct node *node;
@@ -75,5 +78,5 @@ enum code pod_settle(const char *data_dir, struct err *err)
 		return rc;
 	}
 	node_close(node);
-	return judge(data_dir, arena, err);
+	return CODE_OK;
 }

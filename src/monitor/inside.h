@@ -2,27 +2,53 @@
 #ifndef MONITOR_INSIDE_H
 #define MONITOR_INSIDE_H
 
-#include "config/hcl_flatten.h"
 #include "monitor/monitor.h"
 #include "plugin_host/process.h"
 
-#include <sys/stat.h>
+/* Set before the server process is forked. Afterward, each process has its own copy. */
+extern struct monitor {
+	struct monitor_options options;
+	pid_t pid;                    /* of the monitor; 0: there is none */
+	const char *plugin_directory; /* for the sockets of external plugins; NULL: none */
 
-_Noreturn void monitor_serve(const struct monitor_options *options, pid_t server, int control);
-_Noreturn void files_serve(int control);
-void files_connect(int fd); /* in the server */
-const char *files_program_of(pid_t pid, struct arena *arena);
+	/* Only in the monitor and its helpers. A descriptor is 0 if there is none. */
+	char *file;    /* the text of the configuration file after a reload; NULL: that of the start */
+	int delivered; /* the file from `reload` */
+	int candidate; /* the copy that the last MONITOR_READ_CONFIG has made */
 
-/* policy.c: what the server may do with files. It may read all but the secrets, and write only its own files. A `real`
- * path has no symbolic link before its last component. */
-enum code policy_configure(const struct config *config, bool *has_new_secrets, struct err *err);
-bool policy_is_secret(const char *real, const struct stat *st, struct arena *arena);
-bool policy_is_writable(const char *real, struct arena *arena);
-int policy_ruleset(void);                      /* the part that Landlock can express; -1: no Landlock */
-struct hcl_leaves policy_trusted_values(void); /* of the configuration file and the built-in plugins' data files */
+	/* Only in the server. */
+	int control;
+	int landlock_error;
+	_Atomic bool key_process_unconfined;
+} monitor;
+
+/* monitor.c */
+const char *monitor_file(void);
+
+/* requests.c */
+struct request_type {
+	monitor_handler *handle;
+	size_t min_fds, max_fds; /* with the channel */
+	bool forks;              /* the handler runs in a new process, because it can block or does not return */
+};
+const struct request_type *request_accept(const struct monitor_message *request); /* NULL: it is invalid */
+/* Sends the result of `handle`, or `refusal` if that is not NULL. */
+void request_answer(const struct monitor_message *request, monitor_handler *handle, const struct err *refusal);
+void program_of_peer(int socket, char path[MESSAGE_DATA]);
+extern const char *const monitor_notify_lines[3];
 
 /* programs.c */
-struct strings program_describe(const struct process_options *options, struct arena *arena);
-_Noreturn void program_run(const struct config *config, const struct monitor_message *request, pid_t server);
+void program_digest(const struct process_options *options, char digest[MESSAGE_DATA]);
+monitor_handler program_run;
+struct strings program_kubeconfigs(const struct config *config, struct arena *arena);
+
+/* rules.c */
+bool rules_has_module(const struct config *config);
+struct strings rules_protected_paths(struct arena *arena); /* of the protected directory, through all mounts */
+enum code rules_confine_server(const struct config *config, struct err *err);
+bool rules_confine_key_process(const struct config *config);
+
+/* client.c */
+void client_install(void); /* makes the lower layers call the monitor for what the server cannot do itself */
 
 #endif

@@ -3,54 +3,65 @@
 #define MONITOR_MONITOR_H
 
 #include "base/buf.h"
+#include "config/config.h"
 #include "monitor/message.h"
 
-#include <sys/types.h>
+#include <signal.h>
 
-/* The monitor is a child of the server that keeps the rights which the server gives up. It has one thread and no
- * listener. It trusts the configuration file, but no request of the server, and therefore not the shared settings.
- * It outlives a restart for new settings. If either process exits, so does the other. */
+/* The monitor is the main process of `run`. It keeps the rights that the server process gives up, and starts all other
+ * processes (docs/design/processes.md). It trusts the configuration file, but nothing that comes from the server. */
+
+/* Performs a request, and fills in the reply. */
+typedef enum code monitor_handler(const struct config *config, const struct monitor_message *request,
+				  struct monitor_message *reply, struct err *err);
 
 struct monitor_options {
 	const struct config *config; /* after config_plugins */
-	const struct config_flags *flags;
+	bool expand_env;
+	const char *runtime_directory; /* NULL: none */
+	const char *delivery_socket;   /* where `reload` delivers the file; NULL: the monitor opens the file itself */
 
 	struct span (*prepare)(void); /* runs once in the monitor, and maps memory that only key processes inherit */
-	/* These two run in a new process, in which the signals that the server handles are blocked. */
-	void (*key_process)(struct config *config, int fd);
-	void (*check_settings)(const char *file, const struct monitor_message *request);
+	void (*key_process)(const struct config *config, int control);
+	/* The others may be NULL. `file` is the text of the configuration file. */
+	monitor_handler *backup_file;
+	void (*check_settings)(const struct config *config, const char *file, int number, int output);
+	void (*restart)(const struct config *config, const char *file);
 };
 
-/* Starts the monitor and confines the server, as far as the configuration asks. Call it before the first thread starts.
- * After a restart, call monitor_resume instead, before anything opens a file. */
+enum { MONITOR_EXIT_RESTART = 100 }; /* the server's exit status that asks for a restart */
+
+/* Makes this process the monitor, and returns in its child, which is the confined server. Does nothing if the
+ * configuration has neither confinement nor a key process. Call it before the first thread starts. */
 enum code monitor_start(const struct monitor_options *options, struct err *err);
-enum code monitor_resume(int descriptor, const char *settings, struct err *err);
-void monitor_stop(void);
-int monitor_descriptor(void);              /* must stay open across a restart; 0: there is no monitor */
-const char *monitor_confinement_gap(void); /* why the server is not fully confined; "": it is */
 
-/* The other functions block for a bounded time, and any thread may call them. */
+/* --- in the server, from any thread --- */
 
-/* Replaces the key process, and returns a SOCK_SEQPACKET connection to it. */
+bool monitor_runs(void);
+bool monitor_limits_writes(void); /* only the monitor can change files outside data_dir */
+
+/* A terminal and systemd signal all processes, so the server can get a signal twice. To tell the two apart, the monitor
+ * forwards monitor_signals[i] as SIGRTMIN + i. */
+enum { MONITOR_SIGNALS = 4 };
+extern const int monitor_signals[MONITOR_SIGNALS];
+
+/* Sends `message`, whose descriptors stay open, and replaces it with the reply. Blocks; -1: no timeout. Unless
+ * `channel` is NULL, the caller must close *channel after a success. */
+enum code monitor_call(struct monitor_message *message, int timeout_ms, int *channel, struct err *err);
+enum { MONITOR_CALL_MS = 30 * 1000 };
+
+/* Replaces the key process, and returns its control socket. */
 enum code monitor_start_key_process(int *fd, struct err *err);
 
-/* Has the monitor start a process, which becomes a child of the server. Returns -1 and errno after a failure. */
-bool monitor_starts_programs(void);
-pid_t monitor_spawn(const struct monitor_message *request);
+char *monitor_caller_program(int socket); /* the path of a local client's program, to be freed; NULL: unknown */
 
-/* Has the monitor read the configuration file again, or `fd` if root has passed the file. */
-void monitor_reload(const char *settings, int fd);
+/* Tries what the confinement should prevent, and returns each gap as "KIND" or "KIND DETAIL". The kinds are listed in
+ * proto/diagnostics.proto. `upstream_key` is a path, or NULL. Blocks. */
+struct strings monitor_find_gaps(const struct config *config, const char *upstream_key, struct arena *arena);
 
-/* For redirect.c. Returns `result`, unless Landlock may have denied the call. Then the file process repeats the call,
- * which blocks for as long as the original would. */
-struct file_call {
-	enum monitor_request type;
-	int directory;
-	const char *path, *to;
-	int flags, mode;
-};
-int monitor_retry(int result, const struct file_call *call);
+/* --- in `reload` --- */
 
-char *monitor_program_of(pid_t pid); /* the target of /proc/PID/exe, to be freed; NULL: unknown */
+/* Gives the open configuration file to the monitor. Succeeds also if no monitor listens at `path`. */
+enum code monitor_deliver_config(const char *path, int fd, struct err *err);
 
 #endif

@@ -1,92 +1,103 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts external plugins and the credential programs of kubeconfigs. The server's request only selects one of them.
- * The path, the arguments and the environment come from the configuration file. */
+/* Starts external plugins and the credential programs of kubeconfigs. The server's request only selects one of them, by
+ * a digest. The path, the arguments and the environment come from the configuration file. */
 #include "monitor/inside.h"
 
+#include "config/hcl_flatten.h"
 #include "kube/kubeconfig.h"
 
 #include <fnmatch.h>
+#include <openssl/sha.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-enum { LOOKUP_S = 10 };
-
-static void append(struct strings *list, const char *text, struct arena *arena)
-{
-	ARENA_PUSH(arena, list->items, list->n, text);
-}
-
 /* Omits the inherited variables, which process_environment does not copy. */
-struct strings program_describe(const struct process_options *options, struct arena *arena)
+void program_digest(const struct process_options *options, char digest[MESSAGE_DATA])
 {
-	struct strings words = { 0 };
+	OWN_BUF words = { 0 };
 
-	append(&words, options->path, arena);
+	buf_append(&words, options->path, strlen(options->path) + 1);
 	for (char *const *arg = options->argv; *arg != NULL; arg++)
-		append(&words, *arg, arena);
-	append(&words, "", arena);
+		buf_append(&words, *arg, strlen(*arg) + 1);
 	for (char *const *variable = options->env; *variable != NULL; variable++) {
 		char **inherited = environ;
 
 		while (*inherited != NULL && *inherited != *variable)
 			inherited++;
 		if (*inherited == NULL)
-			append(&words, *variable, arena);
+			buf_append(&words, *variable, strlen(*variable) + 1);
 	}
-	return words;
+	SHA256(words.data, words.len, (uint8_t *)digest);
 }
 
-static bool is_requested(const struct process_options *options, struct strings request, struct arena *arena)
+static void add_kubeconfigs(const struct hcl_value *tree, struct strings *paths, struct arena *arena)
 {
-	struct strings words = program_describe(options, arena);
-	bool equal = words.n == request.n;
+	const struct hcl_leaves values = hcl_flatten(tree, arena);
 
-	for (size_t i = 0; equal && i < words.n; i++)
-		equal = strcmp(words.items[i], request.items[i]) == 0;
-	return equal;
+	for (size_t i = 0; i < values.n; i++)
+		if (fnmatch("*kube?(_)config_@(file|path|file_path)", values.items[i].key,
+			    FNM_EXTMATCH | FNM_CASEFOLD) == 0)
+			ARENA_PUSH(arena, paths->items, paths->n, values.items[i].text);
 }
 
-static struct process_options find_program(const struct config *config, struct strings request, struct arena *arena)
+/* config->tree does not have the shared settings, and those cannot name a plugin_data_file. */
+struct strings program_kubeconfigs(const struct config *config, struct arena *arena)
 {
-	const char *socket_dir = strchr(request.items[request.n - 1], '/') ?: ""; /* a plugin's last variable */
-	const struct hcl_leaves values = policy_trusted_values();
-	static char *const none[] = { NULL };
-	struct process_options options;
+	struct strings paths = { 0 };
+	struct err ignored = { 0 };
 
+	add_kubeconfigs(config->tree, &paths, arena);
 	for (const struct config_plugin *at = config->plugins; at < config->plugins + config->n_plugins; at++) {
-		if (!at->enabled || at->cmd == NULL)
-			continue;
-		options = external_command(at, socket_dir, arena);
-		if (is_requested(&options, request, arena))
-			return options;
-	}
-	for (const struct hcl_leaf *at = values.items; at < values.items + values.n; at++) {
-		struct kube kube = { 0 };
+		struct hcl_value *root;
+		struct stat st;
+		const char *text;
 
-		if (fnmatch("*.kube?(_)config_@(file|path|file_path)", at->key, FNM_EXTMATCH | FNM_CASEFOLD) != 0 ||
-		    kubeconfig_load(at->text, arena, &kube, &(struct err){ 0 }) != CODE_OK || kube.exec == NULL)
-			continue;
-		options = (struct process_options){ .path = kube.exec->path,
-						    .argv = (char *const *)kube.exec->argv,
-						    .env = process_environment(kube.exec->env, kube.exec->n_env, arena),
-						    .no_input = true };
-		if (is_requested(&options, request, arena))
-			return options;
+		if (at->cmd == NULL && at->data_file != NULL && stat(at->data_file, &st) == 0 && S_ISREG(st.st_mode) &&
+		    config_read_data(at, arena, &text, &ignored) == CODE_OK &&
+		    hcl_parse(text, strlen(text), arena, &root, &ignored) == CODE_OK)
+			add_kubeconfigs(root, &paths, arena);
 	}
-	return (struct process_options){ .path = "/", .argv = none, .env = none }; /* fails with EACCES */
+	return paths;
 }
 
-void program_run(const struct config *config, const struct monitor_message *request, pid_t server)
+static void run_if_requested(struct process_options options, const struct monitor_message *request,
+			     struct monitor_message *reply)
 {
-	struct process_options options;
 	int pipes[PROCESS_PIPES][2];
 
-	if (request->n_fds * sizeof(int) != sizeof pipes)
-		_exit(1);
-	memcpy(pipes, request->fds, sizeof pipes);
+	_Static_assert(sizeof pipes == (MESSAGE_FDS - 1) * sizeof(int), "a request carries all pipes");
+	program_digest(&options, reply->data);
+	if (memcmp(reply->data, request->data, SHA256_DIGEST_LENGTH) != 0)
+		return;
+	memcpy(pipes, request->fds + 1, sizeof pipes);
+	reply->number = getpid();
+	message_send(request->fds[0], reply);
+	signal(SIGHUP, SIG_DFL);
+	process_exec(&options, monitor.pid, pipes);
+}
+
+enum code program_run(const struct config *config, const struct monitor_message *request, struct monitor_message *reply,
+		      struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct strings kubeconfigs;
+
+	for (const struct config_plugin *at = config->plugins; at < config->plugins + config->n_plugins; at++)
+		if (at->enabled && at->cmd != NULL)
+			run_if_requested(external_command(at, monitor.plugin_directory, arena), request, reply);
 	log_set_level(LOG_ERROR); /* the server has logged the warnings about a kubeconfig */
-	alarm(LOOKUP_S);          /* an event loop of the server is waiting */
-	options = find_program(config, request->texts, arena_new());
-	alarm(0);
-	process_exec(&options, server, pipes);
+	kubeconfigs = program_kubeconfigs(config, arena);
+	for (size_t i = 0; i < kubeconfigs.n; i++) {
+		struct process_options options = { .no_input = true };
+		struct kube kube = { 0 };
+
+		if (kubeconfig_load(kubeconfigs.items[i], arena, &kube, err) != CODE_OK || kube.exec == NULL)
+			continue;
+		options.path = kube.exec->path;
+		options.argv = (char *const *)kube.exec->argv;
+		options.env = process_environment(kube.exec->env, kube.exec->n_env, arena);
+		run_if_requested(options, request, reply);
+	}
+	return err_set(err, CODE_PERMISSION_DENIED, "the configuration does not name this program");
 }

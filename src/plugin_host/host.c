@@ -141,37 +141,61 @@ static void clear_folders(const char *path)
 	closedir(place);
 }
 
+static struct {
+	char path[64];
+	int fd; /* locked while the directory is in use */
+	unsigned users;
+} directory;
+
+enum code external_directory_acquire(const char **path, struct err *err)
+{
+	const char *place = getenv("TMPDIR");
+
+	if (place == NULL || place[0] != '/' || strlen(place) > sizeof directory.path / 2)
+		place = "/tmp";
+	if (directory.users == 0) {
+		clear_folders(place);
+		snprintf(directory.path, sizeof directory.path, "%s/" FOLDER "XXXXXX", place);
+		if (mkdtemp(directory.path) == NULL)
+			return err_errno(err, CODE_UNAVAILABLE, errno,
+					 "cannot create the socket directory for external plugins: mkdir", place);
+		directory.fd = open(directory.path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		if (directory.fd >= 0)
+			flock(directory.fd, LOCK_EX);
+	}
+	directory.users++;
+	*path = directory.path;
+	return CODE_OK;
+}
+
+void external_directory_release(void)
+{
+	if (--directory.users > 0)
+		return;
+	rmdir(directory.path);
+	if (directory.fd >= 0)
+		close(directory.fd);
+}
+
 static void host_free(struct host *h)
 {
 	do_on(h->loop, close_services, h);
 	loop_stop(h->loop);
 	loop_join(h->loop);
 	loop_free(h->loop);
-	rmdir(h->folder);
-	if (h->folder_fd >= 0)
-		close(h->folder_fd);
+	external_directory_release();
 	free(h);
 }
 
 static enum code host_new(struct host **out, struct err *err)
 {
-	const char *place = getenv("TMPDIR");
-	struct host *h = xcalloc(1, sizeof *h);
-	struct opening opening = { .host = h, .err = err };
+	struct opening opening = { .err = err };
+	const char *folder;
+	struct host *h;
 
-	if (place == NULL || place[0] != '/' || strlen(place) > sizeof h->folder / 2)
-		place = "/tmp";
-	clear_folders(place);
-	snprintf(h->folder, sizeof h->folder, "%s/" FOLDER "XXXXXX", place);
-	if (mkdtemp(h->folder) == NULL) {
-		err_errno(err, CODE_UNAVAILABLE, errno,
-			  "cannot create the socket directory for external plugins: mkdir", place);
-		free(h);
-		return err->code;
-	}
-	h->folder_fd = open(h->folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (h->folder_fd >= 0)
-		flock(h->folder_fd, LOCK_EX);
+	TRY(external_directory_acquire(&folder, err));
+	h = opening.host = xcalloc(1, sizeof *h);
+	h->folder = folder;
 	h->loop = loop_new("external");
 	loop_start(h->loop);
 	do_on(h->loop, open_services, &opening);

@@ -24,8 +24,7 @@ struct host { /* there is one, as long as there is a plugin */
 	struct loop *loop;
 	struct conn_pool *pool;
 	struct listener *services;
-	char folder[64]; /* of the sockets, ours alone */
-	int folder_fd;   /* locked: somebody lives there */
+	const char *folder; /* of the sockets */
 };
 
 enum phase { PHASE_STARTS, PHASE_RUNS, PHASE_PAUSES, PHASE_OVER };

@@ -25,6 +25,7 @@
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -45,6 +46,8 @@ struct process {
 	struct process_options options;
 	pid_t pid;
 	bool reaped; /* `pid` may belong to another process */
+	int status;  /* the last one from waitpid */
+	int channel; /* of the launcher; -1: the process is our child */
 	int lifeline[2];
 	struct output *out, *err;
 };
@@ -186,7 +189,7 @@ static bool redirect(const struct process_options *options, int pipes[PIPES][2])
 	return open("/dev/null", O_RDONLY) == STDIN_FILENO;
 }
 
-pid_t (*process_launcher)(const struct process_options *options, int pipes[PIPES][2]);
+const struct process_launcher *process_launcher;
 
 void process_exec(const struct process_options *options, pid_t parent, int pipes[PIPES][2])
 {
@@ -272,12 +275,12 @@ char *const *process_environment(const char *const *settings, size_t n, struct a
 enum code process_start(const struct process_options *options, struct process **out, struct err *err)
 {
 	BLOCKING_ALLOWED; /* the child dies with the thread that forks it, so no worker thread can do this */
-	int pipes[PIPES][2], number = open_pipes(pipes);
+	int pipes[PIPES][2], number = open_pipes(pipes), channel = -1;
 	struct process *process;
 	pid_t parent = getpid(), pid = -1;
 
 	if (number == 0) {
-		pid = process_launcher != NULL ? process_launcher(options, pipes) : fork();
+		pid = process_launcher != NULL ? process_launcher->start(options, pipes, &channel) : fork();
 		number = pid < 0 ? errno : 0;
 	}
 	if (pid == 0)
@@ -292,11 +295,14 @@ enum code process_start(const struct process_options *options, struct process **
 	}
 	if (number != 0) {
 		close_pipes(pipes);
+		if (channel >= 0)
+			close(channel);
 		return err_errno(err, CODE_UNAVAILABLE, number, "fork/exec", options->path);
 	}
 	process = xcalloc(1, sizeof *process);
 	process->options = *options;
 	process->pid = pid;
+	process->channel = channel;
 	process->out = output_open(process, pipes[PIPE_OUT][0], false);
 	process->err = output_open(process, pipes[PIPE_ERR][0], true);
 	memcpy(process->lifeline, pipes[PIPE_LIFELINE], sizeof process->lifeline);
@@ -311,11 +317,23 @@ pid_t process_id(const struct process *process)
 	return process->pid;
 }
 
-bool process_is_stopped(const struct process *process)
+static void update_status(struct process *process)
 {
-	siginfo_t info = { 0 };
+	int status = 0;
 
-	return waitid(P_PID, (id_t)process->pid, &info, WSTOPPED | WNOHANG | WNOWAIT) == 0 && info.si_pid != 0;
+	while (!process->reaped &&
+	       (process->channel >= 0 ? process_launcher->poll(process->channel, &status)
+				      : waitpid(process->pid, &status, WNOHANG | WUNTRACED | WCONTINUED) != 0)) {
+		process->status = status;
+		process->reaped = WIFEXITED(status) || WIFSIGNALED(status);
+		status = 0;
+	}
+}
+
+bool process_is_stopped(struct process *process)
+{
+	update_status(process);
+	return WIFSTOPPED(process->status);
 }
 
 int64_t process_cpu_ms(const struct process *process)
@@ -332,14 +350,17 @@ int64_t process_cpu_ms(const struct process *process)
 
 void process_kill(struct process *process)
 {
-	if (!process->reaped)
+	if (process->channel >= 0)
+		shutdown(process->channel, SHUT_WR);
+	else if (!process->reaped)
 		kill(-process->pid, SIGKILL); /* the leader of a session cannot leave its group */
 }
 
 static bool has_ended(struct process *process, int64_t deadline_ms, int *status)
 {
 	for (int64_t pause_ms = POLL_MS;; pause_ms = pause_ms < POLL_MOST_MS ? 2 * pause_ms : pause_ms) {
-		process->reaped = waitpid(process->pid, status, WNOHANG) != 0;
+		update_status(process);
+		*status = process->status;
 		if (process->reaped)
 			return true;
 		if (clock_mono_ms() >= deadline_ms)
@@ -366,6 +387,8 @@ int process_end(struct process *process, int64_t deadline_ms, char how[32])
 		snprintf(how, 32, "exit status %d", WEXITSTATUS(status));
 	close(process->lifeline[0]); /* kills the rest of the group */
 	close(process->lifeline[1]);
+	if (process->channel >= 0)
+		close(process->channel);
 	output_drain(process->out);
 	output_drain(process->err);
 	free(process);

@@ -38,15 +38,22 @@ struct config_plugin;
 struct process_options external_command(const struct config_plugin *declared, const char *socket_dir,
 					struct arena *arena);
 
-/* In a confined server, the launcher replaces fork. It returns a new child that has called process_exec. */
+/* The directory for the plugins' sockets (host.c). It exists until its last user releases it. Not thread-safe. */
+enum code external_directory_acquire(const char **path, struct err *err);
+void external_directory_release(void);
+
+/* A confined server cannot fork, so another process starts its programs. Shutting down `channel` kills the program. */
 enum { PROCESS_PIPES = 4 };
-extern pid_t (*process_launcher)(const struct process_options *options, int pipes[PROCESS_PIPES][2]);
+extern const struct process_launcher {
+	pid_t (*start)(const struct process_options *options, int pipes[PROCESS_PIPES][2], int *channel); /* as fork */
+	bool (*poll)(int channel, int *status); /* returns the next status from waitpid, if there is one */
+} *process_launcher;
 _Noreturn void process_exec(const struct process_options *options, pid_t parent, int pipes[PROCESS_PIPES][2]);
 
 /* The text is Go's: "fork/exec /x: no such file or directory". */
 enum code process_start(const struct process_options *options, struct process **out, struct err *err);
 pid_t process_id(const struct process *process);
-bool process_is_stopped(const struct process *process); /* by SIGSTOP or a similar signal */
+bool process_is_stopped(struct process *process);       /* by SIGSTOP or a similar signal */
 int64_t process_cpu_ms(const struct process *process);  /* 0: unknown */
 void process_kill(struct process *process);
 /* In a task: waits until the process exits, and kills it at the deadline. Then delivers the remaining output, and frees

@@ -15,6 +15,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -33,12 +34,35 @@ struct node {
 	char id[ID_LEN + 1];
 };
 
+pid_t node_main_process;
+
+static bool is_locked_by_orphan(int fd)
+{
+	char pid[32] = "";
+
+	return pread(fd, pid, sizeof pid - 1, 0) > 0 && kill((pid_t)strtol(pid, NULL, 10), 0) != 0 && errno == ESRCH &&
+	       flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+}
+
+void node_await_killed_server(const char *data_dir)
+{
+	enum { STEP_MS = 20, LIMIT_MS = 3000 };
+	OWN_STRUCT(arena) arena = arena_new();
+	int fd = open(arena_printf(arena, "%s/node/lock", data_dir), O_RDONLY | O_CLOEXEC);
+
+	for (int waited_ms = 0; fd >= 0 && waited_ms < LIMIT_MS && is_locked_by_orphan(fd); waited_ms += STEP_MS)
+		usleep(STEP_MS * 1000);
+	if (fd >= 0)
+		close(fd);
+}
+
 enum code node_lock(const char *data_dir, int *fd, struct err *err)
 {
 	OWN_BUF path = { 0 };
 	char pid[32] = "";
 	ssize_t n;
 
+	node_await_killed_server(data_dir);
 	buf_printf(&path, "%s/node/lock", data_dir);
 	*fd = open(buf_text(&path), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (*fd < 0)
@@ -53,7 +77,7 @@ enum code node_lock(const char *data_dir, int *fd, struct err *err)
 			       "set a different data_dir",
 			       data_dir, pid[0] == '\0' ? "unknown" : pid);
 	}
-	snprintf(pid, sizeof pid, "%ld", (long)getpid());
+	snprintf(pid, sizeof pid, "%ld", (long)(node_main_process ?: getpid()));
 	if (ftruncate(*fd, 0) != 0 || pwrite(*fd, pid, strlen(pid), 0) < 0)
 		return err_errno(err, CODE_INTERNAL, errno, "write", buf_text(&path));
 	return CODE_OK;

@@ -4,7 +4,9 @@
 
 #include "base/arena.h"
 #include "base/err.h"
+
 #include "base/own.h"
+#include <sys/types.h>
 
 #include <stdbool.h>
 
@@ -29,6 +31,11 @@ enum code node_look_for_data(const char *data_dir, struct arena *arena, const ch
 enum code node_check_empty(const char *data_dir, struct err *err); /* fails like node_make, and changes nothing */
 bool node_is_locked(const char *data_dir);                         /* by a running server or a command */
 enum code node_made(struct node *node, struct err *err); /* durable when it returns */
+/* The lock names this process, or the caller if it is 0. */
+extern pid_t node_main_process;
+/* After kill -9 of the main process, the server process keeps the lock and the ports for a moment. Waits for that. */
+void node_await_killed_server(const char *data_dir);
+
 /* The lock alone, of a directory that has a node/: to be closed. */
 enum code node_lock(const char *data_dir, int *fd, struct err *err);
 void node_peek(const char *data_dir, char id[37]); /* makes and locks nothing; "": there is no node yet, or we may not look */

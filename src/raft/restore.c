@@ -32,6 +32,7 @@
 enum { AGAIN_MS = 500, LINK_MS = 5 * 1000, WARN_MS = 10 * 1000, KEPT_S = 24 * 3600 };
 
 #define STAGED "restore-"
+#define UPLOADED "upload-"
 
 struct restore {
 	struct raft_signal fetch;
@@ -118,7 +119,7 @@ enum code restore_receive_end(struct replica *r, uint64_t from, ProtobufCBinaryD
 	return put_in_place(incoming_path(r, from, digest, arena), staged_path(r, digest.data, arena), err);
 }
 
-void restore_remove_files(const struct replica *r)
+static void remove_files(const struct replica *r, const char *prefix, int64_t before_s)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	DIR *dir = opendir(r->raft_dir);
@@ -129,11 +130,21 @@ void restore_remove_files(const struct replica *r)
 		const char *path = arena_printf(arena, "%s/%s", r->raft_dir, file->d_name);
 		struct stat st;
 
-		if (strncmp(file->d_name, STAGED, strlen(STAGED)) == 0 && stat(path, &st) == 0 &&
-		    st.st_mtime < time(NULL) - KEPT_S)
+		if (strncmp(file->d_name, prefix, strlen(prefix)) == 0 && stat(path, &st) == 0 &&
+		    st.st_mtime < before_s)
 			unlink(path);
 	}
 	closedir(dir);
+}
+
+void restore_remove_files(const struct replica *r)
+{
+	remove_files(r, STAGED, time(NULL) - KEPT_S);
+}
+
+void restore_remove_uploads(const struct replica *r)
+{
+	remove_files(r, UPLOADED, INT64_MAX);
 }
 
 /* --- the apply thread --- */
@@ -306,9 +317,13 @@ static enum code stage(struct replica *r, void *args, struct err *err)
 	return CODE_OK;
 }
 
+/* It is in the directory of the staged files, because a confined server cannot move a file between directories. */
 const char *replica_snapshot_temporary(struct replica *r, struct arena *arena)
 {
-	return temporary(r, "restore", arena);
+	char id[37];
+
+	rand_uuid4(id);
+	return arena_printf(arena, "%s/" UPLOADED "%.8s", r->raft_dir, id);
 }
 
 struct move {

@@ -17,6 +17,7 @@ void restore_request_snapshot(struct replica *replica, uint64_t index);
 void restore_applied(struct replica *replica, const struct store_step *step); /* any step; under the lock */
 /* On the checkpoint thread: removes the staged files that are a day old. */
 void restore_remove_files(const struct replica *replica);
+void restore_remove_uploads(const struct replica *replica); /* at the start: those that a crash has left */
 
 enum code restore_handle(struct replica *replica, struct peer_rpc *rpc, struct err *err); /* METHOD_STATE */
 /* Receive a snapshot file from another member. The second runs on a worker thread, once the file is complete. */

@@ -98,13 +98,12 @@ static enum code move_data(const char *data_dir, const char *to, struct strings 
 
 static enum code set_aside(const char *data_dir, const char *to, struct arena *arena, struct err *err)
 {
-	/* A compromised server can cause this, and must not thereby lift its limits. */
-	const char *kept[] = { SETTINGS_APPROVED_FILE, SETTINGS_PROTECTED_FILE };
+	const char *kept[] = { SETTINGS_APPROVED_FILE }; /* or the next start would approve its own settings */
 
 	TRY(node_retire(arena_printf(arena, "%s/node", data_dir), "the directory was moved aside", err));
 	if (mkdir(to, 0700) != 0 && errno != EEXIST)
 		return err_errno(err, CODE_INTERNAL, errno, "mkdir", to);
-	return move_data(data_dir, to, (struct strings){ kept, 2 }, arena, err);
+	return move_data(data_dir, to, (struct strings){ kept, 1 }, arena, err);
 }
 
 enum code offline_set_aside(const char *data_dir, struct arena *arena, const char **path, struct err *err)

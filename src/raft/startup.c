@@ -25,6 +25,7 @@
 #include "raft/peers.h"
 #include "raft/pipeline.h"
 #include "raft/rebuild.h"
+#include "raft/restore.h"
 #include "raft/second_voter.h"
 #include "raft/status.h"
 
@@ -178,6 +179,7 @@ static enum code open_raft_dir(struct startup *s, bool is_new, struct arena *are
 	if (r->record.joined == JOINED_FULLY && !rebuild_is_pending(r))
 		visitor.bare_up_to = s->bare_up_to = r->position.index;
 	TRY(wal_open(&options, &visitor, &r->wal, err));
+	restore_remove_uploads(r);
 	return vote_open(arena_printf(arena, "%s/vote", r->raft_dir), r->node_id, is_new, &r->vote, &s->vote, err);
 }
 

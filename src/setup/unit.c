@@ -67,6 +67,16 @@ static bool read_output(int fd, struct buf *out)
 	return false;
 }
 
+const char *unit_clean_output(struct buf *output, struct arena *arena)
+{
+	while (output->len > 0 && output->data[output->len - 1] == '\n')
+		output->len--;
+	for (size_t i = 0; i < output->len; i++)
+		if (output->data[i] < ' ' && output->data[i] != '\n')
+			output->data[i] = ' ';
+	return arena_strdup(arena, buf_text(output));
+}
+
 enum code unit_run_child(const struct child *child, struct arena *arena, const char **out, int *status, struct err *err)
 {
 	const char *const *argv = child->argv;
@@ -77,7 +87,7 @@ enum code unit_run_child(const struct child *child, struct arena *arena, const c
 
 	if (pipe2(ends, O_CLOEXEC) != 0)
 		return err_errno(err, CODE_INTERNAL, errno, "run", argv[0]);
-	why = (child->spawn ?: spawn)(child, ends[1], &pid);
+	why = spawn(child, ends[1], &pid);
 	close(ends[1]);
 	finished = why == 0 && read_output(ends[0], &output);
 	close(ends[0]);
@@ -87,15 +97,10 @@ enum code unit_run_child(const struct child *child, struct arena *arena, const c
 		kill(-pid, SIGKILL);
 	while (waitpid(pid, status, 0) < 0 && errno == EINTR)
 		continue;
-	while (output.len > 0 && output.data[output.len - 1] == '\n')
-		output.len--;
-	for (size_t i = 0; i < output.len; i++)
-		if (output.data[i] < ' ' && output.data[i] != '\n')
-			output.data[i] = ' ';
 	if (!finished)
 		return err_set(err, CODE_DEADLINE_EXCEEDED, "`%s %s` did not finish within %d s", argv[0], argv[1],
 			       TIMEOUT_MS / 1000);
-	*out = arena_strdup(arena, buf_text(&output));
+	*out = unit_clean_output(&output, arena);
 	if (*status != 0)
 		return err_set(err, CODE_UNAVAILABLE, "`%s %s` failed: %s", argv[0], argv[1], buf_text(&output));
 	return CODE_OK;

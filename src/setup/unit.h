@@ -37,12 +37,11 @@ struct child {
 	const char *program;            /* NULL: argv[0] */
 	const char *const *environment; /* NULL: that of this process */
 	int input;                      /* a descriptor; 0: no input */
-	/* If it is set, it starts the child instead, in a new process group. Returns 0 or an errno. */
-	int (*spawn)(const struct child *child, int output, pid_t *pid);
-	const void *ctx;
 };
 enum code unit_run_child(const struct child *child, struct arena *arena, const char **out, int *status,
 			 struct err *err);
+const char *unit_clean_output(struct buf *output,
+			      struct arena *arena); /* without control characters or a last newline */
 
 bool unit_has_systemd(void);
 

@@ -12,6 +12,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -51,7 +52,21 @@ static struct {
 } unsynced; /* its sync has failed */
 static _Atomic bool begun;
 
-/* Without O_CLOEXEC, so that the server's helper processes keep the file open. */
+/* The first child of `run` is the server process, and the later ones are its helpers. */
+static bool has_forked;
+
+static void count_child(void)
+{
+	has_forked = true;
+}
+
+static void enter_child(void)
+{
+	if (!has_forked)
+		program = getpid();
+	has_forked = true;
+}
+
 static int open_log(const char *variable)
 {
 	const char *path = getenv(variable);
@@ -80,6 +95,7 @@ __attribute__((constructor)) static void begin(void)
 		_exit(2);
 	}
 	program = getpid();
+	pthread_atfork(NULL, count_child, enter_child);
 	passes_left = mmap(NULL, sizeof *passes_left, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	atomic_store(passes_left, number);
 	atomic_store(&begun, true);

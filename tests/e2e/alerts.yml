@@ -333,7 +333,8 @@ tests:
             exp_annotations:
               summary: The newest backup offsite of cluster a is usable for only 50m 0s
               remedy: &unusable_remedy >-
-                Run `trefoil snapshot backup` now, and fix any error that it reports. See docs/operate/backup-restore.md.
+                Run `trefoil snapshot backup` now, and fix what it and `trefoil status` report.
+                See docs/operate/backup-restore.md.
       - eval_time: 310m
         alertname: BackupBecomesUnusable
         exp_alerts:

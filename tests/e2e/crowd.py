@@ -24,7 +24,7 @@ def load(*words):
 def at(*servers):
     """The flags for the servers of one trust domain: admins go to the first, which has the agents' files, too."""
     return ["-socket", servers[0].sock, "-agents", servers[0].data + "-agents", "-addr", ",".join("%s:%d" % (s.host, s.port) for s in servers),
-            "-pid", ",".join(str(s.pid) for s in servers)]
+            "-pid", ",".join(str(s.child.pid) for s in servers)]
 
 
 class Link(wire.Connection):

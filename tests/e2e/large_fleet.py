@@ -31,7 +31,8 @@ LONGEST_S = 1800  # of one phase
 
 def cpu_seconds(process):
     """With the key process. The clock's number is the one that clock_getcpuclockid(3) returns."""
-    return sum(time.clock_gettime((~pid << 3) | 2) for pid in [process.pid, *lib.descendants(process.pid)])
+    main = process.child.pid
+    return sum(time.clock_gettime((~pid << 3) | 2) for pid in [main, *lib.descendants(main)])
 
 
 class Administrator:

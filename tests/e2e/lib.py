@@ -159,6 +159,35 @@ def descendants(pid, name=None):
     return found
 
 
+def server_process(pid):
+    """The server process below this monitor, or `pid` itself if there is none."""
+    with contextlib.suppress(OSError):
+        for child in pathlib.Path("/proc/%d/task/%d/children" % (pid, pid)).read_text().split():
+            if pathlib.Path("/proc/%s/comm" % child).read_text() == "trefoil-server\n":
+                return int(child)
+    return pid
+
+
+def thread_states(pid):
+    """Letters such as T for stopped and Z for exited. The set is empty if the process is gone."""
+    states = set()
+    for path in glob.glob("/proc/%d/task/*/stat" % pid):
+        with contextlib.suppress(OSError):
+            states.add(pathlib.Path(path).read_text().rpartition(") ")[2][:1])
+    return states
+
+
+def kill_and_wait(child):
+    """Also waits for a server's other processes, which the kernel kills a moment later."""
+    is_monitor = child.poll() is None and server_process(child.pid) != child.pid
+    others = descendants(child.pid, "trefoil-server") + descendants(child.pid, "trefoil-keys") if is_monitor else []
+    child.kill()
+    child.wait()
+    end = time.monotonic() + 10
+    while any(thread_states(pid) - {"Z", "X"} for pid in others) and time.monotonic() < end:
+        time.sleep(0.001)
+
+
 def resident_kib(pid, peak):
     with open("/proc/%d/status" % pid) as f:
         return next(int(line.split()[1]) for line in f if line.startswith("VmHWM" if peak else "VmRSS"))
@@ -185,7 +214,8 @@ class Process:
 
     @property
     def pid(self):
-        return self.child.pid
+        """The process that does the work. A server's main process, `child`, is only its monitor."""
+        return server_process(self.child.pid)
 
     def alive(self):
         return self.child is not None and self.child.poll() is None
@@ -218,11 +248,14 @@ class Process:
     def freeze(self):
         """With all of its threads, until SIGCONT."""
         os.kill(self.pid, signal.SIGSTOP)
-        os.waitid(os.P_PID, self.pid, os.WSTOPPED)
+        until(self.name + " stops", lambda: thread_states(self.pid) <= {"T", "t", "Z"}, 60)
+
+    def resume(self):
+        if self.alive():
+            os.kill(self.pid, signal.SIGCONT)
 
     def kill(self):
-        self.child.kill()
-        self.child.wait()
+        kill_and_wait(self.child)
 
     def stop(self, seconds=20):
         self.child.send_signal(signal.SIGTERM)
@@ -245,7 +278,7 @@ class Process:
 
     def total_rss(self, peak=False):
         """The same with all descendants, such as the key process."""
-        return sum(resident_kib(pid, peak) for pid in [self.pid, *descendants(self.pid)])
+        return sum(resident_kib(pid, peak) for pid in [self.child.pid, *descendants(self.child.pid)])
 
     def descriptors(self):
         return len(os.listdir("/proc/%d/fd" % self.pid))
@@ -584,8 +617,7 @@ class World:
     def close(self, keep=False):
         for child in reversed(self.children):
             if child.poll() is None:
-                child.kill()
-                child.wait()
+                kill_and_wait(child)
         for path in reversed(self.mounts):
             subprocess.run(["umount", path], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         for path in self.agent_caches():

@@ -194,10 +194,10 @@ def retries(w):
 
 @test("attest-oidc-confinement", needs="landlock")
 def confinement(w):
-    """Only token_command lets the agent run programs, and the limit on writes remains."""
+    """Only token_command lets the agent run programs and write files, as a command that calls mktemp does."""
     issuer = Issuer(w, "cloud")
     s = w.server(server=UNLIMITED, plugins=attestor(issuer.block(INSTANCE))).start()
-    script = '! touch "$1" && cat "$0" 2>/dev/null'
+    script = 'touch "$1" && cat "$0" 2>/dev/null'
     for name, keys in (
         ("file", {"token_path": w.dir + "/token"}),
         ("command", {"token_command": ["/bin/sh", "-c", script, w.dir + "/token", w.dir + "/outside"]}),
@@ -209,9 +209,9 @@ def confinement(w):
         conf, hook = pathlib.Path(agent.conf), Hook(agent)
         conf.write_text(conf.read_text().replace('/%s"' % name, '/%s/data"' % name))
         agent.start()
-        hook.denied("write", agent.conf)
-        hook.denied("write", "/dev/zero")
-        (hook.allowed if name == "command" else hook.denied)("run", "/bin/true")
+        hook.denied("namespace")
+        for words in ("write", agent.conf), ("run", "/bin/true"):
+            (hook.allowed if name == "command" else hook.denied)(*words)
 
 
 @test("attest-oidc-config")

@@ -260,7 +260,7 @@ def repeat_mixed(w):
 def caller_left(w):
     """A caller that leaves while its SVID waits for a signature keeps its token."""
     s = w.server(server=NO_LIMIT + " audit_log_enabled = true").start()
-    token, keys = join_token(s), descendants(s.pid, "trefoil-keys")[0]
+    token, keys = join_token(s), descendants(s.child.pid, "trefoil-keys")[0]
     os.kill(keys, signal.SIGSTOP)
     try:
         attempt = Attempt(s, token, w.csr("first")[0])

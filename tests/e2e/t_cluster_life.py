@@ -9,7 +9,7 @@ from lib import TD, check, has, same, until
 from page_setups import installed
 from pages import types
 
-UPSTREAM, BACKUPS = "/etc/trefoil/upstream", "/var/backups/trefoil"
+UPSTREAM, BACKUPS = "/var/lib/trefoil-upstream", "/var/backups/trefoil"
 SVID_S = 120  # several lifetimes pass during the test, and half of one outlasts the restore
 # Verifies the workload's SVID once a second against the offline root alone.
 WATCH = """cd /root; mkdir -p svid

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The server and the agent confine themselves. confined.c makes calls from inside them."""
+"""What the confinement prevents, and what `doctor` says about it. confined.c makes calls from inside the programs."""
 import ctypes
 import errno
 import json
@@ -11,17 +11,23 @@ import signal
 import sys
 
 import preloads
-from lib import OUR_AGENT, SANITIZED, SERVER, TD, Skip, check, descendants, free_port, has, run, same, test, tool, until
+from lib import OUR_AGENT, SANITIZED, SERVER, Skip, check, descendants, has, run, same, test, until
+from t_hung_plugins import edit_config
+from t_key_process import rotate, signs, upstream
 from t_plugins import Plugin
+from t_settings import make_pki, refused
 
-CREATE_RULESET = 444
-# usage: ACTION PROGRAM...; gives landlock_create_ruleset this seccomp action
+PROTECTED = "/var/lib/trefoil-upstream"
+CREATE_RULESET, ADD_RULE, RESTRICT_SELF = 444, 445, 446
+CLONE3, OPEN_TREE_ATTR = 435, 467
+FAIL_WITH, KILL = 0x50000, 0x80000000
+# usage: CALL ACTION PROGRAM...; gives the system call this seccomp action
 FILTER = """import ctypes, os, sys
 library = ctypes.CDLL("libseccomp.so.2")
 library.seccomp_init.restype = ctypes.c_void_p
 rules = ctypes.c_void_p(library.seccomp_init(0x7fff0000))
-assert library.seccomp_rule_add(rules, int(sys.argv[1]), %d, 0) == 0 and library.seccomp_load(rules) == 0
-os.execv(sys.argv[2], sys.argv[2:])""" % CREATE_RULESET
+assert library.seccomp_rule_add(rules, int(sys.argv[2]), int(sys.argv[1]), 0) == 0 and library.seccomp_load(rules) == 0
+os.execv(sys.argv[3], sys.argv[3:])"""
 
 
 def require_landlock():
@@ -37,7 +43,7 @@ class Hook:
         self.process, self.number, self.order = process, 0, process.path + ".order"
         process.env.update(LD_PRELOAD=preloads.library("confined"), ORDER=self.order)
 
-    def call(self, name, a, b="-"):
+    def call(self, name, a="-", b="-"):
         self.number += 1
         pathlib.Path(self.order + "~").write_text("%d %d %s %s %s\n" % (self.process.pid, self.number, name, a, b))
         os.rename(self.order + "~", self.order)
@@ -52,202 +58,173 @@ class Hook:
         result = self.call(*words)
         check(result in ("EACCES", "EPERM", "EXDEV"), "%s: %s" % (words, result))
 
-
-def helpers(pid):
-    """The descendants of a process, by name."""
-    return {pathlib.Path("/proc/%d/comm" % child).read_text().strip(): child for child in descendants(pid)}
-
-
-def has_exited(pid):
-    try:
-        return ") Z" in pathlib.Path("/proc/%d/stat" % pid).read_text()
-    except OSError:
-        return True
-
-
-def finding(server):
-    return next(c for c in json.loads(server.cli("doctor", "-output", "json"))["checks"] if c["name"] == "confinement")
+    def has_no_other_processes(self, *others):
+        self.denied("run", "/bin/true")
+        self.denied("fork")
+        self.denied("namespace")
+        for number in CLONE3, OPEN_TREE_ATTR:
+            same("system call %d" % number, self.call("syscall", number), "ENOSYS")
+        for pid in others:
+            for call in "signal", "own", "limit", "trace":
+                self.denied(call, pid)
+            self.denied("read", "/proc/%d/mem" % pid)
 
 
-def upstream_files(w):
-    tool(SERVER, "upstreamauthority", "init", w.dir + "/pki", "-trustDomain", TD)
-    return w.dir + "/pki/node"
+def in_namespace(process, script, argument):
+    """The process gets its own mounts, which `script` changes first."""
+    require_landlock()
+    if os.geteuid() != 0:
+        raise Skip("needs root, for mounts")
+    process.argv[:0] = ["unshare", "-m", "sh", "-ec", script + '; exec "$@"', argument]
+    return process
 
 
-@test("confinement-files", needs="landlock")
-def files(w):
-    """The upstream key is mounted as Kubernetes mounts a Secret. The second start has direct rules for raft/."""
-    secret, age = w.dir + "/secret", w.dir + "/age.key"
-    shutil.copytree(upstream_files(w), secret + "/..1")
-    os.symlink("..1", secret + "/..data")
-    for name in "ca.key", "ca.crt", "root.crt":
-        os.symlink("..data/" + name, secret + "/" + name)
-    tool(SERVER, "snapshot", "keygen", age)
-    s = w.server(plugins='UpstreamAuthority "disk" { plugin_data { key_file_path = "secret/ca.key" '
-                 'cert_file_path = "secret/ca.crt" bundle_file_path = "secret/root.crt" } }')
-    conf = pathlib.Path(s.conf)
-    conf.write_text(conf.read_text().replace("keys_path", 'encryption_key_file = "%s" keys_path' % age))
+def protect(server, pki):
+    """The server has these files in the protected directory. /var/lib is a second mount of "/srv/data disk"."""
+    return in_namespace(server, 'mount -t tmpfs none /srv; mkdir "/srv/data disk"; '
+                        'mount --bind "/srv/data disk" /var/lib; ln -s "data disk" /srv/disk; '
+                        'cp -a "$0" ' + PROTECTED, pki)
+
+
+def inside(process, path):
+    return "/proc/%d/root%s" % (process.child.pid, path)
+
+
+def findings(server):
+    """Without the one for root, which is checked here."""
+    item = next(c for c in json.loads(server.cli("doctor", "-output", "json"))["checks"] if c["name"] == "confinement")
+    texts = [" ".join(map(str, finding.values())) for finding in item["findings"]]
+    same("a finding for root", any("runs as root" in text for text in texts), os.geteuid() == 0)
+    return "\n".join(text for text in texts if "runs as root" not in text)
+
+
+@test("confinement-upstream-key", needs="root landlock")
+def upstream_key(w):
+    """No name and no shared setting reaches the key. It is a link into an archive, as certbot keeps its keys."""
+    pki = make_pki(w)
+    os.mkdir(pki + "/archive")
+    shutil.copy(pki + "/ca.key", pki + "/archive/old.key")
+    os.rename(pki + "/ca.key", pki + "/archive/new.key")
+    os.symlink("archive/new.key", pki + "/ca.key")
+    s = protect(w.server(), pki)
     hook = Hook(s)
-    for version in "..2", "..3":
-        s.start().active_authority()
-        same("doctor", finding(s)["result"], "ok")
-        shutil.copytree(secret + "/..1", secret + "/" + version)
-        os.makedirs(s.data + "/former-1", exist_ok=True)
-        os.link(s.data + "/keys.json", w.dir + "/link" + version)
-        copies = [shutil.copy(s.data + "/keys.json", s.data + name)
-                  for name in ("/keys.json.bak", "/takeover-keys.json", "/former-1/keys.json")]
-        hook.allowed("write", "data/raft/own")
-        for key in ("data/keys.json", "data/raft/../keys.json", "/proc/self/cwd/data/keys.json", "link" + version, age,
-                    "secret/ca.key", "secret/%s/ca.key" % version, *copies):
+
+    def is_hidden():
+        for key in (PROTECTED + "/ca.key", PROTECTED + "/archive/old.key", "/srv/disk/trefoil-upstream/ca.key",
+                    "/proc/self/root%s/ca.key" % PROTECTED, inside(s, PROTECTED + "/ca.key")):
             for call in "read", "write", "unlink":
                 hook.denied(call, key)
-            for call in "rename", "link", "symlink":
-                hook.denied(call, key, "data/raft/copy")
-            hook.denied("rename", "data/raft/own", key)
-        for path in s.conf, "data/approved-settings", "data/protected-files", "data/keys.json.tmp", "new":
-            hook.denied("write", path)
-        hook.denied("rename", "data", "moved")
-        hook.denied("rename", "data/former-1", "data/state.9")
-        hook.allowed("read", "secret/ca.crt")
-        hook.denied("run", "/bin/true")
-        for pid in helpers(s.pid).values():
-            hook.denied("trace", pid)
-            hook.denied("read", "/proc/%d/mem" % pid)
-        same("exit status", s.stop(), 0)
+        for call in "rename", "link", "symlink":
+            hook.denied(call, PROTECTED + "/archive/new.key", "data/copy")
+        hook.denied("rename", PROTECTED, "/var/lib/moved")
+        hook.denied("write", PROTECTED + "/approved-settings")
 
-    original = conf.read_text()
-    conf.write_text(original.replace("server {", "server { key_process = false"))
-    s.start().cli("localauthority", "x509", "prepare")
-    hook.denied("write", s.conf)
-    s.stop()
-    conf.write_text(original.replace("server {", "server { confinement = false"))
-    has("doctor", str(finding(s.start())), "turned off")
-    hook.allowed("read", "data/keys.json")
-    hook.allowed("run", "/bin/true")
-
-
-@test("confinement-shared-upstream-key", needs="landlock")
-def shared_upstream(w):
-    """The key is directly readable until the setting names it, and stays protected without the setting."""
-    directory = upstream_files(w)
-    s = w.server(env={"LD_LIBRARY_PATH": directory})
-    hook = Hook(s)
     s.start()
-    hook.allowed("read", directory + "/ca.key")
-    s.cli("upstreamauthority", "use", directory)
-    hook.denied("read", directory + "/ca.key")
+    is_hidden()
+    s.cli("upstreamauthority", "use", PROTECTED)
+    rotate(s)
+    signs(w, s)
+    same("doctor", findings(s), "")
+    has("a file that the server itself must read",
+        refused(s, "settings", "set", "plugins.NodeAttestor.x509pop.plugin_data.ca_bundle_path=%s/ca.crt" % PROTECTED),
+        "the confinement hides", "nothing was changed")
+    s.cli("settings", "set", "backup.a.directory=" + PROTECTED, "backup.a.encrypt=false")
+    is_hidden()
+    hook.allowed("chmod", PROTECTED)
     s.cli("settings", "unset", "plugins.UpstreamAuthority")
-    hook.denied("read", directory + "/ca.key")
-    s.stop()
-    s.start()
-    hook.denied("read", directory + "/ca.key")
-    s.stop()
+    is_hidden()
 
-    # A compromised server can truncate the record, or make it unreadable. A mode would not stop root in this test.
-    record = pathlib.Path(s.data, "protected-files")
-    for size, error in (10, "is truncated"), (0, "is truncated"), (2 << 20, "read the file"):
-        os.truncate(record, size)
-        status, out, err = run(s.argv)
-        same("exit status", status, 1)
-        has("the error", out + err, str(record), error)
-    record.write_text(directory + "/ca.key\nend\n")
-    s.start()
-    hook.denied("read", directory + "/ca.key")
+
+@test("confinement-approval", needs="root landlock")
+def approval(w):
+    """With a protected key, a line in data_dir approves nothing, because the server can write there."""
+    s = protect(w.server(plugins=upstream(PROTECTED)), make_pki(w)).start()
+    first_end = int(s.active_authority()["expires_at"])
+    has("the advice", "".join(s.cli("settings", "set", "server.ca_ttl=2400h", code=None)[1:]),
+        ">> %s/approved-settings" % PROTECTED)
+    for directory, days in (s.data, 7), (inside(s, PROTECTED), 100):
+        pathlib.Path(directory, "approved-settings").write_text("ca_ttl=2400h\n")
+        rotate(s)
+        same("days", round((int(s.active_authority()["expires_at"]) - first_end) / 86400) + 1, days)
+
+
+@test("confinement-writes", needs="landlock")
+def writes(w):
+    """The log and the backups need no rights of the server process."""
+    os.mkdir(w.dir + "/logs")
+    s = w.server(home="node", server='log_file = "%s/logs/server.log"' % w.dir,
+                 top='backup "local" { directory = "%s/backups" encrypt = false }' % w.dir)
+    hook = Hook(s)
+    s.start().cli("snapshot", "backup")
+    backup = str(next(pathlib.Path(w.dir, "backups").rglob("*.tar")))
+    for path in s.conf, backup, "logs/server.log":
+        hook.denied("write", path)
+        hook.denied("unlink", path)
+    for path in "new", "node/new", "logs/new", backup + "2":
+        hook.denied("write", path)
+        hook.denied("mkdir", path)
+    hook.allowed("write", "node/data/own")
+    hook.denied("symlink", s.conf, "node/data/link")
+    hook.has_no_other_processes(s.child.pid, *descendants(s.child.pid, "trefoil-keys"))
+    same("exit status", s.stop(), 0)
+
+    edit_config(s, "server {", "server { confinement = false ")
+    has("doctor", findings(s.start()), "turned off")
+    for words in ("write", s.conf), ("run", "/bin/true"), ("fork",), ("signal", s.child.pid), ("own", s.child.pid):
+        hook.allowed(*words)
 
 
 @test("confinement-programs", needs="landlock")
 def programs(w):
-    """The monitor starts a plugin only with the configured path, arguments and environment."""
+    """The monitor starts only a configured program, and does not confine it."""
     plugin = Plugin(w)
     s = w.server(plugins=plugin.block)
     hook = Hook(s)
-    for old, new in ("plugin.py", "others.py"), ("/own", "/two"), ("MIN_PORT", "ANY_NAME"):
-        mark = s.start().mark()
-        has("the plugin", pathlib.Path("/proc/%d/status" % plugin.pid).read_text(),
-            re.search(r"NoNewPrivs.*\nSeccomp.*", pathlib.Path("/proc/self/status").read_text())[0])
-        hook.allowed("replace", old, new)
-        os.kill(plugin.pid, signal.SIGKILL)
-        has(new, s.log(mark), "Failed to restart plugin", "permission denied")
-        s.stop()
+    mark = s.start().mark()
+    has("the plugin", pathlib.Path("/proc/%d/status" % plugin.pid).read_text(),
+        re.search(r"NoNewPrivs.*\nSeccomp.*", pathlib.Path("/proc/self/status").read_text())[0])
+    hook.allowed("corrupt")
+    os.kill(plugin.pid, signal.SIGKILL)
+    has("the log", s.log(mark), "Failed to restart plugin", "permission denied")
 
 
-@test("confinement-reloaded-file")
-def reloaded_file(w):
-    """A restart for shared settings also starts a plugin that a reload has added."""
-    s, plugin = w.server().start(), Plugin(w)
-    conf = pathlib.Path(s.conf)
-    conf.write_text(conf.read_text().replace("plugins {", "plugins {\n" + plugin.block))
-    s.child.send_signal(signal.SIGHUP)
-    s.wait_log("Configuration reloaded", 10)
-    s.cli("settings", "set", "server.ca_ttl=30h")
-    check(not has_exited(plugin.pid), "the plugin does not run")
-
-
-@test("confinement-piped-plugin-data")
-def piped_data(w):
-    """Only one of the processes can read a pipe."""
-    s = w.server()
-    conf, data = pathlib.Path(s.conf), 'keys_path = "%s/keys.json"' % s.data
-    conf.write_text(conf.read_text().replace("plugin_data { %s }" % data, 'plugin_data_file = "/dev/stdin"'))
-    s.argv[:0] = ["bash", "-c", 'exec "$@" < <(echo "$0")', data]
-    s.start().active_authority()
-
-
-@test("confinement-helpers-exit")
-def helpers_exit(w):
-    s = w.server()
-    for victim in "trefoil-monitor", "trefoil-files", "server":
-        pids = helpers(s.start().pid)
-        for pid in pids.values():
-            for number in signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR2:
-                os.kill(pid, number)
-        s.cli("localauthority", "x509", "prepare")
-        same("helpers after the signals", helpers(s.pid), pids)
-        mark = s.mark()
-        os.kill(pids.get(victim, s.pid), signal.SIGKILL)
-        same("exit status", s.exit_code(), 1 if victim in pids else -signal.SIGKILL)
-        if victim in pids:
-            has("the log", s.log(mark), "has exited; start the server again")
-        until("the helpers exit", lambda: all(map(has_exited, pids.values())), 10)
-
-
-@test("confinement-without-landlock")
-def without_landlock(w):
-    """An old kernel fails the call, and the filter of an old unit kills the caller."""
-    s = w.server()
+@test("confinement-doctor", needs="landlock")
+def doctor(w):
+    """The server runs with each gap, and names it. An old kernel fails a call, and an old unit kills the caller."""
+    require_landlock()
+    pki = make_pki(w)
+    s = w.server(plugins=upstream(pki))
     argv = s.argv
-    for action in 0x50000 | errno.ENOSYS, 0x80000000:
-        s.argv = [sys.executable, "-c", FILTER, str(action)] + argv
-        s.start().active_authority()
-        has("doctor", str(finding(s)), "Landlock is not available")
+
+    def finds(*texts):
+        rotate(s.start())
+        has("doctor", findings(s), *texts)
         same("exit status", s.stop(), 0)
 
-
-@test("confinement-replaced-hosts", needs="root landlock")
-def replaced_hosts(w):
-    """A Landlock rule does not cover the new /etc/hosts."""
-    require_landlock()
-    os.mkdir(w.dir + "/etc")
-    w.write("etc/nsswitch.conf", "hosts: files\n")
-    w.write("etc/hosts", "")
-    s = w.server()
-    s.argv[:0] = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc && exec "$@"', w.dir + "/etc"]
-    s.start()
-    os.rename(w.write("etc/new", "127.0.0.1 known.test\n"), w.dir + "/etc/hosts")
-    for host, error in ("known.test", "connection refused"), ("unknown.test", "no such host"):
-        s.cli("federation", "create", "-trustDomain", host, "-bundleEndpointProfile", "https_web",
-              "-bundleEndpointURL", "https://%s:%d" % (host, free_port()))
-        has(host, s.cli("federation", "refresh", "-id", host, code=None)[2], error)
+    finds("has opened the upstream key as %s/ca.key" % pki, "upstreamauthority use " + PROTECTED)
+    for call, action, text in ((CREATE_RULESET, FAIL_WITH | errno.ENOSYS, "Landlock is not available"),
+                               (CREATE_RULESET, KILL, "Landlock is not available"),
+                               (ADD_RULE, FAIL_WITH | errno.EINVAL, "a rule has failed"),
+                               (RESTRICT_SELF, FAIL_WITH | errno.E2BIG, "a rule has failed"),
+                               (RESTRICT_SELF, FAIL_WITH, "has created a file in /tmp")):  # succeeds without an effect
+        s.argv = [sys.executable, "-c", FILTER, str(call), str(action)] + argv
+        finds(text)
+    status, out, _ = run([sys.executable, "-c", FILTER, str(ADD_RULE), str(FAIL_WITH | errno.ENOMEM)] + argv)
+    same("a failure that a compromised server can cause", (status, "cannot confine the server" in out), (1, True))
+    edit_config(s, "server {", "server { key_process = false ")
+    s.argv = [SERVER, "run", "-config", shutil.copy(s.conf, s.data)]
+    finds("Remove `key_process = false`", "it can replace " + s.argv[-1])
 
 
 @test("confinement-agent", needs="landlock")
 def agent(w):
+    """The agent cannot write beside its directories."""
     s = w.server().start()
-    a = w.agent(s, binary=OUR_AGENT)
-    os.mkdir(w.dir + "/agent/data")
+    os.mkdir(w.dir + "/logs")
+    a = w.agent(s, binary=OUR_AGENT, agent='log_file = "%s/logs/agent.log"' % w.dir)
     a.env["RUNTIME_DIRECTORY"] = w.dir + "/agent"  # the default, /dev/shm, can contain w.dir
     conf = pathlib.Path(a.conf)
-    text, hook = conf.read_text().replace('/agent"', '/agent/data"'), Hook(a)
+    text, hook = conf.read_text().replace('/agent"', '/new/data"'), Hook(a)
     token = s.call("Agent.CreateJoinToken", {"ttl": 600})["value"]
     unix = '"unix" { plugin_data {'
     for block, key, write, start in (("agent {", "", hook.denied, hook.denied),
@@ -256,5 +233,8 @@ def agent(w):
         conf.write_text(text.replace(block, block + key))
         a.start(token)
         write("write", a.conf)
+        write("write", "new/file")
         start("run", "/bin/true")
+        if not key:
+            hook.has_no_other_processes(s.pid)
         same("exit status", a.stop(), 0)

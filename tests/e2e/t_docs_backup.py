@@ -49,7 +49,6 @@ def backup(room, page):
     Page("docs/install.md").type(n1, "The install script")
     n1.type("trefoil restart")
     page.type(n1, SCHEDULE, 0)
-    room.fill["RECIPIENT"] = n1.type("age-keygen -y backup.key").strip()
     for node in nodes:
         page.type(node, SCHEDULE, 1)
     until("the first backup", lambda: ".tar.age" in n1.run("find /var/backups/trefoil"), 60)

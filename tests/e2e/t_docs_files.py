@@ -154,8 +154,8 @@ def recipes(room, page):
     no_request_failed(host)
     host.type("trefoil ca rotate -kind x509 -svidWait 20s -yes")
     no_request_failed(host)
-    host.type("trefoil upstreamauthority init -trustDomain example.org pki; cp pki/node/* /etc/trefoil/upstream;"
-              "trefoil upstreamauthority use /etc/trefoil/upstream")
+    host.type("trefoil upstreamauthority init -trustDomain example.org pki; cp pki/node/* /var/lib/trefoil-upstream;"
+              "trefoil upstreamauthority use /var/lib/trefoil-upstream")
     host.type("trefoil ca rotate -kind x509 -svidWait 20s -yes")
     same("the chain", host.run("grep -c 'BEGIN CERT' /dev/shm/clients/svid.pem"), "3\n")
     no_request_failed(host)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages on where CAs come from and where nodes run: an upstream CA, signers and nested clusters."""
+import json
 import re
 
 from lib import check, has, same, until
@@ -20,7 +21,7 @@ def add_to_block(host, block, text):
 def hand_out(workstation, host, directory):
     """As scp does it: the copies keep their modes, but not their owners."""
     workstation.carry(directory + "/node", host)
-    host.type("cp %s/node/* /etc/trefoil/upstream/; rm -r %s" % (directory, directory))
+    host.type("cp %s/node/* /var/lib/trefoil-upstream/; rm -r %s" % (directory, directory))
 
 
 def await_active_cas(host):
@@ -48,8 +49,22 @@ def new_cluster(room, page, workstation):
         page.type(host, CHECK)
     same("the trust bundle", nodes[0].type("trefoil bundle show"), workstation.type("cat pki/agent/bundle.pem"))
     has("another user", nodes[0].run("setpriv --reuid 1000 --regid 1000 --clear-groups "
-                                     "cat /etc/trefoil/upstream/ca.key", code=1), "Permission denied")
+                                     "cat /var/lib/trefoil-upstream/ca.key", code=1), "Permission denied")
     return nodes
+
+
+def move_key(page, nodes):
+    """It begins with the paths of release 0.4.0."""
+    for host in nodes:
+        host.type("cp /var/lib/trefoil-upstream/* /etc/trefoil/upstream/")
+    nodes[0].type("trefoil upstreamauthority use /etc/trefoil/upstream")
+    has("doctor", nodes[0].run("trefoil doctor"), "/etc/trefoil/upstream/ca.key")
+    for host in nodes:
+        host.type("rm /var/lib/trefoil-upstream/*")
+        page.type(host, "Move the key", 0)
+    page.type(nodes[0], "Move the key", 1)
+    checks = json.loads(nodes[0].run("trefoil doctor -output json"))["checks"]
+    same("doctor", [item["findings"] for item in checks if item["name"] == "confinement"], [[]])
 
 
 def renew_intermediate(page, workstation, nodes):
@@ -91,7 +106,7 @@ def switch_to_own_root(room, page, workstation):
     same("the trust bundle", n1.type("trefoil bundle show"), workstation.type("cat root.crt"))
     is_served(agent, n1, "switched")
     page.type(n1, CHECK)
-    n1.type("openssl s_client -connect 10.0.0.1:8081 -alpn h2 -CAfile /etc/trefoil/upstream/root.crt < /dev/null | "
+    n1.type("openssl s_client -connect 10.0.0.1:8081 -alpn h2 -CAfile /var/lib/trefoil-upstream/root.crt < /dev/null | "
             "tr -d '\\200-\\377'", "Verification: OK")
 
     # With an upstream CA, a restore needs no keys.
@@ -104,6 +119,7 @@ def switch_to_own_root(room, page, workstation):
 def upstream_ca(room, page):
     workstation = installed(room.boot(8))
     nodes = new_cluster(room, page, workstation)
+    move_key(page, nodes)
     renew_intermediate(page, workstation, nodes)
     rotate_root(page, workstation, nodes, first_agent(room, nodes[0]))
     for host in nodes[1:]:

@@ -12,7 +12,6 @@ import socket
 import threading
 
 from cluster import Cluster
-from crowd import NO_LIMITS
 from lib import SERVER, TD, Skip, check, create_entry, descendants, free_port, has, run, same, test, tool, until
 from s3_mock import QUIET
 from t_hung_plugins import HEALTH, METRICS, MINT_JWT, edit_config, page
@@ -24,7 +23,7 @@ NEVER_RESTART = {"TREFOIL_SET": "keys.missed_pings=100000"}
 
 
 def key_process(server):
-    return until("the key process runs", lambda: descendants(server.pid, "trefoil-keys"), 10)[0]
+    return until("the key process runs", lambda: descendants(server.child.pid, "trefoil-keys"), 10)[0]
 
 
 def replace_key_process(server, how=signal.SIGKILL):
@@ -108,6 +107,8 @@ def memory(w):
         raise Skip("reading the memory of the processes needs root")
     pki, (identity, _), (backup_key, recipient) = make_pki(w), keygen(w, "keys.key"), keygen(w, "backup.key")
     backups = 'backup "local" { directory = "%s/backups" recipients = ["%s"] }' % (w.dir, recipient)
+    with open(pki + "/root.crt", "ab") as roots:  # the server must not read even the certificates
+        roots.write(read(pki + "/ca.key"))
     s = with_key(w.server(plugins=upstream(pki), top=backups), identity).start()
     for interrupt in lambda: None, lambda: replace_key_process(s), lambda: (s.kill(), s.start()):
         interrupt()
@@ -117,7 +118,7 @@ def memory(w):
         check(re.search("Keys *: match", back_up(s, w.dir + "/backups", backup_key)), "the backup lacks the keys")
         secrets, holder = secrets_of(s, pki, identity), key_process(s)
         same("the number of secrets", len(secrets), 6)
-        for pid in [s.pid] + descendants(s.pid):
+        for pid in [s.child.pid] + descendants(s.child.pid):
             same("secrets in %s" % read("/proc/%d/comm" % pid), found_in(pid, secrets),
                  set(secrets) if pid == holder else set())
     locked = re.search(r"\[heap\].*?VmFlags:([^\n]*)", read("/proc/%d/smaps" % holder).decode(), re.S)[1]
@@ -207,6 +208,23 @@ def lost_file(w):
     same("the authorities", authorities(s), before)
 
 
+@test("key-process-other-inputs")
+def other_inputs(w):
+    """A replacement does not need a piped encryption key again, and reports a lost upstream key at once."""
+    pki, (identity, _) = make_pki(w), keygen(w, "keys.key")
+    s = with_key(w.server(plugins=upstream(pki)), "/dev/stdin")
+    s.argv[:0] = ["bash", "-c", 'exec "$@" < <(cat "$0")', identity]
+    s.start()
+    os.rename(pki + "/ca.key", pki + "/moved")
+    replace_key_process(s)
+    signs(w, s)
+    until("status names the file", lambda: pki + "/ca.key" in s.cli("status"), 20)
+    s.cli("status", "-check", code=3)
+    os.rename(pki + "/moved", pki + "/ca.key")
+    rotate(s)
+    s.cli("status", "-check")
+
+
 def batch_signer(w, server):
     """-> a function that checks a batch which exceeds one request to the key process, and has refused items"""
     agent, agent_id = w.attest(server, "agent")
@@ -264,23 +282,6 @@ def follow_advice(text):
     same("the advice: " + err, status, 0)
 
 
-@test("key-process-recipient")
-def recipient(w):
-    """A recipient from the shared settings, which a compromised server can write, gets keys only after approval."""
-    s, identity, directory = w.server(server=NO_LIMITS).start(), w.dir + "/backup.key", w.dir + "/backups"
-    os.mkdir(directory)
-    _, out, err = s.cli("snapshot", "schedule", directory, "-identity", identity, code=None)
-    for _ in range(2):
-        check(not re.search("Keys *: match", back_up(s, directory, identity)), "the backup has the keys")
-        has("status", s.cli("status", code=None)[1], "until the new recipient is approved")
-        s.kill()
-        s.start()
-    follow_advice(out + err)
-    until("a backup with keys follows", lambda: "keys=included" in s.log(), 20)
-    check(re.search("Keys *: match", back_up(s, directory, identity)), "the backup lacks the keys")
-    check("approved" not in s.cli("status"), "status still asks for an approval")
-
-
 @test("key-process-ca-ttl")
 def ca_ttl(w):
     """The shared settings alone cannot make the upstream CA sign for longer than a week."""
@@ -296,17 +297,19 @@ def ca_ttl(w):
     same("days after the approval", days_of_new_ca(), 100)
 
 
-@test("key-process-check-has-no-network")
-def check_has_no_network(w):
-    """The process that checks new settings reads the keys. So the server itself connects to a proposed S3 endpoint."""
+@test("key-process-check-is-confined")
+def check_is_confined(w):
+    """The check of new settings connects to a proposed S3 endpoint, so it has the limits of a server."""
     s = w.server(env=dict(QUIET, AWS_ACCESS_KEY_ID="a", AWS_SECRET_ACCESS_KEY="b")).start()
-    helpers = descendants(s.pid)
     with socket.create_server(("127.0.0.1", 0)) as endpoint, concurrent.futures.ThreadPoolExecutor(1) as pool:
         endpoint.settimeout(60)
         done = pool.submit(refused, s, "snapshot", "schedule", "s3://backups", "-region", "r", "-identity",
                            w.dir + "/key", "-endpoint", "http://127.0.0.1:%d" % endpoint.getsockname()[1])
         with endpoint.accept()[0]:
-            same("the server's processes", descendants(s.pid), helpers)
+            limits = [re.findall(rb"(?:NoNewPrivs|Seccomp).*", read("/proc/%d/status" % pid))
+                      for pid in descendants(s.child.pid, "trefoil-server")]
+            same("the limits of the check", limits[1:], limits[:1])
+            same("key processes", len(descendants(s.child.pid, "trefoil-keys")), 2)
         has("the error", done.result(), "nothing was changed")
 
 

@@ -132,7 +132,7 @@ def init(w):
         verify(root, cert)
         text = tool("openssl", "x509", "-noout", "-text", "-in", cert)
         has(cert, text, "URI:spiffe://%s\n" % TD, "Key Usage: critical", "Certificate Sign", "CA:TRUE\n", "prime256v1")
-    has("the next steps", out, "-upstream /etc/trefoil/upstream", "upstreamauthority use /etc/trefoil/upstream")
+    has("the next steps", out, "-upstream /var/lib/trefoil-upstream", "upstreamauthority use /var/lib/trefoil-upstream")
     block = """UpstreamAuthority "disk" { plugin_data {
         cert_file_path = "%s/ca.crt" key_file_path = "%s/ca.key" bundle_file_path = "%s/root.crt" } }"""
     server = w.server(plugins=block % ((directory + "/node",) * 3)).start()

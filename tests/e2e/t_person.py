@@ -131,7 +131,7 @@ def waits(w):
     n1.freeze()
     Terminal(n1, "snapshot", "save", w.dir + "/f.snap").shows("Taking a snapshot (").ctrl_c()
     same("left by snapshot save", glob.glob(w.dir + "/f.snap*"), [])
-    n1.child.send_signal(signal.SIGCONT)
+    n1.resume()
     n1.child.terminate()
     n1.wait_log("Draining before shutdown", 30)
     status, body = page(port, "/ready")

@@ -250,7 +250,7 @@ def remove_at_once(w):
                   or leader.cli("debug", "tasks").count("run a cluster operation") == 2, 20)
         finally:
             for node in followers:
-                node.child.send_signal(signal.SIGCONT)
+                node.resume()
         check(sorted(call.result()[0] for call in calls) != [0, 0], "both removals succeeded")
     until("the cluster has a leader", lambda: leader.status()["leader"], 20)
     create_entry(leader, "after", "spiffe://%s/node" % TD, "unix:uid:1")

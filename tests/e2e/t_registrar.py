@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The registrar: pods with the annotation spiffe.io/spiffe-id get entries. Against a real API server of Kubernetes, and a small one that does what a real one does on bad days."""
-import contextlib, http.server, json, re, signal, threading, time, urllib.request
+import contextlib, http.server, json, re, threading, time, urllib.request
 
 from cluster import Cluster
 from kube import CORE, Kube
@@ -197,7 +197,7 @@ def leader(w):
         pods.delete(uid)
     pods.pod("kept")
     until("it registers", lambda: is_right(other, pods), 20)
-    first.child.send_signal(signal.SIGCONT)
+    first.resume()
     until("all hear it", lambda: first.status()["leader"] not in ("", first.name), 20)
     until("what the frozen one did is put right", lambda: is_right(other, pods) and is_right(first, pods), 40)
 

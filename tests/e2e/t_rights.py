@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Who keeps which rights: agents whose record or authority went away under them, admins whose certificate nobody of the cluster has signed."""
-import base64, json, shutil, signal, struct, subprocess, time
+import base64, json, shutil, struct, subprocess, time
 
 import h2, wire
 from cluster import *
@@ -104,7 +104,7 @@ def late_renewal(w):
     peer.send_message(1, h2.message(wire.encode(request_type, {"params": {"csr": csr}})))
     received = renew(w, leader, "received", first)
     await_next_second()
-    slow.child.send_signal(signal.SIGCONT)
+    slow.resume()
     same("the late renewal", peer.status(1), (0, ""))
     late = w.save_chain("late", wire.decode(response_type, peer.bodies[1][5:])["svid"]["cert_chain"]), key
     until("the SVID that the agent has received is accepted", lambda: code(leader, ENTRIES, received) == 0, 10)

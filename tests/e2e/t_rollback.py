@@ -3,7 +3,6 @@
 import os
 import pathlib
 import shutil
-import signal
 
 from cluster import Cluster, entries
 from lib import SERVER, TD, check, has, run, same, test, until
@@ -21,11 +20,11 @@ def create(node, prefix, count):
 
 
 def take_volume_snapshot(node):
-    node.child.send_signal(signal.SIGSTOP)
+    node.freeze()
     try:
         shutil.copytree(node.data, node.data + ".snapshot")
     finally:
-        node.child.send_signal(signal.SIGCONT)
+        node.resume()
 
 
 def restore_volume_snapshot(node):

@@ -159,7 +159,7 @@ def upstream(w):
     os.makedirs(os.path.dirname(old))
     os.rename(without_settings(w, snapshot), old)
     flags = [w.dir + "/backups", "-identity", identity]
-    has("release 0.3.0", restore(new, *flags, code=1), "/etc/trefoil/upstream/", "the upstream CA needs")
+    has("release 0.3.0", restore(new, *flags, code=1), "/var/lib/trefoil-upstream/", "the upstream CA needs")
     is_untouched(new)
     new.start(restore(new, *flags, "-upstream", pki.dir + "/node"))
     same("the restored trust bundle", new.ask("bundle", "show"), root)

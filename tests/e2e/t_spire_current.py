@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import signal
 
 from cluster import Cluster
 from lib import SERVER, TD, answer, check, create_entry, has, run, same, test, until
@@ -88,7 +87,7 @@ def bootstrap_race(w):
     site = Site(w, "site", [bootstrapped(other, path)]).start()
     site.wait_log("Skipped a part of the bootstrap trust bundle", 10)
     site.cli("bundle", "set", "-id", other.td, "-path", site.save())
-    other.child.send_signal(signal.SIGCONT)
+    other.resume()
     site.wait_log("Scheduling next bundle refresh", 40)
     same("the stored roots", site.roots(other.td), site.own_roots())
 

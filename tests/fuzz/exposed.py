@@ -19,6 +19,7 @@ TARGETS = {
     "web": "federation/endpoint cmd/console/routes base/host_name",
     "exchange": "net/http federation/endpoint_request api/exchange/http api/exchange/exchange api/attest/oidc",
     "key_requests": "keys/requests keys/approval",  # the key process does not trust the server
+    "monitor_requests": "monitor/requests monitor/message monitor/programs backup/delegate",  # nor does the monitor
     "message": "proto/pb",
     "h2": "grpc/h2 grpc/h2_request grpc/server",
     "frame": "grpc/frame",
@@ -38,6 +39,7 @@ TARGETS = {
 # Each use of a function that accepts connections, as "FILE FUNCTION", with its targets. None needs a reason.
 LISTENERS = [
     ("net/listener accept4", None),  # implements listener_accept, and reads nothing
+    ("monitor/monitor accept4", None),  # only root can deliver a configuration file
     ("net/http listener_accept", "http"),
     ("net/http http_serve", "http"),
     ("api/serve listener_accept", "proxy handshake spki certs id h2 frame message api json jws csr x509pop"),
@@ -52,6 +54,7 @@ LISTENERS = [
     ("agent/serve/pages http_listen", "handshake http"),
     ("agent/serve/rpc listener_accept", "h2 frame agent_api agent_cgroup agent_dbus"),
     ("cmd/run/control listener_accept", None),  # for administrators, in the service's runtime directory
+    ("monitor/monitor accept4", "monitor_requests"),  # likewise; it reads one message, as for a request
     ("plugin_host/services listener_accept", None),  # for external plugins, which are trusted
 ]
 ACCEPTS = r"\b(accept4|accept(?=\([^,]*,[^,]*,[^,]*\))|uv_listen|uv_udp_recv_start|recvfrom|listener_accept|" \

@@ -47,30 +47,20 @@ static void write_upstream_ca(void)
 
 static void load_config(void)
 {
-	char names[RECIPIENTS][AGE_KEY_TEXT];
 	struct span text;
 	const struct io_reader source = io_from_span(&text);
 	struct config_flags flags = { "server.conf", false, "", "", "", "", "", "", "", .source = &source };
 	struct config_notes notes;
 	const char *file;
 
-	for (size_t i = 0; i < RECIPIENTS; i++) {
-		memset(&fixture.recipients[i], (int)('a' + i), sizeof *fixture.recipients);
-		age_recipient_text(&fixture.recipients[i], names[i]);
-	}
 	file = arena_printf(arena,
 			    "server { trust_domain = \"example.org\" data_dir = \"%1$s\" }\n"
 			    "plugins { KeyManager \"disk\" { plugin_data { keys_path = \"%1$s/keys.json\" } }\n"
 			    "UpstreamAuthority \"disk\" { plugin_data {\n"
-			    "cert_file_path = \"%1$s/ca.crt\" key_file_path = \"%1$s/ca.key\" } } }\n"
-			    "backup \"a\" { directory = \"/a\" recipients = [\"%2$s\"] }\n"
-			    "backup \"b\" { directory = \"/b\" recipients = [\"%3$s\"] include_keys = false }\n",
-			    test_dir(), names[RECIPIENT_OF_FILE], names[RECIPIENT_WITHOUT_KEYS]);
+			    "cert_file_path = \"%1$s/ca.crt\" key_file_path = \"%1$s/ca.key\" } } }\n",
+			    test_dir());
 	text = (struct span){ (const uint8_t *)file, strlen(file) };
-	flags.settings = arena_printf(arena,
-				      "\"backup.a.recipients\" = [\"%1$s\"]\n\"backup.b.include_keys\" = \"true\"\n"
-				      "\"backup.c.directory\" = \"/c\"\n\"backup.c.recipients\" = [\"%1$s\"]\n",
-				      names[RECIPIENT_OF_SETTINGS]);
+	flags.settings = "\"server.ca_ttl\" = \"24h\"\n";
 	must(config_load(&flags, arena, &fixture.config, &notes, &err));
 	must(config_plugins(&fixture.config, arena, &notes, &err));
 }

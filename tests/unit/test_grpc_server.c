@@ -193,7 +193,7 @@ static struct rawh2 *dial(void)
 		snprintf(path, sizeof path, "%s/grpc.sock", test_dir());
 		loop = host.loop = loop_new("grpc");
 		pool = host.pool = conn_pool_new(loop);
-		snprintf(host.folder, sizeof host.folder, "%s", test_dir());
+		host.folder = test_dir();
 		CHECK_CODE(services_open(&host, &err), CODE_OK);
 		CHECK_CODE(listener_unix(loop, path, &listener, &err), CODE_OK);
 		listener_accept(listener, accepted, NULL);

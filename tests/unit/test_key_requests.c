@@ -66,24 +66,6 @@ TEST(the_servers_clock_cannot_extend_a_ca)
 	}
 }
 
-TEST(only_trusted_recipients_get_the_keys)
-{
-	const struct age_recipient *known = key_fixture()->recipients;
-	const struct age_recipient others[] = { known[RECIPIENT_WITHOUT_KEYS],
-						known[RECIPIENT_OF_SETTINGS],
-						{ { 9 } } };
-	struct age_recipient both[2] = { known[RECIPIENT_OF_FILE] };
-
-	CHECK_CODE(send_request(request_for(KEY_OP_BACKUP_BEGIN, 0, 1), (struct span){ both->key, sizeof *both }),
-		   CODE_OK);
-	for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
-		both[1] = others[i];
-		CHECK_CODE(send_request(request_for(KEY_OP_BACKUP_BEGIN, 0, 2),
-					(struct span){ (uint8_t *)both, sizeof both }),
-			   CODE_PERMISSION_DENIED);
-	}
-}
-
 TEST(invalid_requests)
 {
 	const struct {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the status says about backups. None of these problems degrades the cluster: scripts use the verdict to decide
- * whether a restart or an upgrade is safe, and a broken bucket must not hold up either of them. */
+/* What the status says about backups. A failing or old backup does not degrade the cluster: scripts use the verdict to
+ * decide whether a restart or an upgrade is safe, and a broken bucket must not hold up either of them. */
 #include "api/cluster/cluster_backups.h"
 
 #include "api/cluster/cluster_problems.h"
@@ -81,7 +81,7 @@ static void check_usable(struct arena *arena, Pb__ClusterStatus *status, const s
 	const char *state = "contains no CA", *effect = "every agent needs a new bootstrap bundle";
 	char time[GO_TIME_MAX];
 
-	if (newest == NULL || newest->usable_until > status->backups->now)
+	if (newest == NULL || newest->lacks_keys || newest->usable_until > status->backups->now)
 		return;
 	if (newest->usable_until != 0)
 		state = arena_printf(arena, "was usable only until %s", go_time_rfc3339(newest->usable_until, time));
@@ -91,6 +91,28 @@ static void check_usable(struct arena *arena, Pb__ClusterStatus *status, const s
 		arena_printf(arena, "the newest backup \"%s\" %s; after a restore, %s", group->name, state, effect);
 	problem.remedy = retry_remedy(arena, status->backups, group->name);
 	cluster_add_problem(arena, status, &problem);
+}
+
+/* Such backups succeed for years, so this degrades the cluster unless another backup can restore it. */
+static void check_keys(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
+{
+	struct cluster_problem problem = { .code = "backup_without_keys", .degrades = true };
+	bool lacks_keys = false;
+
+	for (size_t i = 0; i < status->backups->n_blocks; i++) {
+		const Pb__BackupState *block = status->backups->blocks[i];
+
+		lacks_keys |= block->lacks_keys && strcmp(block->name, group->name) == 0;
+		problem.degrades &= block->usable_until <= status->backups->now;
+	}
+	problem.text = arena_printf(arena,
+				    "backup \"%s\" contains no CA keys, so it cannot restore the trust domain; after a "
+				    "restore, every agent needs a new bootstrap bundle",
+				    group->name);
+	problem.remedy = "Give the block recipients, leave include_keys on, and use KeyManager \"disk\". Or use an "
+			 "upstream CA. See docs/operate/backup-restore.md.";
+	if (lacks_keys)
+		cluster_add_problem(arena, status, &problem);
 }
 
 void cluster_add_backup_problems(struct arena *arena, Pb__ClusterStatus *status)
@@ -106,5 +128,6 @@ void cluster_add_backup_problems(struct arena *arena, Pb__ClusterStatus *status)
 	for (size_t i = 0; i < n; i++) {
 		check_age(arena, status, &groups[i]);
 		check_usable(arena, status, &groups[i]);
+		check_keys(arena, status, &groups[i]);
 	}
 }

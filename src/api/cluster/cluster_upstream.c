@@ -2,6 +2,7 @@
 #include "api/cluster/cluster_upstream.h"
 
 #include "api/cluster/cluster_problems.h"
+#include "authority/upstream.h"
 #include "authority/upstream_chain.h"
 #include "availability/availability.h"
 #include "base/gotime.h"
@@ -35,6 +36,20 @@ static enum code check_node(struct call *call, struct view *view, const Pb__Bund
 	return CODE_OK;
 }
 
+static void check_own_files(struct call *call, Pb__ClusterStatus *status)
+{
+	const struct upstream *upstream = call->server->config->upstream;
+	struct cluster_problem problem = { .code = "upstream_files_unusable", .degrades = true };
+
+	if (upstream == NULL || upstream->trouble == NULL)
+		return;
+	problem.member = status->node[0] != '\0' ? status->node : NULL;
+	problem.text = upstream->trouble(upstream->self, call->arena);
+	problem.remedy = "Correct the files, and run `" NAME " localauthority x509 prepare` on this node.";
+	if (problem.text != NULL)
+		cluster_add_problem(call->arena, status, &problem);
+}
+
 enum code cluster_add_upstream_problems(struct call *call, Pb__ClusterStatus *status)
 {
 	OWN_STRUCT(view) view = NULL;
@@ -43,6 +58,7 @@ enum code cluster_add_upstream_problems(struct call *call, Pb__ClusterStatus *st
 	enum code rc;
 	size_t n;
 
+	check_own_files(call, status);
 	TRY(call_view(call, &view));
 	rc = view_bundle(view, call->server->td, call->arena, &bundle, call->err);
 	if (rc != CODE_OK)

@@ -6,6 +6,7 @@
 #include "authority/upstream.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/offload.h"
 #include "base/systemd.h"
 #include "ca/key_cipher.h"
 #include "ca/key_manager.h"
@@ -73,10 +74,28 @@ static void add_process(const struct server *server, struct arena *arena, Pb__No
 	out->supervisor = supervisor(server->config);
 	out->allows_core_dumps = allows_core_dumps(server->config);
 	out->allows_fault_injection = fault_is_allowed();
-	out->confinement_gap = monitor_confinement_gap();
-	out->confined = out->confinement_gap[0] == '\0';
 	out->log_level = log_level_name(log_get_level());
 	out->scrape_age_s = last_scrape_ms == 0 ? -1 : (clock_mono_ms() - last_scrape_ms) / 1000;
+}
+
+struct confinement_probe {
+	const struct config *config;
+	struct arena *arena;
+	Pb__NodeFacts *out;
+};
+
+static void add_confinement(void *arg)
+{
+	const struct confinement_probe *probe = arg;
+	const struct upstream *upstream = probe->config->upstream;
+	struct strings gaps =
+		monitor_find_gaps(probe->config, upstream != NULL ? upstream->key_file : NULL, probe->arena);
+
+	probe->out->confined = gaps.n == 0;
+	probe->out->confinement_gaps = gaps.items;
+	probe->out->n_confinement_gaps = gaps.n;
+	if (gaps.n > 0)
+		probe->out->confinement_gap = arena_strndup(probe->arena, gaps.items[0], strcspn(gaps.items[0], " "));
 }
 
 static void add_agents(struct call *call, Pb__NodeFacts *out)
@@ -148,6 +167,7 @@ Pb__NodeFacts *diagnostics_facts(struct call *call)
 	Pb__NodeFacts *facts = pb_new(&pb__node_facts__descriptor, call->arena);
 
 	add_process(call->server, call->arena, facts);
+	offload_wait(add_confinement, &(struct confinement_probe){ call->server->config, call->arena, facts });
 	add_agents(call, facts);
 	add_config(call->server->config, call->arena, facts);
 	if (call->server->config->cluster.enabled)

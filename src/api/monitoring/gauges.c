@@ -308,7 +308,8 @@ static void fill_own_backups(struct server *server, uint64_t *counted_failures, 
 		const struct metric_label *labels = METRIC_LABELS({ "name", block->name });
 
 		set_number(NAME "_backup_last_success_timestamp_seconds", labels, block->taken_at_s);
-		set_number(NAME "_backup_keys_end_timestamp_seconds", labels, block->usable_until_s);
+		set_number(NAME "_backup_keys_end_timestamp_seconds", labels,
+			   block->lacks_keys ? 0 : block->usable_until_s);
 		set_number(NAME "_backup_interval_seconds", labels, block->interval_s);
 		set_number(NAME "_backup_size_bytes", labels, (int64_t)block->sum.len);
 		set_number(NAME "_backup_failing", labels, block->problem[0] != '\0');

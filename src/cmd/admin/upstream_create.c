@@ -212,9 +212,10 @@ static void print_result(const struct cli *cli, const struct creation *c)
 		       "node.\n"
 		       "4. Before the intermediate CA expires, run `" NAME " upstreamauthority renew`.\n");
 	else
-		printf("2. If the nodes already use this root, run `" NAME
-		       " localauthority x509 prepare`, with -cluster\n"
-		       "   in a cluster. Otherwise run `" NAME " upstreamauthority use " INSTALLED "`.\n");
+		printf("2. If the nodes already use this root and this directory, run `" NAME
+		       " localauthority x509 prepare`,\n"
+		       "   with -cluster in a cluster. Otherwise run `" NAME " upstreamauthority use " INSTALLED
+		       "`.\n");
 }
 
 /* --- commands --- */

@@ -26,7 +26,8 @@ static const char *describe_newest(const Pb__BackupOverview *overview, const Pb_
 	const char *by = newest->node[0] != '\0' ? " by " : "";
 
 	if (newest->usable_until == 0)
-		return arena_printf(arena, "%s ago%s%s, not usable: it contains no CA", age, by, newest->node);
+		return arena_printf(arena, "%s ago%s%s, not usable: it contains no %s", age, by, newest->node,
+				    newest->lacks_keys ? "keys" : "CA");
 	return arena_printf(arena, "%s ago%s%s, %s %s%s", age, by, newest->node,
 			    newest->usable_until > overview->now ? "usable until" : "unusable since",
 			    time_text(newest->usable_until, "", arena),
@@ -70,6 +71,8 @@ static const char *result_of(const Pb__BackupState *block)
 		return "unreachable";
 	if (block->problem[0] != '\0')
 		return "failing";
+	if (block->lacks_keys)
+		return "unusable";
 	return block->taken_at == 0 ? "pending" : "ok";
 }
 

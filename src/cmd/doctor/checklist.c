@@ -9,6 +9,7 @@
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "base/string_list.h"
+#include "config/settings.h"
 #include "kube/pod_remedy.h"
 
 #include <inttypes.h>
@@ -161,9 +162,9 @@ static void check_setting(struct assessment *a, const Pb__NodeSetting *own)
 
 static void check_settings(struct assessment *a, const Pb__NodeFacts *facts)
 {
-	enum { SETTINGS_MAX = 100 }; /* the comparison is quadratic, and the list comes from another machine */
+	enum { COMPARED_MAX = 100 }; /* the comparison is quadratic, and the list comes from another machine */
 
-	for (size_t i = 0; i < facts->n_shared_settings && i < SETTINGS_MAX; i++)
+	for (size_t i = 0; i < facts->n_shared_settings && i < COMPARED_MAX; i++)
 		check_setting(a, facts->shared_settings[i]);
 }
 
@@ -307,22 +308,51 @@ static void check_debug_flags(struct assessment *a, const Pb__NodeFacts *facts)
 		WARN(a, "Start the server without -allowFaultInjection.", "fault injection is allowed");
 }
 
+static void report_gap(struct assessment *a, const char *gap)
+{
+	static const char kernel[] = "Use Linux 5.13 or later with Landlock and seccomp, and allow their system calls.";
+	static const struct {
+		const char *kind, *finding, *remedy;
+	} kinds[] = {
+		{ "disabled", "the confinement is turned off", "Remove `confinement = false` from the server block." },
+		{ "no_landlock", "Landlock is not available, so the server is not fully confined", kernel },
+		{ "no_seccomp", "seccomp is not available, so the server is not fully confined", kernel },
+		{ "rule_failed", "the server is not fully confined, because a rule has failed:", kernel },
+		{ "hsm", "the HSM's module needs access to all files, so the server process can read the upstream key",
+		  "Keep the upstream key off this node, or skip this check." },
+		{ "no_key_process", "the private keys are in the memory of the server process",
+		  "Remove `key_process = false` from the server block." },
+		{ "root", "the server runs as root, which can have other services run programs and read the keys",
+		  "Run the server as a user of its own, as " NAME ".service does." },
+		{ "upstream_key", "the server process has opened the upstream key as",
+		  "Copy the upstream CA's files to " SETTINGS_UPSTREAM_DIR " on each node. Run `" NAME
+		  " upstreamauthority use " SETTINGS_UPSTREAM_DIR "`, or change the paths in server.conf and restart. "
+		  "Then delete the old key (docs/deploy/upstream-ca.md#move-the-key)." },
+		{ "writes_outside", "the server process has created a file in",
+		  "Give data_dir and keys_path directories of their own." },
+		{ "replaceable", "the server process could start any program, because it can replace",
+		  "Move the file out of data_dir and the runtime directory." },
+	};
+	size_t len = strcspn(gap, " "), i = 0;
+
+	while (i < sizeof kinds / sizeof *kinds && strcmp(kinds[i].kind, arena_strndup(a->arena, gap, len)) != 0)
+		i++;
+	if (i < sizeof kinds / sizeof *kinds)
+		WARN(a, kinds[i].remedy, "%s%s", kinds[i].finding, gap + len);
+	else
+		WARN(a, "Run `" NAME " doctor` on that node.", "the server is not fully confined: %s", gap);
+}
+
 /* With an HSM, the gap has no remedy, and exposes a key only if an upstream key is on the disk. */
 static void check_confinement(struct assessment *a, const Pb__NodeFacts *facts)
 {
-	const char *gap = facts->confinement_gap;
+	const char *const *gaps = facts->n_confinement_gaps > 0 ? facts->confinement_gaps : &facts->confinement_gap;
 
-	if (strcmp(gap, "disabled") == 0)
-		WARN(a, "Remove `confinement = false` from the server block.", "the confinement is turned off");
-	else if (strcmp(gap, "no_landlock") == 0 || strcmp(gap, "no_seccomp") == 0)
-		WARN(a, "Use Linux 5.13 or later with Landlock and seccomp, and allow their system calls.",
-		     "%s is not available, so the server is not fully confined",
-		     strcmp(gap, "no_seccomp") == 0 ? "seccomp" : "Landlock");
-	else if (strcmp(gap, "hsm") == 0 && strcmp(facts->upstream_authority, "disk") == 0)
-		WARN(a, "Keep the upstream key off this node, or skip this check.",
-		     "the HSM's module needs access to all files, so the server process can read the upstream key");
-	else if (gap[0] == '\0' && !facts->confined)
+	if (gaps[0][0] == '\0' && !facts->confined)
 		WARN(a, "Upgrade the node.", "this version does not confine itself");
+	for (size_t i = 0; i < (facts->n_confinement_gaps ?: gaps[0][0] != '\0'); i++)
+		if (strcmp(gaps[i], "hsm") != 0 || strcmp(facts->upstream_authority, "disk") == 0)
+			report_gap(a, gaps[i]);
 }
 
 static void check_plugin_checksums(struct assessment *a, const Pb__NodeFacts *facts)
@@ -393,7 +423,7 @@ const struct checklist_item checklist[] = {
 
 	{ "upstream-ca", "The nodes use an upstream CA", "deploy/upstream-ca.md", .check_member = check_upstream },
 	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md",
-	  "ca_expires upstream_ca_expires rotation_failing", check_ca_expiry },
+	  "ca_expires upstream_ca_expires upstream_files_unusable rotation_failing", check_ca_expiry },
 	{ "key-manager", "The keys survive a restart", "deploy/key-storage.md", .check_member = check_key_manager },
 	{ "lifetimes", "SVID lifetimes fit the CA's lifetime", "reference/server-config.md#server",
 	  .check_member = check_lifetimes },
@@ -420,7 +450,8 @@ const struct checklist_item checklist[] = {
 	{ "agent-bootstrap", "No agent uses insecure_bootstrap", "deploy/agent.md" },
 
 	{ "backups", "Backups are scheduled, recent and usable", "operate/backup-restore.md#schedule-backups",
-	  "backup_failing backup_warning backup_old backup_unusable", .check_member = check_backups },
+	  "backup_failing backup_warning backup_old backup_unusable backup_without_keys",
+	  .check_member = check_backups },
 	{ "backup-location", "Backups are not only on the data disk", "operate/backup-restore.md#schedule-backups",
 	  .check_member = check_backup_location },
 	{ "backup-storage", "Backups are off the cluster's machines", "operate/backup-restore.md#schedule-backups" },

@@ -3,6 +3,7 @@
 #include "cmd/drill/drill_inside.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/gotime.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
@@ -58,6 +59,16 @@ static int read_peer(const char *path, struct ucred *peer)
 	return error;
 }
 
+/* Whether this is the server process below a monitor that has PID 1. */
+static bool is_child_of_first_process(pid_t pid, struct arena *arena)
+{
+	struct span status;
+
+	return file_read(arena_printf(arena, "/proc/%d/status", (int)pid), arena, &status, NULL) == CODE_OK &&
+	       strstr((const char *)status.data, "Name:\t" NAME "-server\n") != NULL &&
+	       strstr((const char *)status.data, "\nPPid:\t1\n") != NULL;
+}
+
 enum code drill_local_pid(const struct drill *drill, pid_t *out, struct err *err)
 {
 	const char *kind = drill_kind_name(drill->report.kind);
@@ -75,7 +86,9 @@ enum code drill_local_pid(const struct drill *drill, pid_t *out, struct err *err
 			       "run the drill on a voter, pass its socket in -socketPath, or use -kind step-down",
 			       kind, drill->socket, strerror(error));
 	/* The kernel reports 0 for a process outside our PID namespace, and kill(0) would signal our process group.
-	 * PID 1 cannot be killed from inside its namespace. */
+	 * PID 1 cannot be killed from inside its namespace, and its exit would end the drill too. */
+	if (is_child_of_first_process(peer.pid, drill->arena))
+		peer.pid = 1;
 	if (peer.pid <= 1)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the server at %s %s, so the drill cannot signal it; "

@@ -397,6 +397,12 @@ static enum code check_usable(struct assessment *assessment, struct err *err)
 
 	if (!file->archive.is_tar && !file->archive.has_keys && file->config == NULL)
 		return CODE_OK;
+	if (file->archive.is_tar && assessment->keys == KEYS_NOT_INCLUDED && !assessment->validity.upstream)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "\"%s\" cannot rebuild the cluster: it contains no CA keys, so every agent would need a "
+			       "new bootstrap bundle; see `" NAME
+			       " status`, or pass a copy of the node's key file in -keys",
+			       file->name);
 	if (assessment_check(assessment, search_hsm(assessment), err) != CODE_OK ||
 	    (file->config != NULL && assessment_check_upstream(assessment, file->config, err) != CODE_OK))
 		return err_wrap(err, CODE_FAILED_PRECONDITION, "\"%s\" cannot rebuild the cluster", file->name);

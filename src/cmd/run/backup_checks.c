@@ -194,28 +194,16 @@ static void probe_bucket(void *arg)
 	bucket_free(bucket);
 }
 
-static void *run_probe_loop(void *arg)
+static enum code run_bucket_probe(struct bucket_probe *probe)
 {
-	struct bucket_probe *probe = arg;
 	struct loop *loop = loop_new_private("probe");
 
 	if (loop == NULL)
-		return NULL;
+		return err_set(probe->err, CODE_UNAVAILABLE, "cannot start the check; try again");
 	probe->fetcher = fetcher_new(loop);
 	loop_run_task(loop, probe_bucket, probe);
 	loop_free(loop);
 	fetcher_free(probe->fetcher);
-	return NULL;
-}
-
-/* The caller is a worker thread, which must not run an event loop. */
-static enum code run_bucket_probe(struct bucket_probe *probe)
-{
-	pthread_t thread;
-
-	probe->code = err_set(probe->err, CODE_UNAVAILABLE, "cannot start the check; try again");
-	if (thread_start(&thread, run_probe_loop, probe, false))
-		pthread_join(thread, NULL);
 	if (probe->code != CODE_OK && clock_mono_ms() >= probe->deadline_ms)
 		return err_set(probe->err, CODE_UNAVAILABLE, "S3 or the source of the AWS credentials hangs");
 	return probe->code;

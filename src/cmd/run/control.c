@@ -166,6 +166,15 @@ void control_close(struct control *control)
 
 /* --- a command --- */
 
+/* systemd sets MAINPID for ExecReload. Without it, RUNTIME_DIRECTORY is that of another service, such as a
+ * configuration manager that runs this command. */
+const char *control_service_path(const char *name, struct arena *arena)
+{
+	const char *path = getenv("MAINPID") != NULL ? control_runtime_path(name, arena) : NULL;
+
+	return path ?: arena_printf(arena, "/run/" NAME "/%s", name);
+}
+
 static enum code connect_to(int fd, const char *path, struct err *err)
 {
 	const struct timeval limit = { .tv_sec = REPLY_S };
@@ -207,13 +216,10 @@ static bool send_request(int fd, const struct control_request *request, struct a
 static enum code exchange(int fd, const struct control_request *request, struct arena *arena, const char **reply,
 			  struct err *err)
 {
-	/* systemd sets MAINPID for ExecReload. Without it, RUNTIME_DIRECTORY is that of another service, such as a
-	 * configuration manager that runs this command. */
-	const char *path = getenv("MAINPID") != NULL ? control_runtime_path(SOCKET_NAME, arena) : NULL;
 	OWN_BUF bytes = { 0 };
 	int code;
 
-	TRY(connect_to(fd, path != NULL ? path : "/run/" NAME "/" SOCKET_NAME, err));
+	TRY(connect_to(fd, control_service_path(SOCKET_NAME, arena), err));
 	errno = 0;
 	if (!send_request(fd, request, arena) || !file_read_fd(fd, REPLY_MAX + 1, &bytes) || bytes.len == 0)
 		return errno == EAGAIN

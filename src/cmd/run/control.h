@@ -13,6 +13,8 @@
  * A connection carries one request, which is a command byte and a text, and one reply, which is a status code byte
  * and a text. A new CLI talks to the previous release's server during an upgrade, so never redefine a command. */
 
+#define CONTROL_DELIVERY_SOCKET "monitor.sock" /* see monitor_deliver_config */
+
 enum control_command {
 	CONTROL_RELOAD = 'r', /* `fd` is the file and `text` its path, or else `text` says why it cannot be opened */
 	CONTROL_LOCK = 'l',   /* restart_lock_take */
@@ -40,6 +42,8 @@ struct control *control_open(control_fn *handle, void *ctx, struct arena *arena)
 void control_close(struct control *control); /* NULL is fine */
 
 /* --- a command --- */
+
+const char *control_service_path(const char *name, struct arena *arena); /* in the server's runtime directory */
 
 /* Returns the handler's result. UNIMPLEMENTED if no server listens at the socket. */
 enum code control_call(const struct control_request *request, struct arena *arena, const char **reply, struct err *err);

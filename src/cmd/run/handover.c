@@ -9,6 +9,7 @@
 #include "base/io_source.h"
 #include "base/log_queue.h"
 #include "base/systemd.h"
+#include "cli/print.h"
 #include "monitor/monitor.h"
 #include "setup/unit.h"
 
@@ -16,6 +17,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -26,7 +28,8 @@
 #define MAGIC NAME " handover "
 #define SELF "/proc/self/exe" /* still this version after an upgrade has replaced the file */
 
-enum { HANDOVER_MAX = 64 << 20 };
+enum { HANDOVER_MAX = 64 << 20, CHECK_MS = 90 * 1000 };
+enum { RESTART_FILE, CHECK_FILES = 64 }; /* the numbers of the files in data_dir */
 
 static struct {
 	const char **argv;
@@ -70,10 +73,8 @@ static struct handover read_handover(int fd, struct arena *arena)
 	OWN_BUF bytes = { 0 };
 
 	if (file_pread(fd, head, sizeof head, 0) != sizeof head || memcmp(head, MAGIC, strlen(MAGIC)) != 0 ||
-	    !file_read_fd(fd, HANDOVER_MAX, &bytes))
+	    !file_read_fd(fd, HANDOVER_MAX, &bytes) || bytes.len < sizeof head)
 		return out;
-	if (fd != STDIN_FILENO)
-		close(fd);
 	at = buf_text(&bytes) + sizeof head;
 	end = buf_text(&bytes) + bytes.len;
 	out.purpose = (enum handover_purpose)(head[strlen(MAGIC)] - '0');
@@ -81,7 +82,6 @@ static struct handover read_handover(int fd, struct arena *arena)
 	out.settings = next_field(&at, end, arena);
 	out.old_settings = next_field(&at, end, arena);
 	out.failure = next_field(&at, end, arena);
-	out.monitor = (int)strtol(next_field(&at, end, arena) ?: "", NULL, 10);
 	return out;
 }
 
@@ -89,10 +89,15 @@ struct handover handover_receive(int argc, char **argv, struct arena *arena)
 {
 	const char *variable = getenv(VARIABLE);
 	int fd = variable != NULL ? (int)strtol(variable, NULL, 10) : -1;
+	struct handover received = { 0 };
 
 	unsetenv(VARIABLE);
 	remember_start(argc, argv, arena);
-	return fd >= 0 ? read_handover(fd, arena) : (struct handover){ 0 };
+	if (fd >= 0)
+		received = read_handover(fd, arena);
+	if (received.file != NULL && fd != STDIN_FILENO)
+		close(fd);
+	return received;
 }
 
 enum code handover_load(const struct handover *handover, const char *settings, const struct config_flags *flags,
@@ -112,18 +117,22 @@ enum code handover_load(const struct handover *handover, const char *settings, c
 	return CODE_OK;
 }
 
+static void encode(const struct handover *handover, const char *file, struct buf *bytes)
+{
+	const char *const fields[] = { file, handover->settings, handover->old_settings, handover->failure };
+
+	buf_printf(bytes, MAGIC "%d", handover->purpose);
+	for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
+		buf_printf(bytes, "%c%s", fields[i] != NULL ? '+' : '-', fields[i] ?: "");
+		buf_put(bytes, '\0');
+	}
+}
+
 static enum code write_handover(const struct handover *handover, int *fd, struct err *err)
 {
-	const char *const fields[] = { handover->file, handover->settings, handover->old_settings, handover->failure };
 	OWN_BUF bytes = { 0 };
 
-	buf_printf(&bytes, MAGIC "%d", handover->purpose);
-	for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
-		buf_printf(&bytes, "%c%s", fields[i] != NULL ? '+' : '-', fields[i] ?: "");
-		buf_put(&bytes, '\0');
-	}
-	if (handover->purpose == HANDOVER_START)
-		buf_printf(&bytes, "+%d", monitor_descriptor());
+	encode(handover, handover->file, &bytes);
 	*fd = memfd_create("handover", MFD_CLOEXEC);
 	if (*fd >= 0 && file_pwrite(*fd, bytes.data, bytes.len, 0))
 		return CODE_OK;
@@ -141,39 +150,137 @@ static const char **environment_with(int fd, struct arena *arena)
 	return all;
 }
 
-static int spawn_by_monitor(const struct child *child, int output, pid_t *pid)
+static enum code replace_process(const struct handover *handover, struct err *err)
 {
-	const struct handover *handover = child->ctx;
-	const struct strings texts = MESSAGE_TEXTS(handover->settings, handover->old_settings);
-
-	*pid = monitor_spawn(
-		&(struct monitor_message){ MONITOR_CHECK_SETTINGS, { handover->purpose }, texts, { output }, 1 });
-	return *pid < 0 ? errno : 0;
-}
-
-void handover_exec_check(const char *file, const struct monitor_message *request)
-{
-	const struct handover handover = { request->numbers[0] == HANDOVER_PROPOSAL ? HANDOVER_PROPOSAL
-										    : HANDOVER_CHECK,
-					   file, request->texts.items[0], request->texts.items[1] };
+	OWN_STRUCT(arena) arena = arena_new();
+	char *path = realpath(SELF, arena_alloc(arena, PATH_MAX)); /* the process keeps its name with the real path */
 	int fd;
 
-	if (write_handover(&handover, &fd, NULL) == CODE_OK && setpgid(0, 0) == 0 && dup2(fd, STDIN_FILENO) >= 0 &&
-	    dup2(request->fds[0], STDOUT_FILENO) >= 0 && dup2(request->fds[0], STDERR_FILENO) >= 0)
-		execve(SELF, (char *const *)start.argv, (char *const *)environment_with(STDIN_FILENO, arena_new()));
+	TRY(write_handover(handover, &fd, err));
+	hangup_before_exec();
+	if (fcntl(fd, F_SETFD, 0) == 0)
+		execve(path ?: SELF, (char *const *)start.argv, (char *const *)environment_with(fd, arena));
+	err_errno_text(err, CODE_INTERNAL, errno, "cannot run the server with the new shared settings", NULL);
+	close(fd);
+	return CODE_INTERNAL;
 }
 
-enum code handover_to_child(const struct handover *handover, struct arena *arena, const char **out, struct err *err)
+static const char *stored_path(const struct config *config, int number, struct arena *arena)
 {
-	struct child child = { start.argv, SELF, environment_with(STDIN_FILENO, arena) };
-	int status = 0;
+	return arena_printf(arena, "%s/node/handover-%d", config->data_dir, number);
+}
+
+/* --- in the monitor --- */
+
+enum code handover_read_stored(const struct config *config, const char *file, int number, struct arena *arena,
+			       struct handover *out, struct err *err)
+{
+	const char *path = stored_path(config, number, arena);
+	int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+
+	if (fd < 0)
+		return err_errno(err, CODE_UNAVAILABLE, errno, "open", path);
+	*out = read_handover(fd, arena);
+	out->file = file;
+	close(fd);
+	unlink(path);
+	if (out->settings == NULL || out->purpose > HANDOVER_PROPOSAL ||
+	    (out->purpose == HANDOVER_START) != (number == RESTART_FILE))
+		return err_set(err, CODE_DATA_LOSS, "%s is damaged", path);
+	return CODE_OK;
+}
+
+static void exec_stored(const struct config *config, const char *file, int number)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct handover handover;
+	struct err err = { 0 };
+
+	if (handover_read_stored(config, file, number, arena, &handover, &err) == CODE_OK)
+		replace_process(&handover, &err);
+	show_error("", err.text);
+}
+
+void handover_exec_check(const struct config *config, const char *file, int number, int output)
+{
+	if (number != RESTART_FILE && setpgid(0, 0) == 0 && dup2(output, STDOUT_FILENO) >= 0 &&
+	    dup2(output, STDERR_FILENO) >= 0)
+		exec_stored(config, file, number);
+	_exit(1);
+}
+
+void handover_exec_restart(const struct config *config, const char *file)
+{
+	exec_stored(config, file, RESTART_FILE);
+}
+
+/* --- in the server --- */
+
+/* The shared settings hold no secret. */
+static enum code store(const struct config *config, const struct handover *handover, int number, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF bytes = { 0 };
+
+	encode(handover, NULL, &bytes);
+	return file_replace(stored_path(config, number, arena), buf_span(&bytes), NULL, err);
+}
+
+static enum code await_check(int number, int output, int *status, struct err *err)
+{
+	struct monitor_message message = { MONITOR_CHECK_SETTINGS, number, .fds = { output }, .n_fds = 1 };
+	bool has_ended;
+	int channel;
+
+	TRY(monitor_call(&message, MONITOR_CALL_MS, &channel, err));
+	has_ended = message_receive(channel, CHECK_MS, &message) && message.type == MESSAGE_WAIT_STATUS;
+	close(channel);
+	*status = message.number;
+	if (has_ended && *status == 0)
+		return CODE_OK;
+	return err_set(err, CODE_UNAVAILABLE, "the check of the settings was killed, or hangs");
+}
+
+/* These two have the results of unit_run_child. */
+static enum code run_by_monitor(const struct config *config, const struct handover *handover, struct arena *arena,
+				const char **out, int *status, struct err *err)
+{
+	static atomic_uint n_checks;
+	int number = (int)(n_checks++ % CHECK_FILES) + 1, output;
+	OWN_BUF text = { 0 };
 	enum code rc;
 
-	child.spawn = monitor_starts_programs() ? spawn_by_monitor : NULL;
-	child.ctx = handover;
+	TRY(store(config, handover, number, err));
+	output = memfd_create("check", MFD_CLOEXEC);
+	if (output < 0)
+		return err_errno(err, CODE_UNAVAILABLE, errno, "cannot start the check of the settings", NULL);
+	rc = await_check(number, output, status, err);
+	lseek(output, 0, SEEK_SET);
+	file_read_fd(output, FILE_READ_MAX, &text);
+	close(output);
+	*out = unit_clean_output(&text, arena);
+	return rc;
+}
+
+static enum code run_directly(const struct handover *handover, struct arena *arena, const char **out, int *status,
+			      struct err *err)
+{
+	struct child child = { start.argv, SELF, environment_with(STDIN_FILENO, arena) };
+	enum code rc;
+
 	TRY(write_handover(handover, &child.input, err));
-	rc = unit_run_child(&child, arena, out, &status, err);
+	rc = unit_run_child(&child, arena, out, status, err);
 	close(child.input);
+	return rc;
+}
+
+enum code handover_to_child(const struct config *config, const struct handover *handover, struct arena *arena,
+			    const char **out, struct err *err)
+{
+	int status = 0;
+	enum code rc = monitor_runs() ? run_by_monitor(config, handover, arena, out, &status, err)
+				      : run_directly(handover, arena, out, &status, err);
+
 	if (rc == CODE_UNAVAILABLE && WIFEXITED(status) && WEXITSTATUS(status) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", *out);
 	if (rc == CODE_UNAVAILABLE && WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM)
@@ -182,21 +289,12 @@ enum code handover_to_child(const struct handover *handover, struct arena *arena
 	return rc;
 }
 
-enum code handover_restart(const struct handover *handover, struct err *err)
+enum code handover_restart(const struct config *config, const struct handover *handover, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	char *path = realpath(SELF, arena_alloc(arena, PATH_MAX)); /* the process keeps its name with the real path */
-	int fd;
-
-	TRY(write_handover(handover, &fd, err));
 	systemd_say(SYSTEMD_STARTING, "Restarting to apply the shared settings");
 	log_flush();
-	hangup_before_exec();
-	if (monitor_descriptor() > 0)
-		fcntl(monitor_descriptor(), F_SETFD, 0);
-	if (fcntl(fd, F_SETFD, 0) == 0)
-		execve(path ?: SELF, (char *const *)start.argv, (char *const *)environment_with(fd, arena));
-	err_errno_text(err, CODE_INTERNAL, errno, "cannot restart with the new shared settings", NULL);
-	close(fd);
-	return CODE_INTERNAL;
+	if (!monitor_runs())
+		return replace_process(handover, err);
+	TRY(store(config, handover, RESTART_FILE, err));
+	_exit(MONITOR_EXIT_RESTART);
 }

@@ -2,13 +2,16 @@
 #ifndef CMD_RUN_HANDOVER_H
 #define CMD_RUN_HANDOVER_H
 
-#include "monitor/message.h"
+#include "config/config.h"
 
 /* Runs the server's own program again, with the same arguments and environment: as a child that checks new shared
- * settings, or in place of this process, to apply them. That needs no supervisor.
+ * settings, or in place of the main process, to apply them. That needs no service manager.
  *
  * The new program gets the text of the configuration that this one has last loaded, and does not read the file. The
- * file may have unchecked edits, and under systemd it is a copy that lacks the changes of a reload. */
+ * file may have unchecked edits, and under systemd it is a copy that lacks the changes of a reload.
+ *
+ * If there is a monitor, the server leaves the handover in a numbered file in data_dir. The monitor reads the settings
+ * from there, adds its own text of the configuration, and runs the program. */
 
 enum handover_purpose {
 	HANDOVER_START,
@@ -22,7 +25,6 @@ struct handover {
 	const char *settings;     /* to use */
 	const char *old_settings; /* to fall back to if the start fails; NULL: exit instead */
 	const char *failure;      /* the error of a start with other settings, from which this is the fallback */
-	int monitor;              /* the received connection to the monitor; 0: none */
 };
 
 /* Call it first, with the arguments of `run`. Remembers them and the environment, before anything changes them. */
@@ -33,12 +35,18 @@ enum code handover_load(const struct handover *handover, const char *settings, c
 			struct arena *arena, struct config *out, struct config_notes *notes, struct err *err);
 
 /* Runs the child, and returns its output. Blocks. INVALID_ARGUMENT: the child has failed with that error. */
-enum code handover_to_child(const struct handover *handover, struct arena *arena, const char **out, struct err *err);
+enum code handover_to_child(const struct config *config, const struct handover *handover, struct arena *arena,
+			    const char **out, struct err *err);
 
-/* Becomes that child, in a process that the monitor has started for a confined server. */
-void handover_exec_check(const char *file, const struct monitor_message *request);
+/* Ends this program, and returns only after an error. */
+enum code handover_restart(const struct config *config, const struct handover *handover, struct err *err);
 
-/* Replaces this process, and returns only after an error. */
-enum code handover_restart(const struct handover *handover, struct err *err);
+/* --- in the monitor --- */
+
+/* Reads the server's file with this number, and puts `file` into the result. */
+enum code handover_read_stored(const struct config *config, const char *file, int number, struct arena *arena,
+			       struct handover *out, struct err *err);
+void handover_exec_check(const struct config *config, const char *file, int number, int output);
+void handover_exec_restart(const struct config *config, const char *file);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The unit passes server.conf as a credential. That copy never changes, and the service's user, which may be dynamic,
- * cannot open the original. So root opens the original, and passes it through the control socket:
+ * cannot open the original. So root opens the original, and passes it to the monitor and to the control socket:
  *
  *   SIGHUP -> reload.request -> trefoil-reload.path -> systemctl reload -> trefoil reload -> reloader_handle
  *
@@ -23,10 +23,12 @@
 #include "server/admin_ids.h"
 #include "server/history_settings.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define SERVER_IDS "server.admin_ids"
@@ -66,6 +68,15 @@ struct reload {
 
 /* --- on a worker thread --- */
 
+static bool is_same_directory(const char *a, const char *b)
+{
+	struct stat one, other;
+
+	return strcmp(a, b) == 0 ||
+	       (stat(a, &one) == 0 && stat(b, &other) == 0 && one.st_dev == other.st_dev && one.st_ino == other.st_ino);
+}
+
+/* A restart for shared settings uses the reloaded file, so that file must belong to the same node. */
 static enum code parse(struct reload *reload, const char *path, struct io_reader source, struct err *err)
 {
 	const struct config *running = reload->reloader->server->config;
@@ -73,7 +84,7 @@ static enum code parse(struct reload *reload, const char *path, struct io_reader
 
 	flags.config = path;
 	flags.source = &source;
-	flags.expand_env &= reload->settings == NULL;
+	flags.expand_env &= reload->settings == NULL && !monitor_runs(); /* otherwise that is done already */
 	flags.settings = reload->settings ?: reload->reloader->settings;
 	TRY(config_load(&flags, reload->arena, &reload->config, &reload->notes, err));
 	TRY(config_plugins(&reload->config, reload->arena, &reload->plugin_notes, err));
@@ -81,10 +92,30 @@ static enum code parse(struct reload *reload, const char *path, struct io_reader
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "trust_domain is '%s' in %s, but this server's trust domain is '%s' and cannot change",
 			       reload->config.trust_domain, path, running->trust_domain);
+	if (!is_same_directory(reload->config.data_dir, running->data_dir))
+		return err_set(
+			err, CODE_INVALID_ARGUMENT,
+			"data_dir is '%s' in %s, but this server uses '%s'; to change it, stop the server and move "
+			"the directory",
+			reload->config.data_dir, path, running->data_dir);
 	reload->pending = config_changed_keys(running->tree, reload->config.tree, reloadable, reload->arena);
-	if (reload->settings == NULL)
-		monitor_reload(flags.settings, reload->request != NULL ? reload->request->fd : -1);
 	return CODE_OK;
+}
+
+/* The server uses the monitor's copy, so that a restart has the same text. */
+static enum code load_through_monitor(struct reload *reload, const char *path, struct err *err)
+{
+	struct monitor_message message = { MONITOR_READ_CONFIG };
+	enum code rc;
+
+	if (reload->request != NULL)
+		message.fds[message.n_fds++] = reload->request->fd;
+	TRY(monitor_call(&message, MONITOR_CALL_MS, NULL, err));
+	rc = message.n_fds > 0 ? parse(reload, path, io_from_file(&(struct io_file){ message.fds[0], path }), err)
+			       : err_errno(err, CODE_UNAVAILABLE, EMFILE, "open", path);
+	message_close(&message);
+	message.type = MONITOR_KEEP_CONFIG;
+	return rc != CODE_OK ? rc : monitor_call(&message, -1, NULL, err);
 }
 
 static enum code load(void *arg, struct err *err)
@@ -99,6 +130,8 @@ static enum code load(void *arg, struct err *err)
 		return parse(reload, file.name, io_from_span(&last), err);
 	if (request != NULL && request->fd < 0)
 		return err_set(err, CODE_UNAVAILABLE, "%s", request->text);
+	if (monitor_runs())
+		return load_through_monitor(reload, request != NULL ? request->text : file.name, err);
 	if (request != NULL)
 		return parse(reload, request->text, io_from_file(&(struct io_file){ request->fd, request->text }), err);
 	TRY(config_reload_open(file.name, &file.fd, err));
@@ -273,11 +306,6 @@ enum code reloader_use_settings(struct reloader *reloader, const char *settings,
 	return perform(reloader, reload, &report, err);
 }
 
-const struct config_flags *reloader_flags(const struct reloader *reloader)
-{
-	return &reloader->flags;
-}
-
 struct handover reloader_texts(struct reloader *reloader, struct arena *arena)
 {
 	struct handover texts;
@@ -337,7 +365,7 @@ static void serve_hangups(void *reloader)
 	hangup_serve(on_hangup, reloader);
 }
 
-static bool is_credential(const char *path)
+bool reloader_is_credential(const char *path)
 {
 	const char *directory = getenv("CREDENTIALS_DIRECTORY");
 
@@ -351,7 +379,7 @@ struct reloader *reloader_new(struct server *server, const struct config_flags *
 
 	reloader->server = server;
 	reloader->flags = *flags;
-	reloader->is_credential = is_credential(server->config->path);
+	reloader->is_credential = reloader_is_credential(server->config->path);
 	reloader->request_path = control_runtime_path("reload.request", arena);
 	condition_init(&reloader->changed);
 	pthread_mutex_init(&reloader->lock, NULL);

@@ -27,6 +27,8 @@ struct strings reloader_restart_keys(const struct config *before, const struct c
 
 /* From any thread: sets `file` and `old_settings` to the texts that were last loaded. */
 struct handover reloader_texts(struct reloader *reloader, struct arena *arena);
-const struct config_flags *reloader_flags(const struct reloader *reloader);
+
+/* Whether the configuration is a systemd credential, so that only `reload` can open the original. */
+bool reloader_is_credential(const char *path);
 
 #endif

@@ -20,6 +20,7 @@
 #include "authority/upstream.h"
 #include "availability/availability.h"
 #include "availability/supervisor.h"
+#include "backup/delegate.h"
 #include "backup/overview.h"
 #include "backup/schedule.h"
 #include "base/blocking.h"
@@ -73,7 +74,7 @@
 #include <unistd.h>
 
 enum { UMASK_LEAST = 0027, DRAIN_POLL_MS = 100, TRANSFER_MS = 5000, PORT_WARN_MS = 60 * 1000 };
-enum { LOG_QUEUE_BYTES = 4 << 20 };
+enum { LOG_QUEUE_BYTES = 4 << 20, DUPLICATE_MS = 2000 };
 #define JOIN_TOKEN_VARIABLE "TREFOIL_JOIN_TOKEN" /* the name is part of the contract (peers.md "Configuration") */
 
 struct run_options {
@@ -129,7 +130,8 @@ struct run {
 	struct control *control;
 	struct restart_lock restart_lock;
 	Pb__CompareAndSet *initial_entries; /* NULL unless they are due */
-	uv_signal_t signals[4];
+	uv_signal_t signals[2 * MONITOR_SIGNALS]; /* each one directly, and then as the monitor forwards it */
+	int64_t signaled_ms[2 * MONITOR_SIGNALS];
 	size_t n_signals;
 	struct wait stop;      /* ended by SIGINT or SIGTERM, or for a restart with new settings */
 	bool hurry;            /* it came again */
@@ -223,7 +225,8 @@ static bool may_create_state(const struct run *run)
 
 static void warn_of_datastore(const struct config *config)
 {
-	if (config->datastore_path != NULL && access(config->datastore_path, F_OK) == 0 && !import_was_done(config->data_dir))
+	if (config->datastore_path != NULL && access(config->datastore_path, F_OK) == 0 &&
+	    !import_was_done(config->data_dir))
 		log_warn("Found a SPIRE datastore that has not been imported and is ignored; import it with `" NAME
 			 " import spire` (docs/deploy/migrate-from-spire.md) or remove the file",
 			 KV("path", config->datastore_path));
@@ -243,11 +246,17 @@ static void log_key_exchange(void)
 static enum code check(struct run *run)
 {
 	struct preflight preflight = { PREFLIGHT_RUN, &run->config, run->arena };
+	struct rlimit core;
 
 	config_notes_log(&run->plugin_notes);
 	TRY(run->code); /* of the steps before the first thread */
 	if (!run->options.allow_dump)
 		memory_protect_secrets(run->config.upstream != NULL && run->config.upstream->is_server);
+	else if (monitor_limits_writes() && getrlimit(RLIMIT_CORE, &core) == 0 && core.rlim_cur != 0)
+		log_warn("The confinement prevents a core file outside data_dir; to get one, start the server in "
+			 "data_dir, use a handler such as systemd-coredump, or set confinement = false");
+	if (run->config.cluster.kubernetes != NULL)
+		TRY(pod_settle(run->config.data_dir, &run->err));
 	warn_of_datastore(&run->config);
 	log_key_exchange();
 	statsd_prepare(&run->config);
@@ -298,11 +307,25 @@ static enum code build(struct run *run)
 
 /* --- on the loop --- */
 
-static void heard(uv_signal_t *handle, int number)
+/* Whether the same signal has just arrived by the other way. */
+static bool is_duplicate(struct run *run, size_t i)
+{
+	int64_t *other_ms = &run->signaled_ms[i ^ 1];
+	bool duplicate = *other_ms != 0 && clock_mono_ms() - *other_ms < DUPLICATE_MS;
+
+	run->signaled_ms[i] = duplicate ? 0 : clock_mono_ms();
+	*other_ms = 0;
+	return duplicate;
+}
+
+static void heard(uv_signal_t *handle, int number __attribute__((unused)))
 {
 	struct run *run = handle->data;
+	size_t i = (size_t)(handle - run->signals);
 
-	switch (number) {
+	if (is_duplicate(run, i))
+		return;
+	switch (monitor_signals[i / 2]) {
 	case SIGUSR1:
 		log_info("Reconfigure signal received", KV("subsystem_name", "reconfigurer"));
 		external_reload();
@@ -323,14 +346,13 @@ static void heard(uv_signal_t *handle, int number)
 
 static void listen_for_signals(struct run *run)
 {
-	static const int numbers[] = { SIGINT, SIGTERM, SIGUSR1, SIGUSR2 };
-
-	for (run->n_signals = 0; run->n_signals < sizeof numbers / sizeof numbers[0]; run->n_signals++) {
+	for (run->n_signals = 0; run->n_signals < sizeof run->signals / sizeof *run->signals; run->n_signals++) {
 		uv_signal_t *handle = &run->signals[run->n_signals];
+		int i = (int)run->n_signals / 2;
 
 		uv_signal_init(loop_uv(run->loop), handle);
 		handle->data = run;
-		uv_signal_start(handle, heard, numbers[run->n_signals]);
+		uv_signal_start(handle, heard, run->n_signals % 2 == 0 ? monitor_signals[i] : SIGRTMIN + i);
 	}
 }
 
@@ -365,7 +387,8 @@ static bool set_port(void *ctx, bool open)
 	return false;
 }
 
-/* A planned stop: not ready, but serving, so that balancers leave; then somebody else leads. A second signal cuts it short. */
+/* A planned stop: not ready, but serving, so that balancers leave; then another member leads. A second signal cuts it
+ * short. */
 static void leave(struct run *run)
 {
 	const struct config_cluster *cluster = &run->config.cluster;
@@ -414,7 +437,7 @@ static enum code serve_until_stopped(struct run *run)
 	backup_overview_publish(server, run->loop);
 	TRY(rotation_init(server->rotation, &run->err));
 	TRY(external_serve(server, &run->err));
-	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* first: who reaches the API reaches the pages, too */
+	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* before the API opens */
 	TRY(history_settings_start(server, &run->err));
 	TRY(settings_task_prepare(run->settings, &run->err));
 	TRY(initial_entries_write(server, run->initial_entries, &run->err));
@@ -512,7 +535,7 @@ static void restart_if_due(struct run *run)
 	const struct handover *next = settings_task_handover(run->settings, run->serves ? NULL : &run->err);
 
 	if (next != NULL && !run->was_signaled)
-		run->code = handover_restart(next, &run->err);
+		run->code = handover_restart(&run->config, next, &run->err);
 }
 
 static int finish(struct run *run, enum code rc)
@@ -543,19 +566,25 @@ static void end_by_signals(void)
 
 static enum code start_monitor(struct run *run)
 {
+	bool is_credential = reloader_is_credential(run->config.path);
 	const struct monitor_options options = {
 		.config = &run->config,
-		.flags = &run->options.config,
+		.expand_env = run->options.config.expand_env,
+		.runtime_directory = control_runtime_path(".", run->arena),
+		.delivery_socket = is_credential ? control_runtime_path(CONTROL_DELIVERY_SOCKET, run->arena) : NULL,
 		.prepare = keys_memory_share_with_children,
 		.key_process = key_service_main,
+		.backup_file = backup_delegate_handle,
 		.check_settings = handover_exec_check,
+		.restart = handover_exec_restart,
 	};
 
 	TRY(config_plugins(&run->config, run->arena, &run->plugin_notes, &run->err));
-	/* This may move a removed member's keys aside, which a confined server cannot do. */
+	node_main_process = getpid();
+	node_await_killed_server(run->config.data_dir);
 	if (run->config.cluster.kubernetes != NULL)
-		TRY(pod_settle(run->config.data_dir, &run->err));
-	return run->handover.monitor == 0 ? monitor_start(&options, &run->err) : CODE_OK;
+		TRY(pod_discard_retired(run->config.data_dir, &run->err));
+	return monitor_start(&options, &run->err);
 }
 
 static int run_configured(struct run *run)
@@ -567,8 +596,7 @@ static int run_configured(struct run *run)
 	end_by_signals();
 	log_recent_start();
 	tighten_umask();
-	if (run->code == CODE_OK)
-		run->code = start_monitor(run);
+	run->code = start_monitor(run);
 	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
 	log_configured(&run->config, run->arena);
 	signal(SIGPIPE, SIG_IGN);
@@ -583,7 +611,6 @@ static int run_configured(struct run *run)
 	settings_task_free(run->settings);
 	reloader_free(run->reloader);
 	status = finish(run, run->code);
-	monitor_stop();
 	if (backups_ended)
 		return status;
 	log_flush();
@@ -634,8 +661,6 @@ int cmd_run(int argc, char **argv)
 		return settings_check_main(&run->handover, &run->options.config, arena);
 	hangup_catch();
 	systemd_open();
-	if (run->handover.monitor > 0)
-		run->code = monitor_resume(run->handover.monitor, run->handover.settings, &run->err);
 	if (load(run) != CODE_OK) {
 		systemd_say("", plain_error(run->err.text));
 		show_error("", run->err.text);

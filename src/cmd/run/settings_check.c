@@ -2,21 +2,21 @@
 /* After a success, the child prints a line with the upstream roots, and then a line for each warning. */
 #include "cmd/run/settings_check.h"
 
+#include "authority/keys_memory.h"
 #include "authority/upstream.h"
-#include "backup/take.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/memory.h"
 #include "base/offload.h"
-#include "base/string_list.h"
-#include "ca/chain.h"
 #include "ca/key_manager.h"
-#include "ca/x509.h"
 #include "cmd/run/backup_checks.h"
 #include "cmd/run/checks.h"
 #include "cmd/run/reload.h"
 #include "config/settings.h"
 #include "keys/approval.h"
+#include "keys/client.h"
+#include "keys/service.h"
+#include "monitor/monitor.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -28,24 +28,6 @@
 
 enum { CHECK_S = 20 };
 
-const char *settings_upstream_roots(const struct config *config, struct arena *arena)
-{
-	OWN_CERTS roots = { 0 };
-	const char **ids;
-
-	if (config->upstream == NULL || config->upstream->roots_file == NULL ||
-	    certs_load(config->upstream->roots_file, &roots, &(struct err){ 0 }) != CODE_OK)
-		return "";
-	ids = arena_alloc(arena, roots.n * sizeof *ids);
-	for (size_t i = 0; i < roots.n; i++) {
-		struct x509_facts facts = { 0 };
-
-		x509_read(cert_der(roots.list[i], arena), arena, &facts, NULL);
-		ids[i] = arena_strdup(arena, facts.subject_key_id);
-	}
-	return strings_join(arena, ids, strings_sort_unique(ids, roots.n), ", ");
-}
-
 /* --- the child --- */
 
 struct comparison {
@@ -53,6 +35,8 @@ struct comparison {
 	struct config old, new;
 	struct config_notes old_notes, notes;
 	struct preflight preflight;
+	struct err unapproved;
+	int64_t deadline_ms;
 };
 
 enum code settings_check_upstream(const struct preflight *preflight, struct err *err)
@@ -84,19 +68,17 @@ enum code settings_check_upstream(const struct preflight *preflight, struct err 
 		       buf_text(&missing), is_service ? "" : ", or name their directory with -upstream");
 }
 
-/* The change is accepted all the same, because each node's operator can approve it afterwards. */
-static void report_unapproved(const struct config *config, int result, struct arena *arena)
+/* An unapproved ca_ttl is accepted all the same, because each node's operator can approve it afterwards. */
+static enum code confine(struct comparison *c, struct err *err)
 {
-	struct age_recipients recipients;
-	struct err why = { 0 };
+	const struct monitor_options options = { .config = &c->new,
+						 .prepare = keys_memory_share_with_children,
+						 .key_process = key_service_main };
 
-	if (key_process_has_upstream(config) && approval_check_ca_ttl(config, &why) != CODE_OK)
-		dprintf(result, "%s\n", why.text);
-	for (size_t i = 0; key_process_backs_up(config) && i < config->n_backups; i++)
-		if (config->backups[i].include_keys &&
-		    backup_recipients(&config->backups[i], arena, &recipients, &why) == CODE_OK &&
-		    approval_check_recipients(config, recipients, &why) != CODE_OK)
-			dprintf(result, "%s\n", why.text);
+	if (c->is_proposal && key_process_has_upstream(&c->new))
+		approval_check_ca_ttl(&c->new, &c->unapproved);
+	TRY(monitor_start(&options, err));
+	return key_process_start(&c->new, c->preflight.arena, err);
 }
 
 static enum code check(struct comparison *c, const struct handover *handover, const struct config_flags *flags,
@@ -114,10 +96,13 @@ static enum code check(struct comparison *c, const struct handover *handover, co
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "the change needs a restart, in which KeyManager \"memory\" would lose its keys; use "
 			       "KeyManager \"disk\"");
+	TRY(confine(c, err));
 	TRY(settings_check_upstream(&c->preflight, err));
 	if (c->is_proposal)
 		TRY(checks_shared_directories(&c->preflight, c->old.settings, err));
-	return checks_run(&c->preflight, NULL, err);
+	TRY(checks_run(&c->preflight, NULL, err));
+	return checks_shared_buckets(&c->new, c->is_proposal ? c->old.settings : c->new.settings, c->deadline_ms, arena,
+				     err);
 }
 
 static bool has_note(const struct config_notes *notes, const char *msg)
@@ -133,59 +118,57 @@ int settings_check_main(const struct handover *handover, const struct config_fla
 	struct comparison *c = arena_zalloc(arena, sizeof *c);
 	int result = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0), null = open("/dev/null", O_RDWR | O_CLOEXEC);
 	struct err err = { 0 };
+	long limit_s = fault_number("settings.check_s", CHECK_S);
 	sigset_t none;
 
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) /* for the log and for plugins */
 		dup2(null, fd);
 	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL); /* a worker thread of the server has started this process */
-	alarm((unsigned)fault_number("settings.check_s", CHECK_S));
+	sigprocmask(SIG_SETMASK, &none, NULL); /* the monitor or a worker thread has started this process */
+	c->deadline_ms =
+		clock_mono_ms() + limit_s * 1000; /* the probe of a bucket ends first, and has a better error */
+	alarm((unsigned)limit_s + 1);
+	signal(SIGPIPE, SIG_IGN);
 	memory_protect_secrets(false);
 	c->is_proposal = handover->purpose == HANDOVER_PROPOSAL;
 	c->preflight = (struct preflight){ PREFLIGHT_SERVICE, &c->new, arena };
 	if (check(c, handover, flags, &err) != CODE_OK) {
 		dprintf(result, "%s\n", err.text);
+		key_process_stop();
 		return 1;
 	}
-	dprintf(result, "%s\n", settings_upstream_roots(&c->new, arena));
+	dprintf(result, "%s\n", key_process_upstream_roots(&c->new, arena));
 	for (size_t i = 0; i < c->notes.n; i++)
 		if (!has_note(&c->old_notes, c->notes.items[i].msg))
 			dprintf(result, "%s\n", c->notes.items[i].msg);
 	for (const struct preflight_warning *warning = c->preflight.warnings; warning != NULL; warning = warning->next)
 		dprintf(result, "%s\n", warning->text);
-	if (c->is_proposal)
-		report_unapproved(&c->new, result, arena);
+	if (c->unapproved.code != CODE_OK)
+		dprintf(result, "%s\n", c->unapproved.text);
+	key_process_stop();
 	return 0;
 }
 
 /* --- the server --- */
 
 struct job {
+	const struct config *config;
 	const struct handover *handover;
-	const struct config_flags *flags;
 	struct arena *arena;
 	const char *output;
 };
 
-/* The child is not confined and reads the keys, so it must not parse responses from an address in the settings. */
 static enum code run_checks(void *arg, struct err *err)
 {
 	struct job *job = arg;
-	const struct handover *handover = job->handover;
-	const char *before = handover->purpose == HANDOVER_PROPOSAL ? handover->old_settings : handover->settings;
-	int64_t deadline_ms = clock_mono_ms() + fault_number("settings.check_s", CHECK_S) * 1000;
-	OWN_STRUCT(arena) arena = arena_new();
-	struct config *config = arena_zalloc(arena, sizeof *config);
 
-	TRY(handover_to_child(handover, job->arena, &job->output, err));
-	TRY(handover_load(handover, handover->settings, job->flags, arena, config, &(struct config_notes){ 0 }, err));
-	return checks_shared_buckets(config, before, deadline_ms, arena, err);
+	return handover_to_child(job->config, job->handover, job->arena, &job->output, err);
 }
 
-enum code settings_check(const struct handover *handover, const struct config_flags *flags, struct arena *arena,
+enum code settings_check(const struct config *config, const struct handover *handover, struct arena *arena,
 			 Pb__SettingsChecked *out, struct err *err)
 {
-	struct job job = { handover, flags, arena };
+	struct job job = { config, handover, arena };
 	char *rest;
 
 	TRY(offload_call(run_checks, &job, err));

@@ -13,7 +13,9 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/file.h"
+#include "base/reason.h"
 #include "cmd/run/settings_check.h"
+#include "keys/client.h"
 #include "proto/pb.h"
 #include "raft/departure.h"
 #include "raft/settings_reports.h"
@@ -75,7 +77,7 @@ static enum code check(struct settings_task *task, enum handover_purpose purpose
 
 	handover.purpose = purpose;
 	handover.settings = text;
-	return settings_check(&handover, reloader_flags(task->reloader), arena, out, err);
+	return settings_check(task->server->config, &handover, arena, out, err);
 }
 
 static enum code check_proposal(void *arg, const Pb__SettingsCheckRequest *request, struct arena *arena,
@@ -142,7 +144,7 @@ static enum code check_same_upstream(const struct config *config, const struct j
 			"would add a root to the trust bundle; run `" NAME " settings import` on %s, or give this "
 			"node the same plugin (docs/operate/settings.md)",
 			offer->member, theirs->upstream, offer->member);
-	roots = settings_upstream_roots(config, arena);
+	roots = key_process_upstream_roots(config, arena);
 	if (config->upstream != NULL && roots[0] != '\0' && theirs->upstream_roots[0] != '\0' &&
 	    strcmp(roots, theirs->upstream_roots) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -190,7 +192,7 @@ static void publish(struct settings_task *task)
 	struct settings compared;
 	OWN_BUF bytes = { 0 };
 
-	report.upstream_roots = settings_upstream_roots(config, arena);
+	report.upstream_roots = key_process_upstream_roots(config, arena);
 	report.upstream = config->upstream != NULL ? config->upstream->name : "";
 	report.reason = task->reason;
 	report.overridden = task->with->overridden.items;
@@ -399,6 +401,9 @@ const struct handover *settings_task_handover(struct settings_task *task, const 
 		plan_restart(task, task->received->old_settings, NULL);
 		task->next.failure = arena_printf(task->arena, "it failed to start with them: %s", failure->text);
 	}
+	if (task->next.file == NULL && failure != NULL && failure->code == CODE_ABORTED &&
+	    failure->reason == REASON_RETIRED)
+		plan_restart(task, task->loaded, NULL); /* see pod_settle */
 	return task->next.file != NULL ? &task->next : NULL;
 }
 

@@ -146,7 +146,8 @@ static const struct flag init_flags[] = {
 		    "Trust domain of the new cluster, such as example.org. You cannot change it later. Required, "
 		    "unless the configuration or a backup has it"),
 	FLAG_STRING(struct init_options, upstream, "upstream", "",
-		    "Directory with this node's files from `upstreamauthority init`, such as /etc/" NAME "/upstream"),
+		    "Directory with this node's files from `upstreamauthority init`, such as /var/lib/" NAME
+		    "-upstream"),
 	FLAG_STRING(struct init_options, restore.source, "restore", "",
 		    "Restore a lost cluster from this backup file, or from the latest backup in this directory or at "
 		    "s3://BUCKET/PREFIX"),

@@ -174,6 +174,7 @@ static enum code derive_settings(const struct restore *r, const struct snapshot_
 {
 	const struct config_backup *source = &r->destination.block;
 	struct backup_setting backup = { "local", source->directory, "", "", file->recipients };
+	bool has_old_upstream = access(SETTINGS_OLD_UPSTREAM_DIR "/ca.key", F_OK) == 0;
 	struct settings settings = { r->arena };
 
 	if (source->s3 != NULL)
@@ -184,7 +185,8 @@ static enum code derive_settings(const struct restore *r, const struct snapshot_
 	if (backup.destination != NULL && backup.recipients.n > 0)
 		TRY(settings_use_backup(&settings, &backup, err));
 	if (validity_of(&file->authorities, file->about.head->node_id).upstream)
-		TRY(settings_use_upstream(&settings, SETTINGS_UPSTREAM_DIR, err));
+		TRY(settings_use_upstream(&settings,
+					  has_old_upstream ? SETTINGS_OLD_UPSTREAM_DIR : SETTINGS_UPSTREAM_DIR, err));
 	r->plan->settings = settings_text(&settings);
 	return CODE_OK;
 }

@@ -3,6 +3,7 @@
 #include "config/reload.h"
 #include "cmd/commands.h"
 #include "cmd/run/control.h"
+#include "monitor/monitor.h"
 
 #include <unistd.h>
 
@@ -16,13 +17,16 @@ static enum code reload(struct cli *cli, const void *arg, struct err *err)
 	const struct reload_options *options = arg;
 	struct control_request request = { CONTROL_RELOAD, options->config, -1 };
 	struct err why = { 0 };
-	const char *report;
-	enum code rc;
+	const char *report = "";
+	enum code rc = CODE_OK;
 
 	/* The server logs this error, or ignores it if it reads a file of its own. */
 	if (config_reload_open(options->config, &request.fd, &why) != CODE_OK)
 		request.text = why.text;
-	rc = control_call(&request, cli->arena, &report, err);
+	else
+		rc = monitor_deliver_config(control_service_path(CONTROL_DELIVERY_SOCKET, cli->arena), request.fd, err);
+	if (rc == CODE_OK)
+		rc = control_call(&request, cli->arena, &report, err);
 	if (request.fd >= 0)
 		close(request.fd);
 	if (rc != CODE_OK)

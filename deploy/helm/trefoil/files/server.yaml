@@ -57,9 +57,9 @@ plugins:
   UpstreamAuthority:
     disk:
       plugin_data:
-        cert_file_path: /run/spire/upstream/ca.crt
-        key_file_path: /run/spire/upstream/ca.key
-        bundle_file_path: /run/spire/upstream/root.crt
+        cert_file_path: {{ include "trefoil.upstreamDirectory" . }}/ca.crt
+        key_file_path: {{ include "trefoil.upstreamDirectory" . }}/ca.key
+        bundle_file_path: {{ include "trefoil.upstreamDirectory" . }}/root.crt
   {{- end }}
 
 {{- if .Values.server.registrar }}

@@ -108,7 +108,7 @@ function tiles(status, {connected, authorities}) {
     tile("Agents", known(status.agents), contacts && connectedAgents(contacts), "agents"),
     tile("Active CAs", known(activeCas(status, authorities)?.length), "renewed automatically", "authorities"),
     !isOlder(connected) && tile("Newest backup", backup ? relative(backup.taken_at) : "None",
-      backup ? `verified, ${bytes(backup.size_bytes)}`
+      backup?.status === "unusable" ? state("bad", "without the CA keys") : backup ? `verified, ${bytes(backup.size_bytes)}`
         : state("warn", status.backups ? "none is verified yet" : "not configured")));
 }
 
