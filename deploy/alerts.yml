@@ -8,6 +8,7 @@ groups:
       - alert: SvidsAreSlow
         expr: histogram_quantile(0.99, sum by (le, kind) (rate(trefoil_svid_issue_seconds_bucket[5m]))) > 5
         for: 5m
+        labels: {severity: warning}
         annotations:
           summary: "More than 1% of {{ $labels.kind }} SVIDs take longer than 5 seconds to sign"
           remedy: >-
@@ -17,16 +18,23 @@ groups:
       # Fires when a node failed to sign or renew an SVID in the last 10 minutes.
       - alert: SvidsAreNotRenewed
         expr: sum by (kind) (increase(trefoil_svid_rotation_failures_total[10m])) > 0
+        labels: {severity: critical}
         annotations:
           summary: "Signing or renewing {{ $labels.kind }} SVIDs failed in the last 10 minutes"
           remedy: >-
             Look for the errors in the server logs. Fix the cause before the current SVIDs expire, or workloads lose
             their identity.
 
-      # Fires when the number of connected agents is more than 20% below its 24-hour average for 10 minutes.
+      # Fires when the number of connected agents is more than 20% below its 24-hour average for 10 minutes,
+      # unless evictions or bans explain the difference.
       - alert: AgentsAreMissing
-        expr: sum(trefoil_agents_connected) < 0.8 * avg_over_time(sum(trefoil_agents_connected)[1d:5m])
+        expr: |
+          sum(trefoil_agents_connected) < 0.8 * avg_over_time(sum(trefoil_agents_connected)[1d:5m])
+          unless sum(trefoil_agents_connected) >= 0.8 * max(trefoil_agents{state="attested"})
+            * avg_over_time(sum(trefoil_agents_connected)[1d:5m])
+            / avg_over_time(max(trefoil_agents{state="attested"})[1d:5m])
         for: 10m
+        labels: {severity: warning}
         annotations:
           summary: "Only {{ $value }} agents are connected, more than 20% below the 24-hour average"
           remedy: >-
@@ -37,6 +45,7 @@ groups:
       - alert: CallersAreRefused
         expr: sum by (instance, caller, limit) (rate(trefoil_refused_total[5m])) > 0.1
         for: 10m
+        labels: {severity: warning}
         annotations:
           summary: >-
             {{ $labels.instance }} has been rejecting {{ $labels.caller }} callers for 10 minutes (limit:
@@ -47,6 +56,7 @@ groups:
       # Fires when a node dropped log lines or audit records in the last 10 minutes.
       - alert: LogLinesAreLost
         expr: sum by (instance, kind) (increase(trefoil_log_dropped_total[10m])) > 0
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has dropped log output (kind: {{ $labels.kind }})"
           remedy: >-
@@ -56,6 +66,7 @@ groups:
       - alert: LogCannotBeWritten
         expr: trefoil_log_failing > 0
         for: 5m
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write its log"
           remedy: >-
@@ -64,6 +75,7 @@ groups:
       # Fires when the number of entries changed within an hour by more than 20% plus 10 entries.
       - alert: EntriesChangeMuch
         expr: abs(max(trefoil_entries) - max(trefoil_entries offset 1h)) > 10 + 0.2 * max(trefoil_entries offset 1h)
+        labels: {severity: warning}
         annotations:
           summary: "The number of registration entries changed by {{ $value }} in the last hour"
           remedy: >-
@@ -74,6 +86,7 @@ groups:
       # identity.
       - alert: PodsAreNotSeen
         expr: time() - max by (cluster, kind) (trefoil_registrar_seen_timestamp_seconds) > 300
+        labels: {severity: critical}
         annotations:
           summary: >-
             The registrar has had no update on the {{ $labels.kind }} of Kubernetes cluster {{ $labels.cluster }} for
@@ -85,6 +98,7 @@ groups:
       - alert: PodsAreRefused
         expr: sum by (cluster) (trefoil_registrar_pods{state="refused"}) > 0
         for: 10m
+        labels: {severity: warning}
         annotations:
           summary: >-
             {{ $value }} pods in Kubernetes cluster {{ $labels.cluster }} request a SPIFFE ID that is not allowed
@@ -95,6 +109,7 @@ groups:
       - alert: PodCertificatesArePending
         expr: max by (cluster) (trefoil_pod_certificates_pending) > 0
         for: 5m
+        labels: {severity: critical}
         annotations:
           summary: >-
             {{ $value }} requests for Pod Certificates in Kubernetes cluster {{ $labels.cluster }} cannot be signed
@@ -105,6 +120,7 @@ groups:
       - alert: PodCertificateApiFails
         expr: trefoil_pod_certificates_api_failing > 0
         for: 5m
+        labels: {severity: warning}
         annotations:
           summary: >-
             {{ $labels.instance }} cannot use {{ $labels.resource }} in Kubernetes cluster {{ $labels.cluster }}
@@ -115,6 +131,7 @@ groups:
       - alert: IssuerKeysAreStale
         expr: trefoil_oidc_keys_failing > 0
         for: 15m
+        labels: {severity: warning}
         annotations:
           summary: >-
             {{ $labels.instance }} cannot refresh the keys of the OIDC issuer {{ $labels.issuer }}
@@ -131,6 +148,7 @@ groups:
           or (trefoil_x509_authority_not_after_seconds{state="upstream"} - time() < 30 * 86400
             and (trefoil_x509_authority_not_after_seconds - time())
               / (trefoil_x509_authority_not_after_seconds - trefoil_x509_authority_not_before_seconds) < 0.5)
+        labels: {severity: warning}
         annotations:
           summary: >-
             CA {{ $labels.authority_id }} ({{ or $labels.node $labels.state }}) expires in
@@ -147,16 +165,28 @@ groups:
       - alert: AllNodesAreDown
         expr: absent(trefoil_cluster_quorum)
         for: 2m
+        labels: {severity: critical}
         annotations:
           summary: "No Trefoil node has reported metrics for 2 minutes"
           remedy: >-
             Run `systemctl status trefoil` on each node, and start the servers. If they are running, check that
             Prometheus can reach their metrics ports. If all nodes are permanently lost, see docs/incidents/disaster-recovery.md.
 
+      # Fires when the status of a server or an agent has listed a problem for 15 minutes.
+      - alert: ProblemNeedsAttention
+        expr: max by (code, subject) (trefoil_problem) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Trefoil reports the problem {{ $labels.code }}{{ with $labels.subject }} ({{ . }}){{ end }}"
+          remedy: >-
+            Run `trefoil status` to see the cause and the remedy. See docs/reference/health.md.
+
       # Fires when a node has had no contact with a leader for 1 minute. The node rejects writes.
       - alert: NoLeader
         expr: trefoil_cluster_quorum == 0
         for: 1m
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no contact with a leader and rejects writes"
           remedy: >-
@@ -168,6 +198,7 @@ groups:
       - alert: NextFailureStopsChanges
         expr: trefoil_cluster_survives == 0
         for: 15m
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} reports that the cluster cannot tolerate another voter failure"
           remedy: >-
@@ -178,6 +209,7 @@ groups:
       - alert: MemberIsUnhealthy
         expr: max by (member) (trefoil_cluster_problem and on (instance) trefoil_cluster_quorum == 1) == 1
         for: 5m
+        labels: {severity: warning}
         annotations:
           summary: "Member {{ $labels.member }} or one of its links has been unhealthy for 5 minutes"
           remedy: >-
@@ -186,6 +218,7 @@ groups:
       # Fires when the members' states have diverged and no majority has the same state. The cluster rejects writes.
       - alert: StatesDiffer
         expr: trefoil_cluster_state_differs == 1
+        labels: {severity: critical}
         annotations:
           summary: "The members' states have diverged and no majority agrees, so the cluster rejects writes"
           remedy: >-
@@ -195,6 +228,7 @@ groups:
       - alert: DiskIsFull
         expr: trefoil_disk_free_bytes < 1073741824
         for: 5m
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has only {{ $value | humanize1024 }}B free for its data directory"
           remedy: >-
@@ -212,6 +246,7 @@ groups:
           time() - max by (cluster_id, name) (last_over_time(trefoil_cluster_backup_last_success_timestamp_seconds[5m]))
             > 3 * min by (cluster_id, name) (last_over_time(trefoil_cluster_backup_interval_seconds[5m]))
         for: 10m
+        labels: {severity: warning}
         annotations:
           summary: >-
             Backup {{ $labels.name }} of cluster {{ $labels.cluster_id }} has not succeeded for three intervals, or
@@ -227,6 +262,7 @@ groups:
             < 0.25 * (max by (cluster_id, name) (trefoil_cluster_backup_keys_end_timestamp_seconds)
               - max by (cluster_id, name) (trefoil_cluster_backup_last_success_timestamp_seconds > 0))
         for: 5m
+        labels: {severity: critical}
         annotations:
           summary: >-
             The newest backup {{ $labels.name }} of cluster {{ $labels.cluster_id }}
@@ -239,6 +275,7 @@ groups:
       - alert: BackupIsFailing
         expr: trefoil_backup_failing == 1
         for: 15m
+        labels: {severity: warning}
         annotations:
           summary: "Backup {{ $labels.name }} has been failing on {{ $labels.instance }} for 15 minutes"
           remedy: >-

@@ -189,3 +189,15 @@ enum code agent_checks_run_basic(struct preflight *preflight, struct err *err)
 	TRY(check_external_plugins(preflight, err));
 	return check_socket_length(preflight, err);
 }
+
+enum code agent_checks_run_files(struct preflight *preflight, struct err *err)
+{
+	const struct config *config = preflight->config;
+
+	for (const struct config_plugin *at = config->plugins; at < config->plugins + config->n_plugins; at++)
+		if (at->enabled && at->cmd != NULL && strchr(at->cmd, '/') != NULL && access(at->cmd, X_OK) != 0)
+			return err_errno(err, CODE_INVALID_ARGUMENT, errno, "run plugin", at->cmd);
+	TRY(check_socket_length(preflight, err));
+	TRY(check_tls_config(preflight, err));
+	return agent_check_data(config, err);
+}

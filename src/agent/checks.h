@@ -10,4 +10,7 @@ enum code agent_checks_run(struct preflight *preflight, struct err *err);
 /* The part of it that `spire-agent validate` performs: the external plugins and the length of the socket path. */
 enum code agent_checks_run_basic(struct preflight *preflight, struct err *err);
 
+/* For a running agent. It starts no plugin, and opens no socket. Blocks. */
+enum code agent_checks_run_files(struct preflight *preflight, struct err *err);
+
 #endif

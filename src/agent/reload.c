@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* SIGHUP: reads the agent's configuration file again, on a worker thread, and applies its log level. */
+/* Reads the agent's configuration file again, on a worker thread: for SIGHUP, and to check the next start. */
 #include "agent/reload.h"
 
+#include "agent/checks.h"
 #include "base/hangup.h"
 #include "base/offload.h"
 #include "base/task.h"
 #include "config/reload.h"
+#include "plugin_host/process.h"
+#include "preflight/next_start.h"
 
 #include <unistd.h>
 
@@ -56,6 +59,32 @@ static void on_hangup(void *arg)
 	config_reload_log_success(reload->config.path, (struct strings){ reloadable, changed }, reload->pending, arena);
 }
 
+static enum code load_and_check(void *arg, struct err *err)
+{
+	struct reload *reload = arg;
+
+	TRY(load(reload, err));
+	return agent_checks_run_files(&(struct preflight){ PREFLIGHT_SERVICE, &reload->config, reload->arena }, err);
+}
+
+static enum code check_next_start(void *reloader, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+
+	reload->reloader = reloader;
+	reload->arena = arena;
+	TRY(offload_call(load_and_check, reload, err));
+	for (size_t i = 0; i < reload->config.n_plugins; i++) {
+		const struct config_plugin *plugin = &reload->config.plugins[i];
+
+		if (plugin->enabled && plugin->cmd != NULL && plugin->checksum != NULL &&
+		    process_check_sum(plugin->cmd, plugin->checksum, err) != CODE_OK)
+			return err_wrap(err, err->code, "plugin \"%s\"", plugin->name);
+	}
+	return CODE_OK;
+}
+
 static void serve_hangups(void *reloader)
 {
 	hangup_serve(on_hangup, reloader);
@@ -66,4 +95,5 @@ void agent_reloader_start(struct agent_reloader *reloader, const struct config *
 	reloader->running = running;
 	reloader->level = running->log.level;
 	task_spawn(loop_self(), "reload on SIGHUP", serve_hangups, reloader);
+	next_start_watch(running, check_next_start, reloader);
 }

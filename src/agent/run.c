@@ -5,6 +5,7 @@
 #include "agent/attest/node.h"
 #include "agent/attest/probes.h"
 #include "agent/checks.h"
+#include "agent/conditions.h"
 #include "agent/confinement.h"
 #include "agent/reload.h"
 #include "agent/restart_delay.h"
@@ -187,6 +188,7 @@ static enum code ready(struct agent *agent, struct err *err)
 	TRY(sockets_open(agent, err));
 	blocking_forbid(true);
 	task_spawn(loop_self(), "store SVIDs", stores_keep, agent);
+	agent_conditions_start(agent);
 	if (systemd_listens())
 		task_spawn(loop_self(), "notify systemd", tell_systemd, agent);
 	return CODE_OK;
@@ -205,8 +207,8 @@ static void live(void *arg)
 	agent_reloader_start(&run->reloader, &run->config);
 	sockets_open_status(&run->agent);
 	/* Outside of Kubernetes, an attestor's service may be optional, or may start only after the agent is ready. */
-	if (run->agent.handover != NULL || getenv("KUBERNETES_SERVICE_HOST") != NULL)
-		attestor_probes_start(&run->config, run->agent.pool);
+	attestor_probes_start(&run->config, run->agent.pool,
+			      run->agent.handover != NULL || getenv("KUBERNETES_SERVICE_HOST") != NULL);
 	systemd_say("", "Waiting for the agent's SVID; see `" NAME "-agent status`");
 	run->code = pages_open(&run->agent, &run->err);
 	if (run->code == CODE_OK)

@@ -27,7 +27,7 @@
 
 enum { CONFIRM_MS = 1000 };
 enum { FIELD_SEQUENCE = 5 }; /* of message Bundle */
-enum { FIELD_FACTS = 6, FIELD_REFUSALS = 7 }; /* of message AgentSyncRequest */
+enum { FIELD_FACTS = 6, FIELD_REFUSALS = 7, FIELD_PROBLEMS = 8 }; /* of message AgentSyncRequest */
 
 uint64_t bundle_sequence_of(struct span bundle)
 {
@@ -98,7 +98,7 @@ static bool has_current_svid(struct call *call)
 /* A new connection removes the report, because the agent may have been replaced with a program that sends none. */
 static void note_report(struct contact *contact, const struct call *call, bool is_first_call)
 {
-	struct span rest = call->request, facts = { 0 }, refusals = { 0 };
+	struct span rest = call->request, facts = { 0 }, refusals = { 0 }, problems = { 0 };
 	struct pb_wire_field field;
 
 	while (call->route->unary == news_sync && rest.len > 0 && pb_wire_next(&rest, &field)) {
@@ -106,9 +106,11 @@ static void note_report(struct contact *contact, const struct call *call, bool i
 			facts = field.bytes;
 		else if (field.number == FIELD_REFUSALS)
 			refusals = field.bytes;
+		else if (field.number == FIELD_PROBLEMS)
+			problems = field.bytes;
 	}
 	if (facts.len > 0 || is_first_call)
-		contact_set_report(contact, facts, refusals);
+		contact_set_report(contact, facts, refusals, problems);
 }
 
 void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum code rc)

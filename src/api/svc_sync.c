@@ -19,6 +19,7 @@
 #include "api/handlers/svc.h"
 #include "api/handlers/sync_answer.h"
 #include "api/route.h"
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/limits.h"
 #include "base/task.h"
@@ -317,6 +318,7 @@ enum code news_sync(struct call *call, const void *request, void *reply)
 		TRY(sign(call, req, reply));
 	if (task_cancelled())
 		return err_set(call->err, CODE_CANCELLED, "context canceled");
+	((Pb__AgentSyncResponse *)reply)->clock_ms = clock_wall_ms();
 	pb_encode(reply, call_reply_raw(call)); /* after the items */
 	return CODE_OK;
 }

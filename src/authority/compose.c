@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/gojson.h"
+#include "base/job.h"
 #include "ca/der.h"
 #include "ca/name.h"
 #include "config/plugin.h"
@@ -36,8 +37,10 @@ static enum code ask(const struct composer *from, enum method method, const void
 	if ((atomic_load_explicit(&composer->lacks, memory_order_relaxed) & 1U << method) != 0)
 		return CODE_OK;
 	rc = external_call(composer->plugin, methods[method], request, type, arena, out, clock_mono_ms() + ANSWER_MS, err);
-	if (rc != CODE_UNIMPLEMENTED)
+	if (rc != CODE_UNIMPLEMENTED) {
+		job_report(JOB_COMPOSER, composer->declared->name, rc, err != NULL ? err->text : code_name(rc));
 		return rc;
+	}
 	atomic_fetch_or(&composer->lacks, 1U << method);
 	return CODE_OK;
 }

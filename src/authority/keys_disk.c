@@ -40,6 +40,7 @@ struct disk {
 	bool claimed; /* changes under both locks */
 	struct key_cipher cipher;
 	const char *data_dir;
+	struct timespec checked; /* the change time of the file when it last had all keys */
 };
 
 static struct disk *disk_of(struct key_manager *manager)
@@ -379,6 +380,55 @@ static void copy_keys(struct key_manager *manager, struct key_table *out)
 	pthread_mutex_unlock(&disk->table_lock);
 }
 
+struct stored_check {
+	struct disk *disk;
+	bool restored;
+};
+
+/* A file with other content is never overwritten, because an operator may have put it there. */
+static enum code compare_with_file(struct stored_check *check, struct err *err)
+{
+	const struct disk *disk = check->disk;
+	OWN_KEY_TABLE stored = { 0 };
+
+	TRY(key_cipher_read(&disk->cipher, disk->path, &stored, err));
+	check->restored = !stored.there && disk->table.n > 0;
+	if (check->restored)
+		return key_cipher_write(&disk->cipher, disk->path, &disk->table, err);
+	for (const struct key_entry *key = disk->table.entries; key < disk->table.entries + disk->table.n; key++)
+		if (key->known && key_table_find_claim(&stored, &(struct key_claim){ key->id, key->key }) == NULL)
+			return err_set(err, CODE_DATA_LOSS, "%s lacks the current key %s", disk->path, key->id);
+	if ((stored.mode & S_IWOTH) != 0)
+		return check_mode(disk->path, &stored, err);
+	return CODE_OK;
+}
+
+static enum code check_file(void *arg, struct err *err)
+{
+	struct stored_check *check = arg;
+	struct disk *disk = check->disk;
+	enum code rc = CODE_OK;
+	struct stat st = { 0 };
+
+	pthread_mutex_lock(&disk->lock);
+	if (stat(disk->path, &st) != 0 || memcmp(&st.st_ctim, &disk->checked, sizeof st.st_ctim) != 0)
+		rc = compare_with_file(check, err);
+	if (rc == CODE_OK)
+		disk->checked = st.st_ctim;
+	pthread_mutex_unlock(&disk->lock);
+	return rc;
+}
+
+static enum code check_stored(struct key_manager *manager, bool *restored, struct err *err)
+{
+	struct stored_check check = { disk_of(manager) };
+
+	if (offload_call(check_file, &check, err) != CODE_OK)
+		return err->code = CODE_DATA_LOSS;
+	*restored = check.restored;
+	return CODE_OK;
+}
+
 static void close_disk(struct key_manager *manager)
 {
 	struct disk *disk = disk_of(manager);
@@ -392,7 +442,13 @@ static void close_disk(struct key_manager *manager)
 }
 
 static const struct key_manager_ops ops = {
-	.claim = claim, .get = get, .prepare = prepare, .noted = noted, .copy_keys = copy_keys, .close = close_disk
+	.claim = claim,
+	.get = get,
+	.prepare = prepare,
+	.noted = noted,
+	.copy_keys = copy_keys,
+	.check_stored = check_stored,
+	.close = close_disk,
 };
 
 /* --- the plugin --- */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* While signing waits for a plugin (sign_stall.h), other members sign and no request reaches the plugin. Test
- * signatures show when it answers again. They are discarded, and none is made while all is well.
+ * signatures show when it answers again. A job also tests the keys now and then. All results are discarded.
  *
  * The tasks run on the rotation's loop, beside the rotation's own task, which may itself be waiting for the plugin. */
 #include "authority/rotate_inside.h"
@@ -10,12 +10,13 @@
 #include "authority/sign_stall.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "plugin_host/external.h"
 
 #include <string.h>
 
-enum { LOOK_MS = 250, PAUSE_MS = 750, PROBE_MS = 10 * 1000 };
+enum { LOOK_MS = 250, PAUSE_MS = 750, PROBE_MS = 10 * 1000, TEST_MS = 45 * 1000, RETEST_MS = 5000 };
 
 static void note_plugin_down(const struct external_state *state, void *ctx)
 {
@@ -34,7 +35,8 @@ static bool is_plugin_down(void)
 }
 
 /* The SPIFFE ID is the one of SPIRE's health check, so plugins expect it. */
-static enum code sign_test_svid(const struct server *server, const struct keyring *keyring, enum authority_kind kind)
+static enum code sign_test_svid(const struct server *server, const struct keyring *keyring, enum authority_kind kind,
+				bool composes, struct err *err)
 {
 	static const char *const audience[] = { "health-check" };
 	OWN_STRUCT(arena) arena = arena_new();
@@ -46,17 +48,18 @@ static enum code sign_test_svid(const struct server *server, const struct keyrin
 	};
 	struct x509_svid certificate;
 	struct jwt_svid token;
-	struct err err = { 0 };
 	OWN_BUF spki = { 0 };
 
 	if (kind == AUTHORITY_JWT) {
-		compose_jwt(server->config, &jwt);
-		return jwt_issue(keyring->jwt, &jwt, arena, &token, &err);
+		if (composes)
+			compose_jwt(server->config, &jwt);
+		return jwt_issue(keyring->jwt, &jwt, arena, &token, err);
 	}
-	TRY(key_public_der(key_public(keyring->x509->key), &spki, &err));
+	TRY(key_public_der(key_public(keyring->x509->key), &spki, err));
 	x509.spki = buf_span(&spki);
-	x509.composing = compose_x509(server->config);
-	return x509_issue(keyring->x509, &x509, arena, &certificate, &err);
+	if (composes)
+		x509.composing = compose_x509(server->config);
+	return x509_issue(keyring->x509, &x509, arena, &certificate, err);
 }
 
 static void probe(const struct server *server, enum authority_kind kind)
@@ -71,7 +74,7 @@ static void probe(const struct server *server, enum authority_kind kind)
 	}
 	former_ms = task_limit(clock_mono_ms() + fault_number("sign.probe_ms", PROBE_MS));
 	sign_stall_begin(kind);
-	rc = sign_stall_end(kind, sign_test_svid(server, keyring, kind));
+	rc = sign_stall_end(kind, sign_test_svid(server, keyring, kind, true, &(struct err){ 0 }));
 	task_limit(former_ms);
 	if (rc == CODE_INVALID_ARGUMENT) /* the request is valid, so this is a plugin's answer */
 		sign_stall_clear(kind);
@@ -125,10 +128,26 @@ static void report_stalls(void *arg)
 		}
 }
 
+/* A CredentialComposer is left out, because it may refuse the test's SPIFFE ID. */
+static enum code test_keys(void *server, struct err *err)
+{
+	OWN_STRUCT(keyring) keyring = keyring_current(((struct server *)server)->keyring);
+	int64_t former_ms = task_limit(clock_mono_ms() + PROBE_MS);
+	enum code rc = CODE_OK;
+
+	for (enum authority_kind kind = AUTHORITY_X509; kind <= AUTHORITY_JWT && rc == CODE_OK; kind++)
+		if (sign_needs_plugin(server, keyring, kind) && sign_may_use(server, keyring, kind))
+			rc = sign_test_svid(server, keyring, kind, false, err);
+	task_limit(former_ms);
+	return rc;
+}
+
 void rotate_start_probes(struct rotation *r)
 {
 	if (r->server->config->composers == NULL && !r->keys->ops->keeps_private)
 		return;
+	job_start(r->loop, &(struct job_plan){ JOB_SIGNING, NULL, test_keys, r->server, job_time_ms(TEST_MS),
+					       job_time_ms(RETEST_MS), .waits_first = true });
 	task_spawn(r->loop, "probe X.509 signing", probe_x509, r->server);
 	task_spawn(r->loop, "probe JWT signing", probe_jwt, r->server);
 	task_spawn(r->loop, "report signing stalls", report_stalls, r);

@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/id.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/task.h"
 #include "bundle.pb-c.h"
@@ -128,6 +129,7 @@ static enum code receive_svids(struct spire_upstream *self, int *failures, struc
 		rc = store_svid(self, response, err);
 		workload_wipe(response);
 		TRY(rc);
+		job_report(JOB_UPSTREAM, "through its agent", CODE_OK, NULL);
 	}
 }
 
@@ -142,6 +144,7 @@ static void watch_workload_api(void *arg)
 		receive_svids(self, &failures, &err);
 		if (task_cancelled())
 			return;
+		job_report(JOB_UPSTREAM, "through its agent", CODE_UNAVAILABLE, err.text);
 		failures += failures < MAX_BACKOFF_STEPS;
 		log_warn("Failed to watch the Workload API", KV("subsystem_name", "upstream_authority"),
 			 KV("error", err.text), KV("workload_api_socket", self->keys->workload_api_socket),
@@ -287,35 +290,34 @@ static enum code publish_jwt(void *self, const Pb__JWTKey *key, int64_t deadline
 	return CODE_OK;
 }
 
-/* Logs only the first of consecutive failures. */
-static void poll_bundle(void *self)
+static enum code poll_bundle(void *arg, struct err *err)
 {
-	struct session session = { self };
-	bool failed = false;
+	struct session *session = arg;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Bundle *bundle;
 
-	do {
-		OWN_STRUCT(arena) arena = arena_new();
-		struct err err = { 0 };
-		Pb__Bundle *bundle;
-		enum code rc;
+	session->deadline_ms = clock_mono_ms() + BUNDLE_TIMEOUT_MS;
+	TRY(get_bundle(session, arena, &bundle, err));
+	upstream_tell(session->self->upstream, bundle);
+	return CODE_OK;
+}
 
-		session.deadline_ms = clock_mono_ms() + BUNDLE_TIMEOUT_MS;
-		rc = get_bundle(&session, arena, &bundle, &err);
-		if (rc == CODE_OK)
-			upstream_tell(session.self->upstream, bundle);
-		else if (!failed && !task_cancelled())
-			log_warn("Failed to fetch bundle while polling", KV("subsystem_name", "upstream_authority"),
-				 KV("error", err.text));
-		failed = rc != CODE_OK;
-	} while (task_sleep(poll_every_ms) == CODE_OK);
-	session_close(&session);
+static void session_free(void *session)
+{
+	session_close(session);
+	free(session);
 }
 
 /* --- the plugin --- */
 
 static void watch(void *self)
 {
-	task_spawn(loop_self(), "poll the upstream bundle", poll_bundle, self);
+	struct session *session = xmemdup(&(struct session){ self }, sizeof *session);
+
+	job_start(loop_self(),
+		  &(struct job_plan){ JOB_UPSTREAM, session->self->address, poll_bundle, session, poll_every_ms,
+				      .done = session_free, .message = "Failed to fetch bundle while polling",
+				      .fields = { KV("subsystem_name", "upstream_authority") } });
 }
 
 static enum code open_plugin(struct upstream *upstream, const struct config *config, struct err *err)

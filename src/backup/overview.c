@@ -7,6 +7,7 @@
 #include "backup/report.h"
 #include "backup/schedule.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/task.h"
 #include "proto/pb.h"
 #include "raft/backup_reports.h"
@@ -48,8 +49,9 @@ static void add_own_blocks(struct server *server, const char *node, struct arena
 	}
 }
 
-static void update_report(struct server *server)
+static enum code update_report(void *arg, struct err *err __attribute__((unused)))
 {
+	struct server *server = arg;
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__BackupOverview *own = new_overview(arena);
 	OWN_BUF report = { 0 };
@@ -57,19 +59,15 @@ static void update_report(struct server *server)
 	add_own_blocks(server, "", arena, own);
 	backup_report_encode(own, &report);
 	backup_reports_set_own(server->replica, buf_span(&report));
-}
-
-static void update_reports(void *server)
-{
-	while (task_sleep(HEALTH_REPORT_MS) == CODE_OK)
-		update_report(server);
+	return CODE_OK;
 }
 
 void backup_overview_publish(struct server *server, struct loop *loop)
 {
-	update_report(server);
+	update_report(server, NULL);
 	if (server->backups != NULL)
-		task_spawn(loop, "report backups", update_reports, server);
+		job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "report backups", update_report, server,
+						    HEALTH_REPORT_MS });
 }
 
 static void add_member_blocks(struct server *server, const struct replica_member *member, struct arena *arena,

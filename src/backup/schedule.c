@@ -14,6 +14,7 @@
 #include "base/blocking.h"
 #include "base/cond.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/letter.h"
 #include "base/list.h"
 #include "base/log.h"
@@ -30,6 +31,7 @@ enum {
 	GAP_MS = 10 * 1000,
 	SKIP_AFTER_MS = 30 * 1000, /* every start begins out of service, which is not worth a warning */
 	STALL_MS = 5 * 60 * 1000,
+	CONFIRM_MS = 60 * 1000,
 	CLOSE_MS = 3000,
 };
 
@@ -51,6 +53,7 @@ struct worker {
 	struct timing timing;
 	struct link requests;
 	struct wait wake;
+	int64_t confirm_ms;   /* when to look for the newest file again; 0: the worker is starting */
 	int64_t named_at_s;   /* the time in the name of the last attempt's file */
 	int64_t out_since_ms; /* a backup is due, but the node is out of service; 0: not so */
 	bool clock_continued; /* at the start, the previous backup was recent and its clock steady, or none existed */
@@ -174,27 +177,37 @@ static void leave_destination(struct worker *w)
 	pthread_mutex_unlock(&w->lock);
 }
 
-/* At the start: forgets the remembered backup if its file is gone, as it is when a pod has lost its volume. If the
+/* Forgets the remembered backup if its file is gone, as it is when a pod has lost its volume. If the
  * destination looks unusable, a backup is attempted at once, so that the log names the problem. */
 static void confirm_record(struct worker *w)
 {
 	const char *trust_domain = w->server->td, *directory = w->block->directory;
 	OWN_STRUCT(arena) arena = arena_new();
+	bool is_starting = w->confirm_ms == 0, is_missing;
 	struct catalog catalog;
 	struct err err = { 0 };
 	enum code rc;
 
+	w->confirm_ms = clock_mono_ms() + job_time_ms(CONFIRM_MS);
 	if (w->record.taken_at_s == 0)
 		return;
 	enter_destination(w);
 	rc = catalog_list(w->storage, trust_domain, NULL, arena, &catalog, &err);
 	w->doubts_destination = rc != CODE_OK || (directory != NULL && access(directory, W_OK | X_OK) != 0);
+	is_missing = rc == CODE_OK ? !catalog_has(&catalog, w->record.key)
+				   : !is_starting && directory != NULL && access(directory, F_OK) != 0;
 	leave_destination(w);
-	set_problem(w, "", false);
-	if (rc != CODE_OK || catalog_has(&catalog, w->record.key))
+	if (w->stalled)
+		set_problem(w, "", false);
+	if (!is_missing)
 		return;
 	log_warn("The newest backup of this node is no longer in its destination; taking a new one", ABOUT(w),
 		 KV("location", storage_location(w->block, w->record.key, arena)));
+	if (!is_starting) {
+		job_report(JOB_BACKUP_FILE, w->block->name, CODE_NOT_FOUND,
+			   storage_location(w->block, w->record.key, arena));
+		w->confirm_ms += w->block->interval_s * 1000; /* a program may be moving each file away */
+	}
 	set_record(w, &(struct backup_record){ w->record.settings });
 }
 
@@ -339,6 +352,10 @@ static void attempt(struct worker *w, const char *reason, uint64_t authorities)
 		log_error("Backup failed", ABOUT(w), KV("error", err.text),
 			  KV_NUM("retry_in_seconds", timing_retry_ms(&w->timing) / 1000));
 	}
+	if (waiting > 0 && err.code == CODE_OK) {
+		job_forget(JOB_BACKUP_FILE, w->block->name);
+		w->confirm_ms = clock_mono_ms() + job_time_ms(CONFIRM_MS);
+	}
 	answer_requests(w, waiting, &err);
 }
 
@@ -395,8 +412,11 @@ static void work(void *arg)
 {
 	struct worker *w = arg;
 
-	confirm_record(w);
 	while (!task_cancelled()) {
+		if (clock_mono_ms() >= w->confirm_ms)
+			confirm_record(w);
+		if (task_cancelled())
+			break;
 		poll_once(w);
 		w->wake = (struct wait){ .done = !list_empty(&w->requests) };
 		task_wait(&w->wake, clock_mono_ms() + POLL_MS);

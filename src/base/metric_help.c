@@ -98,6 +98,10 @@ static const char table[] =
 	       "1 if this node is the leader or has contact with the leader, otherwise 0.")
 	METRIC(NAME "_cluster_healthy", gauge, "",
 	       "1 if the cluster has quorum and no member or link has a problem, otherwise 0.")
+	METRIC(NAME "_problem", gauge, "code subject member",
+	       "1 for each problem that the status of this server or agent lists. Otherwise absent.")
+	METRIC(NAME "_certificate_not_after_seconds", gauge, "code subject",
+	       "When a serving certificate, an agent's credential or the newest CA of an attestor expires.")
 	METRIC(NAME "_cluster_problem", gauge, "member code",
 	       "1 if the member or one of its links has the problem given by the code label. A healthy member has "
 	       "the value 0 and the code ok.")

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
+#include "base/job.h"
 #include "base/limits.h"
 #include "base/text_file.h"
 #include "ca/crypto.h"
@@ -369,4 +370,20 @@ enum code chain_verify_presented(X509 *leaf, STACK_OF(X509) * chain, const struc
 		if (sk_X509_value(chain, i) != leaf && X509_up_ref(sk_X509_value(chain, i)) == 1)
 			certs_add(&intermediates, sk_X509_value(chain, i));
 	return chain_verify(leaf, &intermediates, roots, clock_wall_s(), &issuers, err);
+}
+
+void certs_report(const struct certs *certs, enum certs_use use, enum job_kind kind, const char *subject)
+{
+	int64_t from_s = 0, until_s = 0;
+
+	for (size_t i = 0; i < certs->n; i++) {
+		int64_t end_s = cert_time(X509_get0_notAfter(certs->list[i]));
+
+		if (i == 0 || (use == CERTS_CHAIN ? end_s < until_s : end_s > until_s)) {
+			from_s = cert_time(X509_get0_notBefore(certs->list[i]));
+			until_s = end_s;
+		}
+	}
+	if (certs->n > 0)
+		job_valid(kind, subject, from_s, until_s);
 }

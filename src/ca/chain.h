@@ -5,6 +5,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/job_kinds.h"
 
 #include <openssl/x509.h>
 
@@ -37,5 +38,9 @@ enum code chain_verify(X509 *leaf, const struct certs *intermediates, const stru
 
 /* chain_verify at the current time, for the certificates that a TLS peer presented. `chain` may include the leaf. */
 enum code chain_verify_presented(X509 *leaf, STACK_OF(X509) * chain, const struct certs *roots, struct err *err);
+
+/* Calls job_valid. A chain works until its first certificate expires, and a set of roots until its last one does. */
+enum certs_use { CERTS_CHAIN, CERTS_ROOTS };
+void certs_report(const struct certs *certs, enum certs_use use, enum job_kind kind, const char *subject);
 
 #endif

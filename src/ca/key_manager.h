@@ -51,6 +51,9 @@ struct key_manager_ops {
 	/* For a backup: copies the private keys that this process has, without waiting. Before `claim` has succeeded,
 	 * the table is empty. NULL: this manager's keys are not backed up. */
 	void (*copy_keys)(struct key_manager *manager, struct key_table *out);
+	/* Writes a deleted key file again, and then sets *restored. DATA_LOSS: the next start would not find the keys.
+	 * Waits. NULL: it has no such file. */
+	enum code (*check_stored)(struct key_manager *manager, bool *restored, struct err *err);
 	/* With `keeps_private`: finds or creates a key for ACME and TLS. Waits. NULL: it stores no such keys. */
 	enum code (*acme_key)(const char *id, EVP_PKEY **out, struct err *err);
 	void (*close)(struct key_manager *manager); /* when all loops have ended, and all keys are gone; may be NULL */

@@ -186,6 +186,7 @@ static enum code load_roots(struct x509pop *pop, const struct x509pop_options *o
 	for (size_t i = 0; i < n; i++)
 		if (certs_load(paths[i], &pop->roots, err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load trust bundle \"%s\"", paths[i]);
+	certs_report(&pop->roots, CERTS_ROOTS, JOB_ATTESTOR_CA, "x509pop");
 	return CODE_OK;
 }
 

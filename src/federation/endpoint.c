@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/gotext.h"
+#include "base/job.h"
 #include "base/json_writer.h"
 #include "base/log.h"
 #include "base/pem_text.h"
@@ -27,6 +28,7 @@
 #include <string.h>
 #include <time.h>
 
+enum { WEBCERT_MS = 1000 };
 enum {
 	H2_GOAWAY_MS = 60 * 1000,
 	H2_AGE_MS = 120 * 1000,
@@ -45,6 +47,7 @@ struct endpoint {
 	struct reader *reader;
 	struct tls_context *tls;
 	struct shown shown;      /* https_spiffe */
+	int64_t webcert_due_ms;
 	struct webcert *webcert; /* https_web, by files */
 	struct webacme *webacme; /* or by ACME */
 	struct http_server *http;
@@ -385,12 +388,28 @@ static struct identity *webcert_shown(void *ctx)
 	return webcert_identity(ctx);
 }
 
-static void keep_webcert(void *arg)
+/* A problem ends without the wait for file_sync_interval. */
+static enum code sync_webcert(void *arg, struct err *err)
 {
 	struct endpoint *e = arg;
+	const struct config_bundle_endpoint *config = &e->server->config->bundle_endpoint;
 
-	while (task_sleep(e->server->config->bundle_endpoint.file_sync_interval_s * 1000) == CODE_OK)
-		webcert_sync(e->webcert);
+	if (clock_mono_ms() < e->webcert_due_ms && !job_has_problem(JOB_CERTIFICATE))
+		return CODE_OK;
+	e->webcert_due_ms = 0;
+	TRY(webcert_sync(e->webcert, err));
+	e->webcert_due_ms = clock_mono_ms() + config->file_sync_interval_s * 1000 - WEBCERT_MS / 2;
+	return CODE_OK;
+}
+
+static void watch_webcert(struct endpoint *e)
+{
+	const char *path = e->server->config->bundle_endpoint.cert_file_path;
+
+	job_start(e->loop,
+		  &(struct job_plan){ JOB_CERTIFICATE, path, sync_webcert, e, WEBCERT_MS, .message = WEBCERT_FAILED,
+				      .is_error = true,
+				      .fields = { KV("of", "bundle endpoint"), KV("subsystem_name", "endpoints") } });
 }
 
 enum code endpoint_bind(struct server *server, struct endpoint **out, struct err *err)
@@ -497,7 +516,7 @@ enum code endpoint_start(struct endpoint *e, struct key_manager *keys, const str
 	if (e->webacme != NULL)
 		TRY(webacme_start(e->webacme, e->loop, keys, is_open, e, err));
 	if (e->webcert != NULL)
-		task_spawn(e->loop, "https_web files", keep_webcert, e);
+		watch_webcert(e);
 	e->started = true;
 	loop_start(e->loop);
 	log_info("Serving bundle endpoint", KV("addr", e->address),

@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "base/job.h"
 #include "base/letter.h"
 #include "base/log.h"
 #include "base/metric.h"
@@ -218,6 +219,7 @@ static enum code look(struct managed *m, struct arena *arena, int64_t *delay_ms,
 		return rc;
 	count_poll(m, rc, begin_ms, found.changed);
 	remember(m, rc, err);
+	job_report(JOB_FEDERATION, m->td, rc, err->text);
 	m->failures = rc == CODE_OK ? 0 : m->failures + 1;
 	if (rc != CODE_OK)
 		log_error("Error updating bundle", SUBSYSTEM, KV("error", err->text), KV("trust_domain", m->td));
@@ -276,11 +278,14 @@ static void manage(void *arg)
 			rc = poll_once(m, &next_ms);
 			continue;
 		}
+		if (!m->refresher->leads)
+			job_forget(JOB_FEDERATION, m->td);
 		rc = task_wait(&m->wake, m->refresher->leads ? next_ms : INT64_MAX);
 		if (rc == CODE_OK)
 			m->wake = (struct wait){ 0 };
 	}
 	answer_all(&m->requests, &given_up);
+	job_forget(JOB_FEDERATION, m->td);
 	log_info("No longer polling for updates", SUBSYSTEM, KV("trust_domain", m->td));
 	unlist(m);
 	managed_free(m);

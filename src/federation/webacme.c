@@ -9,6 +9,7 @@
 #include "base/file.h"
 #include "base/gotime.h"
 #include "base/host_name.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/task.h"
@@ -48,7 +49,8 @@ struct webacme {
 	struct identity *identity, *challenge;
 	int64_t from_s, to_s, renew_at_s; /* wall clock; 0: there is no certificate */
 	char *unsaved;                    /* the chain, as long as it could not be written; NULL: it is in its file */
-	int64_t save_at_ms;
+	int64_t save_at_ms, order_at_ms, pause_ms;
+	struct err order_error, save_error; /* of the last attempts */
 	bool (*open)(void *ctx);
 	void *ctx;
 	char *folder, *path;
@@ -173,6 +175,7 @@ static enum code use(struct webacme *w, const struct certs *certs, const char *n
 	w->to_s = cert_time(X509_get0_notAfter(leaf));
 	before_s = (w->to_s - w->from_s) / 3 < BEFORE_END_S ? (w->to_s - w->from_s) / 3 : BEFORE_END_S;
 	w->renew_at_s = w->to_s - before_s;
+	job_valid(JOB_ACME, w->domain, w->from_s, w->to_s);
 	identity_unref(w->identity);
 	w->identity = TAKE(identity);
 	return CODE_OK;
@@ -254,6 +257,7 @@ static void save(struct webacme *w)
 	log_error("Failed to save the bundle endpoint certificate; serving it from memory, and a restart will order a "
 		  "new one",
 		  SUBSYSTEM, KV("error", err.text));
+	w->save_error = err;
 	w->save_at_ms = clock_mono_ms() + RETRY_MS;
 }
 
@@ -331,34 +335,34 @@ static void warn_if_due(const struct webacme *w, int64_t pause_ms)
 			SUBSYSTEM, KV("domain", w->domain), KV_NUM("next_order_seconds", pause_ms / 1000));
 }
 
-static void keep_up(void *arg)
+/* CAs limit failed orders too, so these have their own backoff. */
+static void order(struct webacme *w)
+{
+	int64_t wait_ms = 0;
+
+	w->order_error.code = obtain(w, &wait_ms, &w->order_error);
+	if (w->order_error.code == CODE_OK) {
+		w->pause_ms = RETRY_MS;
+		wait_ms = rest_ms(w);
+		warn_if_due(w, wait_ms);
+	} else if (!task_cancelled()) {
+		wait_ms = wait_ms > w->pause_ms ? wait_ms : w->pause_ms;
+		log_error("Failed to obtain the bundle endpoint certificate with ACME; retrying", SUBSYSTEM,
+			  KV("domain", w->domain), KV("error", w->order_error.text), KV_NUM("seconds", wait_ms / 1000));
+		w->pause_ms = w->pause_ms * 2 < RETRY_MOST_MS ? w->pause_ms * 2 : RETRY_MOST_MS;
+	}
+	w->order_at_ms = clock_mono_ms() + wait_ms;
+}
+
+static enum code renew_if_due(void *arg, struct err *err)
 {
 	struct webacme *w = arg;
-	int64_t not_before_ms = 0, pause_ms = RETRY_MS;
 
-	while (task_sleep(LOOK_MS) == CODE_OK) {
-		struct err err = { 0 };
-		int64_t wait_ms = 0;
-		enum code rc;
-
-		save(w);
-		if (clock_wall_s() < w->renew_at_s || clock_mono_ms() < not_before_ms || !w->open(w->ctx))
-			continue;
-		rc = obtain(w, &wait_ms, &err);
-		if (rc == CODE_CANCELLED)
-			return;
-		if (rc == CODE_OK) {
-			pause_ms = RETRY_MS;
-			wait_ms = rest_ms(w);
-			warn_if_due(w, wait_ms);
-		} else {
-			wait_ms = wait_ms > pause_ms ? wait_ms : pause_ms;
-			log_error("Failed to obtain the bundle endpoint certificate with ACME; retrying", SUBSYSTEM,
-				  KV("domain", w->domain), KV("error", err.text), KV_NUM("seconds", wait_ms / 1000));
-			pause_ms = pause_ms * 2 < RETRY_MOST_MS ? pause_ms * 2 : RETRY_MOST_MS;
-		}
-		not_before_ms = clock_mono_ms() + wait_ms;
-	}
+	save(w);
+	if (clock_wall_s() >= w->renew_at_s && clock_mono_ms() >= w->order_at_ms && w->open(w->ctx))
+		order(w);
+	*err = w->unsaved != NULL ? w->save_error : w->order_error;
+	return err->code;
 }
 
 enum code webacme_start(struct webacme *w, struct loop *loop, struct key_manager *keys, bool (*open)(void *ctx),
@@ -377,6 +381,7 @@ enum code webacme_start(struct webacme *w, struct loop *loop, struct key_manager
 	if (w->identity == NULL)
 		TRY(own_certificate(w, NULL, &w->identity, err));
 	w->fetcher = fetcher_new(loop);
-	task_spawn(loop, "https_web acme", keep_up, w);
+	w->pause_ms = RETRY_MS;
+	job_start(loop, &(struct job_plan){ JOB_ACME, w->domain, renew_if_due, w, LOOK_MS, .waits_first = true });
 	return CODE_OK;
 }

@@ -194,6 +194,15 @@ static enum code noted(struct key_manager *manager __attribute__((unused)), cons
 	return key_supervisor_call(NULL, &call, err);
 }
 
+static enum code check_stored(struct key_manager *manager __attribute__((unused)), bool *restored, struct err *err)
+{
+	OWN_KEY_CALL call = { { KEY_OP_CHECK_STORED } };
+
+	TRY(key_supervisor_call(NULL, &call, err));
+	*restored = call.reply.len > 0;
+	return CODE_OK;
+}
+
 static enum code acme_key(const char *name, EVP_PKEY **out, struct err *err)
 {
 	OWN_KEY_CALL call = { { KEY_OP_ACME_KEY }, { (const uint8_t *)name, strlen(name) } };
@@ -210,6 +219,7 @@ static enum code open_manager(const struct config *config __attribute__((unused)
 						    .get = get,
 						    .prepare = prepare,
 						    .noted = noted,
+						    .check_stored = check_stored,
 						    .acme_key = acme_key,
 						    .keeps_private = true };
 	static struct key_manager manager = { &ops };

@@ -41,6 +41,8 @@ enum key_op {
 	KEY_OP_BACKUP_END,
 	/* Reply: the result of upstream_root_ids. The certificates can be beside the key, or in the same file. */
 	KEY_OP_UPSTREAM_ROOTS,
+	/* Writes a deleted key file again. Reply: one byte if it has done so. */
+	KEY_OP_CHECK_STORED,
 	KEY_OPS
 };
 

@@ -157,6 +157,18 @@ static enum code noted(const struct job *job, struct err *err)
 	return key_manager_noted(claimed, key_slot_name(job->request->slot), err);
 }
 
+static enum code check_stored(const struct job *job, struct err *err)
+{
+	struct key_manager *manager = claimed;
+	bool restored = false;
+
+	if (manager->ops->check_stored != NULL)
+		TRY(manager->ops->check_stored(manager, &restored, err));
+	if (restored)
+		buf_put(job->reply, 1);
+	return CODE_OK;
+}
+
 /* This is the only reply with a private key. No request moves a key between these names and those of the slots. */
 static enum code acme_key(const struct job *job, struct err *err)
 {
@@ -297,6 +309,7 @@ static const struct {
 	[KEY_OP_BACKUP_KEYS] = { continue_backup },
 	[KEY_OP_BACKUP_END] = { continue_backup },
 	[KEY_OP_UPSTREAM_ROOTS] = { upstream_roots },
+	[KEY_OP_CHECK_STORED] = { check_stored, .is_exclusive = true, .needs_claim = true },
 };
 
 bool key_request_is_exclusive(const struct key_request *request)

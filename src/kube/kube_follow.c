@@ -16,6 +16,7 @@ enum {
 	LIST_MS = 30 * 1000,  /* for a page */
 	BEGIN_MS = 10 * 1000, /* until a watch begins */
 	WATCH_S = 30,
+	TRIAL_WATCH_S = 5,
 	SILENT_MS = 40 * 1000,       /* longer than that */
 	STALLED_MS = 10 * 60 * 1000, /* a list without a new page for this long starts over */
 	QUIET_MS = 2 * 60 * 1000,    /* without an event or a bookmark, until the version is checked */
@@ -235,7 +236,7 @@ enum code kube_watch(struct kube_follow *f, struct err *err)
 	if (clock_mono_ms() - f->progress_ms > fault_number("kube.quiet_ms", QUIET_MS))
 		TRY(check_version(f, kube, err));
 	buf_printf(&path, "%s?watch=1&allowWatchBookmarks=true&timeoutSeconds=%ld&resourceVersion=", f->path,
-		   fault_number("kube.watch_s", WATCH_S));
+		   fault_number("kube.watch_s", f->is_failing ? TRIAL_WATCH_S : WATCH_S));
 	url_escape(&path, buf_text(&f->version), "");
 	add_selector(f, &path);
 	request.path = buf_text(&path);

@@ -23,6 +23,7 @@ struct kube_follow {
 	struct buf next_page;   /* the continue token of an unfinished list */
 	int64_t progress_ms;    /* the time of the last page, event or version check */
 	int64_t retry_after_ms; /* after a failure: the delay that the API server has asked for, or 0 */
+	bool is_failing;        /* the next watch is short, because only its end proves a recovery */
 	bool wants_list;        /* the caller has dropped objects; kube_reflect lists again after the current watch */
 };
 void kube_follow_done(struct kube_follow *follow);

@@ -61,8 +61,10 @@ static enum code keep_watching(struct reflection *r, struct err *err)
 	while (clock_mono_ms() < end_ms && (r->failures == 0 || clock_mono_ms() - worked_ms < no_watch_ms)) {
 		int64_t began_ms = clock_mono_ms();
 		uint64_t events = r->follow->events;
-		enum code rc = kube_watch(r->follow, err);
+		enum code rc;
 
+		r->follow->is_failing = r->failures > 1;
+		rc = kube_watch(r->follow, err);
 		if (rc == CODE_OK || r->follow->events > events) {
 			r->failures = 0;
 			worked_ms = clock_mono_ms();

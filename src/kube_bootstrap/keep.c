@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The periodic work of a running pod. It keeps its row in the ConfigMap up to date. The leader removes members whose
  * pods are gone. A node without a leader checks whether it holds the only remaining data. */
+#include "base/job.h"
 #include "kube_bootstrap/pod_inside.h"
 #include "kube_bootstrap/scale_down.h"
 #include "kube_bootstrap/zone.h"
@@ -243,18 +244,17 @@ static enum code look(struct pod *pod, struct err *err)
 	return delete_obsolete_rows(pod, roll, &cluster, arena, err);
 }
 
-void pod_keep(void *arg)
+static enum code sync_config_map(void *pod, struct err *err)
 {
-	struct pod *pod = arg;
-	bool told = false;
+	enum code rc = look(pod, err);
 
-	while (task_sleep(fault_number("pod.every_ms", EVERY_MS)) == CODE_OK) {
-		struct err err = { 0 };
-		enum code rc = look(pod, &err);
+	return rc == CODE_ABORTED ? CODE_OK : rc; /* another pod has written first */
+}
 
-		if (rc != CODE_OK && rc != CODE_ABORTED && rc != CODE_CANCELLED && !told)
-			log_warn("Failed to sync the cluster's ConfigMap", KV("subsystem_name", "raft"),
-				 KV("error", err.text));
-		told = rc != CODE_OK;
-	}
+void pod_keep(struct pod *pod)
+{
+	job_start(pod->loop, &(struct job_plan){ JOB_KUBERNETES, "the cluster's ConfigMap", sync_config_map, pod,
+						 fault_number("pod.every_ms", EVERY_MS), .waits_first = true,
+						 .message = "Failed to sync the cluster's ConfigMap",
+						 .fields = { KV("subsystem_name", "raft") } });
 }

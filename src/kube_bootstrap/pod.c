@@ -16,8 +16,8 @@ static void begin(struct message *message)
 {
 	struct pod *pod = LIST_ITEM(message, struct pod, begin);
 
-	if (task_spawn(pod->loop, "sync the ConfigMap", pod_keep, pod) == NULL ||
-	    task_spawn(pod->loop, "follow pod addresses", pod_follow_addresses, pod) == NULL)
+	pod_keep(pod);
+	if (task_spawn(pod->loop, "follow pod addresses", pod_follow_addresses, pod) == NULL)
 		abort(); /* a start has all tasks to itself */
 }
 

@@ -63,7 +63,7 @@ void pod_say_waiting(struct pod *pod, const char *why); /* a WARN line when it i
 /* siblings.c: OK if every other pod of the StatefulSet has a row in the roll. From a task. */
 enum code pod_check_siblings(struct pod *pod, const struct roll *roll, int64_t waited_ms, struct err *err);
 
-void pod_keep(void *pod); /* keep.c: a task, for as long as the loop runs */
+void pod_keep(struct pod *pod); /* keep.c: starts a job */
 
 void pod_follow_addresses(void *pod); /* addresses.c: likewise */
 

@@ -2,6 +2,7 @@
 /* A task reads the certificate files again every second, because a handshake must not wait for the disk. */
 #include "net/metrics_tls.h"
 
+#include "base/job.h"
 #include "base/offload.h"
 #include "base/task.h"
 #include "ca/chain.h"
@@ -49,17 +50,22 @@ static void reload_cas(struct metrics_tls *tls)
 	offload_wait(read_cas, &cas);
 	certs_done(&tls->cas.roots);
 	tls->cas = cas;
+	job_report(JOB_CERTIFICATE, "in client_ca_file", cas.err.code, cas.err.text);
+	certs_report(&cas.roots, CERTS_ROOTS, JOB_CERTIFICATE, "in client_ca_file");
 }
 
-static void reload_files(void *arg)
+static enum code reload_files(void *arg, struct err *err)
 {
 	struct metrics_tls *tls = arg;
 
-	while (task_sleep(RELOAD_MS) == CODE_OK) {
-		if (tls->webcert != NULL)
-			webcert_sync(tls->webcert);
-		reload_cas(tls);
-	}
+	reload_cas(tls);
+	return tls->webcert != NULL ? webcert_sync(tls->webcert, err) : CODE_OK;
+}
+
+static void end_reloading(void *arg)
+{
+	struct metrics_tls *tls = arg;
+
 	tls->reloader = NULL;
 	if (tls->closed)
 		metrics_tls_free(tls);
@@ -109,7 +115,12 @@ enum code metrics_tls_new(const struct config *config, const struct metrics_tls_
 	TRY(tls_context_new(&how, &tls->context, err));
 	reload_cas(tls);
 	if (tls->webcert != NULL || keys->client_ca_file != NULL)
-		tls->reloader = task_spawn(loop_self(), "reload metrics certificates", reload_files, tls);
+		tls->reloader = job_start(loop_self(),
+					  &(struct job_plan){ JOB_CERTIFICATE, keys->cert_file, reload_files, tls,
+							      RELOAD_MS, .waits_first = true, .done = end_reloading,
+							      .message = WEBCERT_FAILED, .is_error = true,
+							      .fields = { KV("of", "metrics exporter"),
+									  KV("subsystem_name", "endpoints") } });
 	options->tls = tls->context;
 	options->peer = tls;
 	*out = TAKE(tls);

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/task.h"
 #include "net/lookup.h"
 #include "net/statsd_line.h"
@@ -20,6 +21,7 @@ enum {
 	GAUGES_MS = 10 * 1000,
 	RETRY_MS = 1000,        /* of a sink without a socket */
 	RESOLVE_MS = 30 * 1000, /* a collector's name may get another address */
+	QUIET_MS = 15 * 1000,   /* UDP has no reply, so this long without an error is a success */
 	WARN_MS = 10 * 60 * 1000,
 	DATAGRAM_MAX = 1400,
 	BACKLOG_MAX = 2 << 20,
@@ -30,7 +32,7 @@ struct sink {
 	int fd; /* connected, or -1 */
 	struct address peer;
 	struct lookup *lookup;
-	int64_t connect_at_ms, warned_ms;
+	int64_t connect_at_ms, warned_ms, failed_ms;
 	struct buf backlog; /* whole lines */
 	bool has_overflowed;
 };
@@ -42,6 +44,7 @@ struct statsd {
 	void (*refresh)(void *ctx);
 	void *ctx;
 	struct task *task;
+	int64_t gauges_at_ms;
 	bool is_stopped; /* the task frees the struct when it returns */
 	size_t n_sinks;
 	struct sink sinks[];
@@ -49,6 +52,8 @@ struct statsd {
 
 static void warn(struct sink *sink, const char *why)
 {
+	sink->failed_ms = clock_mono_ms();
+	job_report(JOB_METRICS, sink->config->address, CODE_UNAVAILABLE, why);
 	if (log_is_due(&sink->warned_ms, WARN_MS))
 		log_warn("Failed to send metrics to a collector; dropping them", KV("subsystem_name", "telemetry"),
 			 KV("address", sink->config->address), KV("error", why));
@@ -212,6 +217,8 @@ static void send_round(struct statsd *statsd, bool all_gauges)
 			warn(sink, sink->fd >= 0 ? "the collector is too slow" : "the resolver does not respond");
 		sink->has_overflowed = false;
 		send_backlog(sink);
+		if (sink->fd >= 0 && clock_mono_ms() - sink->failed_ms > job_time_ms(QUIET_MS))
+			job_report(JOB_METRICS, sink->config->address, CODE_OK, NULL);
 	}
 }
 
@@ -229,20 +236,23 @@ static void statsd_free(struct statsd *statsd)
 	free(statsd);
 }
 
-static void send_until_stopped(void *arg)
+static enum code send_due(void *arg, struct err *err __attribute__((unused)))
 {
 	struct statsd *statsd = arg;
-	int64_t gauges_at_ms = 0;
+	bool all_gauges = clock_mono_ms() >= statsd->gauges_at_ms;
 
-	while (task_sleep(ROUND_MS) == CODE_OK && !statsd->is_stopped) {
-		bool all_gauges = clock_mono_ms() >= gauges_at_ms;
-
-		if (all_gauges) {
-			gauges_at_ms = clock_mono_ms() + fault_number("statsd.gauges_ms", GAUGES_MS);
-			statsd->refresh(statsd->ctx);
-		}
-		send_round(statsd, all_gauges);
+	if (all_gauges) {
+		statsd->gauges_at_ms = clock_mono_ms() + fault_number("statsd.gauges_ms", job_time_ms(GAUGES_MS));
+		statsd->refresh(statsd->ctx);
 	}
+	send_round(statsd, all_gauges);
+	return CODE_OK;
+}
+
+static void end_sending(void *arg)
+{
+	struct statsd *statsd = arg;
+
 	statsd->task = NULL;
 	if (statsd->is_stopped)
 		statsd_free(statsd);
@@ -275,7 +285,8 @@ struct statsd *statsd_start(const struct config *config, void (*refresh)(void *c
 	for (size_t i = 0; i < config->n_statsd; i++)
 		statsd->sinks[i] = (struct sink){ .config = &config->statsd[i], .fd = -1 };
 	statsd_prepare(config);
-	statsd->task = task_spawn(loop_self(), "send metrics", send_until_stopped, statsd);
+	statsd->task = job_start(loop_self(), &(struct job_plan){ JOB_MAINTENANCE, "send metrics", send_due, statsd,
+								  ROUND_MS, .waits_first = true, .done = end_sending });
 	return statsd;
 }
 

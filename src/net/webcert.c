@@ -4,6 +4,7 @@
 #include "net/webcert.h"
 
 #include "base/arena.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/own.h"
@@ -12,13 +13,12 @@
 
 #include <ctype.h>
 #include <errno.h>
+#include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 enum { CHAIN_MAX = 16 };
-
-enum { REPEAT_MS = 60 * 1000 };
 
 struct seen { /* of a file */
 	struct timespec changed;
@@ -31,7 +31,6 @@ struct webcert {
 	char *cert_path, *key_path;
 	struct seen cert_seen, key_seen;
 	struct identity *identity;
-	int64_t failure_logged_ms;
 };
 
 static enum code look(const char *path, struct seen *out, struct err *err)
@@ -66,16 +65,6 @@ enum code webcert_identity_of(const struct certs *certs, const char *certs_name,
 	return CODE_OK;
 }
 
-static enum code read_pair(const char *cert_path, const char *key_path, struct identity **out, struct err *err)
-{
-	OWN(EVP_PKEY) key = NULL;
-	OWN_CERTS certs = { 0 };
-
-	TRY(key_load_pem(key_path, &key, err));
-	TRY(certs_load(cert_path, &certs, err));
-	return webcert_identity_of(&certs, cert_path, key, key_path, out, err);
-}
-
 /* What a worker thread reads, while the loop keeps using the present identity. */
 struct reading {
 	const char *cert_path, *key_path;
@@ -83,6 +72,26 @@ struct reading {
 	struct seen cert, key;
 	struct identity *identity; /* NULL: the files are unchanged */
 };
+
+static enum code read_pair(struct reading *r, struct err *err)
+{
+	OWN(EVP_PKEY) key = NULL;
+	OWN_CERTS certs = { 0 };
+	OWN_BUF subject = { 0 };
+	bool is_fit;
+
+	TRY(key_load_pem(r->key_path, &key, err));
+	TRY(certs_load(r->cert_path, &certs, err));
+	TRY(webcert_identity_of(&certs, r->cert_path, key, r->key_path, &r->identity, err));
+	if (r->known == NULL)
+		return CODE_OK;
+	certs_report(&certs, CERTS_CHAIN, JOB_CERTIFICATE, r->cert_path);
+	is_fit = (X509_get_extended_key_usage(certs.list[0]) & (XKU_SSL_SERVER | XKU_ANYEKU)) != 0;
+	buf_printf(&subject, "of the %s", r->known->of);
+	job_report(JOB_CERTIFICATE, buf_text(&subject), is_fit ? CODE_OK : CODE_INVALID_ARGUMENT,
+		   "its extended key usage lacks serverAuth, so clients reject it");
+	return CODE_OK;
+}
 
 static enum code read_if_changed(void *ctx, struct err *err)
 {
@@ -95,7 +104,7 @@ static enum code read_if_changed(void *ctx, struct err *err)
 		    memcmp(&r->key, &r->known->key_seen, sizeof r->key) == 0)
 			return CODE_OK;
 	}
-	return read_pair(r->cert_path, r->key_path, &r->identity, err);
+	return read_pair(r, err);
 }
 
 enum code webcert_read(const char *cert_path, const char *key_path, struct identity **out, struct err *err)
@@ -107,7 +116,7 @@ enum code webcert_read(const char *cert_path, const char *key_path, struct ident
 	return CODE_OK;
 }
 
-static enum code load(struct webcert *w, struct err *err)
+enum code webcert_sync(struct webcert *w, struct err *err)
 {
 	struct reading r = { .cert_path = w->cert_path, .key_path = w->key_path, .known = w };
 	OWN_BUF text = { 0 };
@@ -134,7 +143,7 @@ enum code webcert_open(const char *of, const char *cert_path, const char *key_pa
 	w->of = of;
 	w->cert_path = xstrdup(cert_path);
 	w->key_path = xstrdup(key_path);
-	rc = load(w, err);
+	rc = webcert_sync(w, err);
 	if (rc != CODE_OK) {
 		webcert_free(w);
 		return err_wrap(err, rc, "failed to load the %s's serving certificate", of);
@@ -151,17 +160,6 @@ void webcert_free(struct webcert *w)
 	free(w->cert_path);
 	free(w->key_path);
 	free(w);
-}
-
-void webcert_sync(struct webcert *w)
-{
-	struct err err = { 0 };
-
-	if (load(w, &err) == CODE_OK)
-		w->failure_logged_ms = 0;
-	else if (log_is_due(&w->failure_logged_ms, REPEAT_MS))
-		log_error("Failed to reload a serving certificate; keeping the previous one", KV("of", w->of),
-			  KV("error", err.text), KV("subsystem_name", "endpoints"));
 }
 
 struct identity *webcert_identity(struct webcert *w)

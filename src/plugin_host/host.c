@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "plugin_host/process.h"
@@ -235,8 +236,18 @@ static void leave_host(void)
 
 /* --- how a plugin is --- */
 
+static void report(const struct external *plugin, const struct err *result)
+{
+	OWN_BUF subject = { 0 };
+
+	buf_printf(&subject, "%s \"%s\"", plugin->type, plugin->name);
+	job_report(JOB_PLUGIN, buf_text(&subject), result->code, result->text);
+}
+
 void host_show(struct external *plugin, enum phase phase, const struct err *why)
 {
+	if (phase == PHASE_PAUSES && why != NULL)
+		report(plugin, why);
 	pthread_mutex_lock(&lock);
 	plugin->phase = plugin->seen.phase = phase;
 	plugin->seen.pid = plugin->process != NULL ? process_id(plugin->process) : 0;
@@ -251,6 +262,10 @@ void host_show(struct external *plugin, enum phase phase, const struct err *why)
 
 void host_show_suspicion(struct external *plugin, const struct err *why)
 {
+	enum { STEADY_MS = 10 * 1000 }; /* a plugin that crashes soon after each start has not recovered */
+
+	if (why->code != CODE_OK || clock_mono_ms() - plugin->seen.since_ms > job_time_ms(STEADY_MS))
+		report(plugin, why);
 	if (why->code == plugin->seen.why.code) /* written on this thread alone */
 		return;
 	pthread_mutex_lock(&lock);

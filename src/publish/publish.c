@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/gotext.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/task.h"
@@ -19,7 +20,7 @@
 #include <string.h>
 #include <strings.h>
 
-enum { LOOK_MS = 1000, RETRY_MS = 30 * 1000 };
+enum { LOOK_MS = 1000, RETRY_MS = 20 * 1000 };
 
 #define SUBSYSTEM KV("subsystem_name", "bundle_publishing")
 
@@ -31,7 +32,6 @@ struct publisher {
 
 	uint64_t version; /* of the bundle that was published; 0: none by this leader */
 	struct buf document;
-	int64_t retry_ms; /* not before, after a failure */
 	int64_t again_ms; /* the same once more; 0: never */
 };
 
@@ -99,8 +99,9 @@ static enum code put_again(struct publisher *p, struct err *err)
 {
 	if (p->again_ms == 0 || clock_mono_ms() < p->again_ms)
 		return CODE_OK;
+	TRY(p->place->put(p->fetcher, p->place->at, buf_span(&p->document), err));
 	p->again_ms = clock_mono_ms() + p->place->again_ms;
-	return p->place->put(p->fetcher, p->place->at, (struct span){ p->document.data, p->document.len }, err);
+	return CODE_OK;
 }
 
 static enum code publish(struct publisher *p, struct err *err)
@@ -128,42 +129,58 @@ static enum code publish(struct publisher *p, struct err *err)
 	return CODE_OK;
 }
 
-static void keep_published(void *arg)
+static enum code publish_if_leader(void *arg, struct err *err)
 {
 	struct publisher *p = arg;
+	enum code rc = CODE_OK;
 
-	do {
-		struct err err = { 0 };
-		enum code rc;
-
-		if (!leads(p->server)) {
-			p->version = 0;
-			continue;
-		}
-		if (clock_mono_ms() < p->retry_ms)
-			continue;
-		rc = publish(p, &err);
-		if (rc == CODE_OK || rc == CODE_CANCELLED)
-			continue;
-		p->retry_ms = clock_mono_ms() + fault_number("publish.retry_ms", RETRY_MS);
-		if (p->place->notifies)
-			log_warn("Notifier failed to handle event", KV("event", "bundle updated"), KV("notifier", p->place->plugin),
-				 KV("error", err.text));
-		else
-			log_error("Failed to publish bundle", SUBSYSTEM, KV("BundlePublisher", p->place->plugin), KV("error", err.text));
+	if (leads(p->server))
+		rc = publish(p, err);
+	else
+		p->version = 0;
+	if (rc != CODE_OK && rc != CODE_CANCELLED)
 		count(p, code_name(rc));
-	} while (task_sleep(LOOK_MS) == CODE_OK);
-	buf_done(&p->document);
+	return rc;
+}
+
+static void publisher_free(void *p)
+{
+	buf_done(&((struct publisher *)p)->document);
 	free(p);
+}
+
+/* One plugin can have several destinations. */
+static const char *subject_of(const struct config *config, const struct publish_place *place, struct arena *arena)
+{
+	int number = 1;
+
+	for (const struct publish_place *at = config->places; at != place; at = at->next)
+		number += strcmp(at->plugin, place->plugin) == 0;
+	return number == 1 ? place->plugin : arena_printf(arena, "%s (destination %d)", place->plugin, number);
 }
 
 void publish_run(struct server *server, struct loop *loop, struct reader *reader, struct fetcher *fetcher)
 {
-	for (const struct publish_place *place = server->config->places; place != NULL; place = place->next) {
-		struct publisher *p = xcalloc(1, sizeof *p);
+	OWN_STRUCT(arena) arena = arena_new();
 
-		*p = (struct publisher){ .server = server, .reader = reader, .fetcher = fetcher, .place = place };
-		task_spawn(loop, "bundle publisher", keep_published, p);
+	for (const struct publish_place *place = server->config->places; place != NULL; place = place->next) {
+		const struct publisher publisher = { server, reader, fetcher, place };
+		const struct job_plan plan = {
+			.kind = JOB_PUBLISHER,
+			.subject = subject_of(server->config, place, arena),
+			.step = publish_if_leader,
+			.arg = xmemdup(&publisher, sizeof publisher),
+			.every_ms = LOOK_MS,
+			.retry_ms = fault_number("publish.retry_ms", job_time_ms(RETRY_MS)),
+			.done = publisher_free,
+			.message = place->notifies ? "Notifier failed to handle event" : "Failed to publish bundle",
+			.is_error = !place->notifies,
+			.fields = { KV("event", place->notifies ? "bundle updated" : NULL),
+				    KV("subsystem_name", place->notifies ? NULL : "bundle_publishing"),
+				    KV(place->notifies ? "notifier" : "BundlePublisher", place->plugin) },
+		};
+
+		job_start(loop, &plan);
 	}
 }
 

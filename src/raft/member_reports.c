@@ -4,12 +4,14 @@
 #include "raft/member_reports.h"
 
 #include "base/rand.h"
+#include "proto/job_problems.h"
 #include "proto/pb.h"
 #include "raft/autopilot.h"
 #include "raft/backup_reports.h"
 #include "raft/capacity.h"
 #include "raft/clocks.h"
 #include "raft/health_monitor.h"
+#include "raft/job_reports.h"
 #include "raft/learned_members.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
@@ -48,6 +50,7 @@ static void free_parts(struct member_report *report)
 {
 	buf_done(&report->backups);
 	buf_done(&report->settings);
+	buf_done(&report->jobs);
 }
 
 void member_reports_close(struct replica *r)
@@ -110,6 +113,7 @@ enum code member_reports_handle(struct replica *r, struct peer_rpc *rpc, struct 
 	out.health = health_monitor_report(r, rpc->arena);
 	out.autopilot = autopilot_report(r, rpc->arena);
 	out.backups = pb_bytes(backup_reports_get(r, r->id, rpc->arena));
+	out.jobs = pb_bytes(job_reports_get(r, r->id, rpc->arena));
 	out.settings = pb_bytes(settings_reports_get(r, r->id, rpc->arena));
 	pthread_mutex_lock(&r->lock);
 	out.applied = r->status.applied;
@@ -262,6 +266,8 @@ static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, co
 		set_part(&report->backups, pb_span(body->backups));
 	if (body->settings.len > 0 && body->settings.len <= SETTINGS_REPORT_MAX)
 		set_part(&report->settings, pb_span(body->settings));
+	if (body->jobs.len <= JOB_PROBLEMS_MEMBER_MAX)
+		set_part(&report->jobs, pb_span(body->jobs));
 	pthread_mutex_unlock(&r->lock);
 	/* A member with a shorter timeout campaigns while the others still have a leader. */
 	if (timeout_changed && body->election_timeout_ms != 0 &&
@@ -370,7 +376,14 @@ void settings_reports_set_own(struct replica *r, struct span report)
 	pthread_mutex_unlock(&r->lock);
 }
 
-static struct span copy_part(struct replica *r, uint64_t member, bool of_backups, struct arena *arena)
+void job_reports_set_own(struct replica *r, struct span report)
+{
+	pthread_mutex_lock(&r->lock);
+	set_part(&r->reports->self.jobs, report);
+	pthread_mutex_unlock(&r->lock);
+}
+
+static struct span copy_part(struct replica *r, uint64_t member, size_t offset, struct arena *arena)
 {
 	const struct member_report *report;
 	const struct buf *part = NULL;
@@ -379,7 +392,7 @@ static struct span copy_part(struct replica *r, uint64_t member, bool of_backups
 	pthread_mutex_lock(&r->lock);
 	report = member == r->id ? &r->reports->self : member_reports_get(r, member);
 	if (report != NULL)
-		part = of_backups ? &report->backups : &report->settings;
+		part = (const void *)((const char *)report + offset);
 	if (part != NULL && part->len > 0)
 		copy = (struct span){ arena_memdup(arena, part->data, part->len), part->len };
 	pthread_mutex_unlock(&r->lock);
@@ -388,12 +401,17 @@ static struct span copy_part(struct replica *r, uint64_t member, bool of_backups
 
 struct span backup_reports_get(struct replica *r, uint64_t member, struct arena *arena)
 {
-	return copy_part(r, member, true, arena);
+	return copy_part(r, member, offsetof(struct member_report, backups), arena);
 }
 
 struct span settings_reports_get(struct replica *r, uint64_t member, struct arena *arena)
 {
-	return copy_part(r, member, false, arena);
+	return copy_part(r, member, offsetof(struct member_report, settings), arena);
+}
+
+struct span job_reports_get(struct replica *r, uint64_t member, struct arena *arena)
+{
+	return copy_part(r, member, offsetof(struct member_report, jobs), arena);
 }
 
 void replica_set_ports(struct replica *r, bool holds)

@@ -29,7 +29,7 @@ struct member_report {
 	struct samples rtt;
 	struct loss_window loss;
 	struct health_report health;
-	struct buf backups, settings; /* the parts that higher layers define */
+	struct buf backups, settings, jobs; /* the parts that higher layers define */
 
 	bool has_autopilot; /* it has reported the next two fields */
 	char zone[CONFIG_ZONE_MAX + 1];

@@ -113,6 +113,10 @@ enum code propose_all(struct replica *replica, Pb__Command *const *commands, siz
 	enum code rc;
 
 	assert(in_task || loop_self() == NULL); /* a callback must not block its loop */
+	if (replica->refuses_writes)
+		return err_set(err, CODE_UNAVAILABLE,
+			       "the server accepts no changes, because files in its data_dir are missing; see `" NAME
+			       " status`");
 	for (size_t i = 0; i < n; i++)
 		TRY(add(replica, proposal, commands[i], i, arena, &outs[i], err));
 	if (proposal->n == 0)

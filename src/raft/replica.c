@@ -69,6 +69,11 @@ const char *replica_state_path(struct replica *r, struct arena *arena)
 	return seat_path(r->seat, arena);
 }
 
+void replica_refuse_writes(struct replica *r, bool refuses)
+{
+	r->refuses_writes = refuses;
+}
+
 /* --- the core's callbacks --- */
 
 static void on_role(void *ctx, const struct core_role *role)

@@ -278,4 +278,7 @@ struct replica_peer_key {
 };
 enum code replica_rotate_key(struct replica *replica, bool force, int64_t deadline_ms, struct replica_peer_key *out, struct err *err);
 
+/* While the data directory lacks a file that the next start needs. From any thread. */
+void replica_refuse_writes(struct replica *replica, bool refuses);
+
 #endif

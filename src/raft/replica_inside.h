@@ -64,6 +64,7 @@ struct replica {
 	struct reader *reader; /* opened by the first member_table_reload */
 
 	/* any thread */
+	atomic_bool refuses_writes;
 	atomic_int departure, stop_requests; /* departure.c: the announced state, and the requests in progress */
 	_Atomic int64_t stop_reserved_ms;    /* this node counts as exiting until then */
 

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/metric.h"
 #include "config/naming.h"
 #include "proto/pb.h"
@@ -438,6 +439,8 @@ static enum code work(struct watch *w, int64_t *look_ms, struct err *err)
 
 void keep_entries(struct watch *w)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *subject = arena_printf(arena, "register the pods of cluster %s", w->cluster->name);
 	int64_t look_ms = 0, said_ms = 0;
 	struct err err = { 0 };
 	enum code rc;
@@ -445,6 +448,7 @@ void keep_entries(struct watch *w)
 	do {
 		w->news = (struct wait){ 0 };
 		rc = work(w, &look_ms, &err);
+		job_report(JOB_MAINTENANCE, subject, rc, err.text);
 		if (rc == CODE_OK) {
 			rc = task_wait(&w->news, w->pods_known && w->nodes_known ? look_ms : INT64_MAX);
 			continue;
@@ -455,4 +459,5 @@ void keep_entries(struct watch *w)
 		if (rc != CODE_CANCELLED)
 			rc = task_sleep(AGAIN_MS);
 	} while (rc != CODE_CANCELLED);
+	job_forget(JOB_MAINTENANCE, subject);
 }

@@ -5,6 +5,7 @@
 
 #include "availability/availability.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/metric.h"
 #include "base/reason.h"
 #include "kube/kube_reflector.h"
@@ -79,6 +80,7 @@ static const struct kind nodes_kind = { "/api/v1/nodes", "nodes", true, nodes_be
 struct following {
 	struct watch *watch;
 	const struct kind *kind;
+	const char *subject; /* of its job */
 	int64_t said_ms; /* 0: nothing is wrong that the log knows of */
 };
 
@@ -108,14 +110,20 @@ static void on_list_end(void *ctx)
 	watch_tell(w);
 }
 
+static void set_seen(const struct following *f)
+{
+	metric_set(metric_get(METRIC_GAUGE, NAME "_registrar_seen_timestamp_seconds",
+			      METRIC_LABELS({ "cluster", f->watch->cluster->name }, { "kind", f->kind->name })),
+		   (double)clock_wall_s());
+}
+
 static void on_success(void *ctx)
 {
 	struct following *f = ctx;
 	const char *cluster = f->watch->cluster->name;
 
-	metric_set(metric_get(METRIC_GAUGE, NAME "_registrar_seen_timestamp_seconds",
-			      METRIC_LABELS({ "cluster", cluster }, { "kind", f->kind->name })),
-		   (double)clock_wall_s());
+	set_seen(f);
+	job_report(JOB_KUBERNETES, f->subject, CODE_OK, NULL);
 	if (f->said_ms != 0)
 		log_info("Registrar reconnected to a Kubernetes cluster", KV("cluster", cluster),
 			 KV("kind", f->kind->name));
@@ -126,6 +134,7 @@ static void on_failure(void *ctx, const struct err *err)
 {
 	struct following *f = ctx;
 
+	job_report(JOB_KUBERNETES, f->subject, CODE_UNAVAILABLE, err->text);
 	if (log_is_due(&f->said_ms, SAY_MS))
 		log_warn("Registrar cannot list or watch a Kubernetes cluster; keeping its entries unchanged",
 			 KV("cluster", f->watch->cluster->name), KV("kind", f->kind->name), KV("error", err->text),
@@ -137,6 +146,7 @@ static void on_failure(void *ctx, const struct err *err)
 static void follow(struct watch *w, const struct kind *kind)
 {
 	static const struct kube_reflector reflector = { on_list_begin, on_list_end, on_success, on_failure };
+	OWN_STRUCT(arena) arena = arena_new();
 	struct following f = { .watch = w, .kind = kind };
 	struct kube_follow objects = { .fetcher = w->registrar->fetcher,
 				       .kubeconfig = w->cluster->kube_config_file,
@@ -145,7 +155,10 @@ static void follow(struct watch *w, const struct kind *kind)
 				       .each = on_object,
 				       .ctx = &f };
 
+	f.subject = arena_printf(arena, "the %s of cluster %s", kind->name, w->cluster->name);
+	set_seen(&f); /* so that the alert also fires if no request ever succeeds */
 	kube_reflect(&objects, &reflector);
+	job_forget(JOB_KUBERNETES, f.subject);
 }
 
 /* --- life --- */
@@ -220,8 +233,9 @@ static struct watch *watch_new(struct registrar *r, const struct config_registra
 	return NULL;
 }
 
-static void look_who_leads(struct registrar *r)
+static enum code follow_leadership(void *arg, struct err *err __attribute__((unused)))
 {
+	struct registrar *r = arg;
 	bool led = r->leads, was_provisional = r->is_provisional;
 
 	if (availability_now(r->server->availability) == NODE_ALONE)
@@ -241,15 +255,7 @@ static void look_who_leads(struct registrar *r)
 	}
 	if (led && !r->leads)
 		metric_forget(NAME "_registrar_pods"); /* the next leader counts them */
-}
-
-static void supervise(void *arg)
-{
-	struct registrar *r = arg;
-
-	do
-		look_who_leads(r);
-	while (task_sleep(WHO_LEADS_MS) == CODE_OK);
+	return CODE_OK;
 }
 
 enum code registrar_new(struct server *server, struct registrar **out, struct err *err)
@@ -278,7 +284,8 @@ void registrar_start(struct registrar *r)
 {
 	if (r == NULL)
 		return;
-	task_spawn(r->loop, "registrar supervisor", supervise, r);
+	job_start(r->loop,
+		  &(struct job_plan){ JOB_MAINTENANCE, "run the registrar", follow_leadership, r, WHO_LEADS_MS });
 	r->started = true;
 	loop_start(r->loop);
 	replica_serve(r->server->replica, REPLICA_PODS, registrar_take_question, r);

@@ -2,6 +2,8 @@
 #include "server/history_settings.h"
 
 #include "base/clock.h"
+#include "base/gotime.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/task.h"
 #include "server/prune.h"
@@ -13,7 +15,7 @@
 
 #define SUBSYSTEM KV("subsystem_name", "history")
 
-enum { CHECK_EVERY_MS = 500, PROPOSE_MS = 10 * 1000, WARN_EVERY_MS = 5 * 60 * 1000 };
+enum { CHECK_EVERY_MS = 500, PROPOSE_MS = 10 * 1000 };
 enum { PRUNE_EVERY_MS = 5 * 60 * 1000, PRUNES_PER_KEEP = 10 };
 
 struct config_history history_settings_get(const struct server *server)
@@ -59,7 +61,7 @@ const char *history_why_not_recording(struct server *server, bool was_started, s
 struct upkeep {
 	struct server *server;
 	struct reader *reader;
-	int64_t warned_ms, pruned_ms;
+	int64_t pruned_ms;
 };
 
 static bool differs(const Pb__HistoryState *state, struct config_history wanted)
@@ -121,13 +123,21 @@ static enum code store_settings(struct upkeep *u, struct err *err)
 	return CODE_OK;
 }
 
-static void try_to_store(struct upkeep *u)
+/* Records are dropped one change at a time, so a full history can be a little below its limit. */
+static enum code check_reach(struct upkeep *u, struct err *err)
 {
-	struct err err = { 0 };
-	enum code rc = store_settings(u, &err);
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	Pb__HistoryState *state;
+	char since[GO_TIME_MAX];
 
-	if (rc != CODE_OK && rc != CODE_CANCELLED && log_is_due(&u->warned_ms, WARN_EVERY_MS))
-		log_warn("Failed to store the history settings; retrying", SUBSYSTEM, KV("error", err.text));
+	if (view_open(u->reader, &view, NULL) != CODE_OK || view_history_state(view, arena, &state, NULL) != CODE_OK ||
+	    state == NULL || !state->recording || state->last_record <= state->size ||
+	    state->size < state->max_records / 10 * 9 ||
+	    state->complete_from_ms <= replica_now_ms(u->server->replica) - state->keep_s * 1000)
+		return CODE_OK;
+	return err_set(err, CODE_RESOURCE_EXHAUSTED, "it is full, so changes before %s cannot be undone",
+		       go_time_rfc3339(state->complete_from_ms / 1000, since));
 }
 
 /* The stored `keep` counts, because it still applies after the recording has stopped. While no record has expired,
@@ -172,20 +182,24 @@ static bool is_only_voter(const struct server *server)
 	return true;
 }
 
-static void maintain(void *arg)
+static enum code maintain(void *arg, struct err *err)
 {
 	struct upkeep *u = arg;
+	int64_t before_ms;
 
-	while (task_sleep(CHECK_EVERY_MS) == CODE_OK) {
-		int64_t before_ms;
+	job_report(JOB_HISTORY, NULL, leads(u->server) ? check_reach(u, err) : CODE_OK, err->text);
+	if (!leads(u->server))
+		return CODE_OK;
+	TRY(store_settings(u, err));
+	if (!has_expired_records(u, &before_ms) || prune_history(u->server, before_ms, err) == CODE_OK)
+		return CODE_OK;
+	u->pruned_ms -= PRUNE_EVERY_MS; /* still due */
+	return err->code;
+}
 
-		if (!leads(u->server))
-			continue;
-		try_to_store(u);
-		if (has_expired_records(u, &before_ms))
-			prune_history(u->server, before_ms);
-	}
-	reader_close(u->reader);
+static void upkeep_free(void *u)
+{
+	reader_close(((struct upkeep *)u)->reader);
 	free(u);
 }
 
@@ -196,7 +210,9 @@ enum code history_settings_start(struct server *server, struct err *err)
 	history_settings_set(server, server->config->history);
 	TRY(replica_reader(server->replica, &u.reader, err));
 	if (leads(server) || is_only_voter(server))
-		try_to_store(&u);
-	task_spawn(loop_self(), "maintain the history", maintain, xmemdup(&u, sizeof u));
+		store_settings(&u, &(struct err){ 0 }); /* the job retries */
+	job_start(loop_self(),
+		  &(struct job_plan){ JOB_MAINTENANCE, "maintain the history", maintain, xmemdup(&u, sizeof u),
+				      CHECK_EVERY_MS, .waits_first = true, .done = upkeep_free });
 	return CODE_OK;
 }

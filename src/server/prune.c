@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/rand.h"
@@ -17,6 +18,7 @@ enum {
 	AGENTS_JITTER_MS = 15 * 60 * 1000,
 	AGENTS_AT_ONCE = 1000,
 	PROPOSE_MS = 30 * 1000,
+	RETRY_MS = 10 * 1000,
 	WATCH_MS = 1000,
 };
 
@@ -28,48 +30,42 @@ static bool leads(const struct server *server)
 	return view.is_leader;
 }
 
-/* Returns whether the outcome has a count. `done` may be NULL. */
-static bool prune(struct server *server, Pb__Command *command, const char *subsystem, const char *failed,
-		  const char *done)
+/* With `done`, it proposes once and logs that message. Otherwise it repeats until nothing is left. */
+static enum code prune(struct server *server, Pb__Command *command, const char *subsystem, const char *done,
+		       struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Outcome *outcome;
-	struct err err = { 0 };
-	enum code rc;
-
-	if (!leads(server))
-		return false; /* one of a cluster is enough */
-	rc = replica_may_prune(server->replica, &err);
-	if (rc != CODE_OK) {
-		LOG_(rc == CODE_UNAVAILABLE ? LOG_DEBUG : LOG_WARN, "Skipped pruning",
-		     KV("subsystem_name", subsystem), KV("reason", err.text));
-		return false;
-	}
 	command->format = 1;
-	rc = propose(server->replica, command, clock_mono_ms() + PROPOSE_MS, arena, &outcome, &err);
-	if (rc == CODE_OK && outcome->code != CODE_OK)
-		rc = err_set(&err, (enum code)outcome->code, "%s", outcome->message);
-	if (rc != CODE_OK)
-		log_error(failed, KV("subsystem_name", subsystem), KV("error", err.text));
-	else if (outcome->count > 0 && done != NULL)
-		log_info(done, KV("subsystem_name", subsystem), KV_NUM("count", outcome->count));
-	return rc == CODE_OK && outcome->count > 0;
+	while (leads(server)) {
+		OWN_STRUCT(arena) arena = arena_new();
+		enum code rc = replica_may_prune(server->replica, err);
+		Pb__Outcome *outcome;
+
+		if (rc != CODE_OK) {
+			LOG_(rc == CODE_UNAVAILABLE ? LOG_DEBUG : LOG_WARN, "Skipped pruning",
+			     KV("subsystem_name", subsystem), KV("reason", err->text));
+			break;
+		}
+		TRY(propose(server->replica, command, clock_mono_ms() + PROPOSE_MS, arena, &outcome, err));
+		if (outcome->code != CODE_OK)
+			return err_set(err, (enum code)outcome->code, "%s", outcome->message);
+		if (outcome->count > 0 && done != NULL)
+			log_info(done, KV("subsystem_name", subsystem), KV_NUM("count", outcome->count));
+		if (outcome->count == 0 || done != NULL)
+			break;
+	}
+	return CODE_OK;
 }
 
-static void entries(void *arg)
+static enum code prune_entries(void *arg, struct err *err)
 {
 	struct server *server = arg;
+	Pb__EntryPrune what = PB__ENTRY_PRUNE__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
 
-	while (task_sleep(fault_number("prune.entries_ms", ENTRIES_EVERY_MS)) == CODE_OK) {
-		Pb__EntryPrune what = PB__ENTRY_PRUNE__INIT;
-		Pb__Command command = PB__COMMAND__INIT;
-
-		what.before = replica_now_ms(server->replica) / 1000;
-		command.kind_case = PB__COMMAND__KIND_ENTRY_PRUNE;
-		command.entry_prune = &what;
-		prune(server, &command, "registration_manager", "Failed pruning registration entries",
-		      "Pruned registration entries");
-	}
+	what.before = replica_now_ms(server->replica) / 1000;
+	command.kind_case = PB__COMMAND__KIND_ENTRY_PRUNE;
+	command.entry_prune = &what;
+	return prune(server, &command, "registration_manager", "Pruned registration entries", err);
 }
 
 static enum code check_not_restored(const struct agent_record *agent, void *ctx __attribute__((unused)),
@@ -109,27 +105,22 @@ static bool may_prune_tofu(struct server *server, int64_t uptime_ms)
 	       offload_call(check_none_restored, server, &err) == CODE_OK;
 }
 
-static void agents(void *arg)
+static enum code prune_agents(void *arg, struct err *err)
 {
 	struct server *server = arg;
-	int64_t at_once = server->config->prune_attested_nodes_batch_size, started_ms = clock_mono_ms();
-	int64_t every_ms = AGENTS_EVERY_MS + (int64_t)((2 * rand_unit() - 1) * AGENTS_JITTER_MS);
+	int64_t at_once = server->config->prune_attested_nodes_batch_size;
+	Pb__AgentPrune what = PB__AGENT_PRUNE__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
 
-	while (task_sleep(every_ms) == CODE_OK) {
-		Pb__AgentPrune what = PB__AGENT_PRUNE__INIT;
-		Pb__Command command = PB__COMMAND__INIT;
-
-		what.before =
-			replica_now_ms(server->replica) / 1000 - server->config->prune_attested_nodes_expired_for_s;
-		what.tofu = server->config->prune_tofu_nodes && may_prune_tofu(server, clock_mono_ms() - started_ms);
-		what.limit = at_once > 0 && at_once < UINT32_MAX ? (uint32_t)at_once : AGENTS_AT_ONCE;
-		command.kind_case = PB__COMMAND__KIND_AGENT_PRUNE;
-		command.agent_prune = &what;
-		prune(server, &command, "node_manager", "Failed pruning expired agents", "Pruned expired agents");
-	}
+	what.before = replica_now_ms(server->replica) / 1000 - server->config->prune_attested_nodes_expired_for_s;
+	what.tofu = server->config->prune_tofu_nodes && may_prune_tofu(server, clock_mono_ms() - server->started_ms);
+	what.limit = at_once > 0 && at_once < UINT32_MAX ? (uint32_t)at_once : AGENTS_AT_ONCE;
+	command.kind_case = PB__COMMAND__KIND_AGENT_PRUNE;
+	command.agent_prune = &what;
+	return prune(server, &command, "node_manager", "Pruned expired agents", err);
 }
 
-void prune_history(struct server *server, int64_t before_ms)
+enum code prune_history(struct server *server, int64_t before_ms, struct err *err)
 {
 	Pb__HistoryPrune what = PB__HISTORY_PRUNE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
@@ -137,23 +128,29 @@ void prune_history(struct server *server, int64_t before_ms)
 	what.before_ms = before_ms;
 	command.kind_case = PB__COMMAND__KIND_HISTORY_PRUNE;
 	command.history_prune = &what;
-	while (prune(server, &command, "history", "Failed to prune the history", NULL))
-		continue;
+	return prune(server, &command, "history", NULL, err);
 }
 
-static void watch_clock(void *arg)
+static enum code watch_clock(void *replica, struct err *err __attribute__((unused)))
 {
-	struct server *server = arg;
-
-	do
-		replica_watch_clock(server->replica);
-	while (task_sleep(WATCH_MS) == CODE_OK);
+	replica_watch_clock(replica);
+	return CODE_OK;
 }
 
 void prune_run(struct server *server, struct loop *loop)
 {
-	task_spawn(loop, "watch the clock", watch_clock, server);
-	task_spawn(loop, "prune entries", entries, server);
+	int64_t entries_ms = fault_number("prune.entries_ms", ENTRIES_EVERY_MS), retry_ms = job_time_ms(RETRY_MS);
+	int64_t agents_ms = AGENTS_EVERY_MS + (int64_t)((2 * rand_unit() - 1) * AGENTS_JITTER_MS);
+
+	job_start(loop,
+		  &(struct job_plan){ JOB_MAINTENANCE, "watch the clock", watch_clock, server->replica, WATCH_MS });
+	job_start(loop,
+		  &(struct job_plan){ JOB_MAINTENANCE, "prune entries", prune_entries, server, entries_ms, retry_ms,
+				      .waits_first = true, .message = "Failed pruning registration entries",
+				      .is_error = true, .fields = { KV("subsystem_name", "registration_manager") } });
 	if (server->config->prune_attested_nodes_expired_for_s > 0)
-		task_spawn(loop, "prune agents", agents, server);
+		job_start(loop,
+			  &(struct job_plan){ JOB_MAINTENANCE, "prune agents", prune_agents, server, agents_ms,
+					      retry_ms, .waits_first = true, .message = "Failed pruning expired agents",
+					      .is_error = true, .fields = { KV("subsystem_name", "node_manager") } });
 }

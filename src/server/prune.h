@@ -9,6 +9,6 @@
 void prune_run(struct server *server, struct loop *loop);
 
 /* From a task. Deletes the history's older records, if this node leads and the time is not in doubt (V13). */
-void prune_history(struct server *server, int64_t before_ms);
+enum code prune_history(struct server *server, int64_t before_ms, struct err *err);
 
 #endif

@@ -17,7 +17,7 @@ tests:
       - eval_time: 20m
         alertname: SvidsAreSlow
         exp_alerts:
-          - exp_labels: {kind: x509}
+          - exp_labels: {severity: warning, kind: x509}
             exp_annotations:
               summary: "More than 1% of x509 SVIDs take longer than 5 seconds to sign"
               remedy: >-
@@ -34,7 +34,7 @@ tests:
       - eval_time: 13m
         alertname: SvidsAreNotRenewed
         exp_alerts:
-          - exp_labels: {kind: agent}
+          - exp_labels: {severity: critical, kind: agent}
             exp_annotations:
               summary: "Signing or renewing agent SVIDs failed in the last 10 minutes"
               remedy: >-
@@ -47,12 +47,14 @@ tests:
     input_series:
       - {series: 'trefoil_agents_connected{instance="n1"}', values: '60x300 59x20 30x20'}
       - {series: 'trefoil_agents_connected{instance="n2"}', values: '30x340'}
+      - {series: 'trefoil_agents{instance="n1",state="attested"}', values: '90x340'}
     alert_rule_test:
       - {eval_time: 1590m, alertname: AgentsAreMissing, exp_alerts: []}
       - eval_time: 1630m
         alertname: AgentsAreMissing
         exp_alerts:
-          - exp_annotations:
+          - exp_labels: {severity: warning}
+            exp_annotations:
               summary: "Only 60 agents are connected, more than 20% below the 24-hour average"
               remedy: >-
                 Run `trefoil agent list` to see when each agent's SVID expires. Check the logs and the network of the
@@ -67,7 +69,8 @@ tests:
       - eval_time: 215m
         alertname: EntriesChangeMuch
         exp_alerts:
-          - exp_annotations:
+          - exp_labels: {severity: warning}
+            exp_annotations:
               summary: "The number of registration entries changed by 600 in the last hour"
               remedy: >-
                 Run `trefoil history -since 1h` to see who changed the entries. If the change was not intended, revert
@@ -87,7 +90,7 @@ tests:
       - eval_time: 15h
         alertname: RootEnds
         exp_alerts:
-          - exp_labels: {authority_id: root, role: root, state: upstream}
+          - exp_labels: {severity: warning, authority_id: root, role: root, state: upstream}
             exp_annotations:
               summary: "CA root (upstream) expires in 22d 12h 33m 20s"
               remedy: >-
@@ -97,14 +100,14 @@ tests:
       - eval_time: 22h
         alertname: RootEnds
         exp_alerts:
-          - exp_labels: {authority_id: root, role: root, state: upstream}
+          - exp_labels: {severity: warning, authority_id: root, role: root, state: upstream}
             exp_annotations:
               summary: "CA root (upstream) expires in 22d 5h 33m 20s"
               remedy: >-
                 For a node's CA, run `trefoil localauthority x509 show` on that node, and look in its log for the
                 reason why rotation failed. For an upstream CA, install a new CA certificate. If you already have, the
                 same command shows why it is not in use.
-          - exp_labels: {authority_id: day, node: n1, role: root, state: active}
+          - exp_labels: {severity: warning, authority_id: day, node: n1, role: root, state: active}
             exp_annotations:
               summary: "CA day (n1) expires in 2h 0m 0s"
               remedy: >-
@@ -122,7 +125,7 @@ tests:
       - eval_time: 15m
         alertname: NoLeader
         exp_alerts:
-          - exp_labels: {instance: n1}
+          - exp_labels: {severity: critical, instance: n1}
             exp_annotations:
               summary: "n1 has no contact with a leader and rejects writes"
               remedy: >-
@@ -133,7 +136,7 @@ tests:
       - eval_time: 30m
         alertname: NextFailureStopsChanges
         exp_alerts:
-          - exp_labels: {instance: n1}
+          - exp_labels: {severity: warning, instance: n1}
             exp_annotations:
               summary: "n1 reports that the cluster cannot tolerate another voter failure"
               remedy: >-
@@ -153,7 +156,7 @@ tests:
       - eval_time: 6m
         alertname: MemberIsUnhealthy
         exp_alerts:
-          - exp_labels: {member: n3}
+          - exp_labels: {severity: warning, member: n3}
             exp_annotations:
               summary: "Member n3 or one of its links has been unhealthy for 5 minutes"
               remedy: >-
@@ -168,7 +171,7 @@ tests:
       - eval_time: 8m
         alertname: LogLinesAreLost
         exp_alerts:
-          - exp_labels: {instance: n1, kind: line}
+          - exp_labels: {severity: warning, instance: n1, kind: line}
             exp_annotations:
               summary: "n1 has dropped log output (kind: line)"
               remedy: >-
@@ -184,7 +187,7 @@ tests:
       - eval_time: 10m
         alertname: LogCannotBeWritten
         exp_alerts:
-          - exp_labels: {instance: n1}
+          - exp_labels: {severity: warning, instance: n1}
             exp_annotations:
               summary: "n1 cannot write its log"
               remedy: >-
@@ -201,7 +204,7 @@ tests:
       - eval_time: 25m
         alertname: CallersAreRefused
         exp_alerts:
-          - exp_labels: {instance: n1, caller: anonymous, limit: connections}
+          - exp_labels: {severity: warning, instance: n1, caller: anonymous, limit: connections}
             exp_annotations:
               summary: "n1 has been rejecting anonymous callers for 10 minutes (limit: connections)"
               remedy: >-
@@ -216,7 +219,7 @@ tests:
       - eval_time: 18m
         alertname: IssuerKeysAreStale
         exp_alerts:
-          - exp_labels: {instance: n1, issuer: github, use: exchange}
+          - exp_labels: {severity: warning, instance: n1, issuer: github, use: exchange}
             exp_annotations:
               summary: n1 cannot refresh the keys of the OIDC issuer github
               remedy: The node's log has the cause. Its cached keys last for 24 hours, or until it restarts.
@@ -234,14 +237,14 @@ tests:
       - eval_time: 8m
         alertname: PodCertificatesArePending
         exp_alerts:
-          - exp_labels: {cluster: demo}
+          - exp_labels: {severity: critical, cluster: demo}
             exp_annotations:
               summary: 2 requests for Pod Certificates in Kubernetes cluster demo cannot be signed
               remedy: Run `trefoil status` to see the cause.
       - eval_time: 8m
         alertname: PodCertificateApiFails
         exp_alerts:
-          - exp_labels: {cluster: demo, instance: n1, resource: clustertrustbundles}
+          - exp_labels: {severity: warning, cluster: demo, instance: n1, resource: clustertrustbundles}
             exp_annotations:
               summary: n1 cannot use clustertrustbundles in Kubernetes cluster demo
               remedy: Run `trefoil status` on that node to see the cause.
@@ -259,7 +262,7 @@ tests:
       - eval_time: 14m
         alertname: PodsAreRefused
         exp_alerts:
-          - exp_labels: {cluster: demo}
+          - exp_labels: {severity: warning, cluster: demo}
             exp_annotations:
               summary: "2 pods in Kubernetes cluster demo request a SPIFFE ID that is not allowed"
               remedy: >-
@@ -268,7 +271,7 @@ tests:
       - eval_time: 20m
         alertname: PodsAreNotSeen
         exp_alerts:
-          - exp_labels: {cluster: other, kind: pods}
+          - exp_labels: {severity: critical, cluster: other, kind: pods}
             exp_annotations:
               summary: >-
                 The registrar has had no update on the pods of Kubernetes cluster other for 10m 0s, so new pods get no
@@ -296,7 +299,7 @@ tests:
       - eval_time: 312m
         alertname: BackupIsOld
         exp_alerts: &old_backup
-          - exp_labels: {cluster_id: a, name: offsite}
+          - exp_labels: {severity: warning, cluster_id: a, name: offsite}
             exp_annotations:
               summary: Backup offsite of cluster a has not succeeded for three intervals, or has never succeeded
               remedy: >-
@@ -329,7 +332,7 @@ tests:
       - eval_time: 250m
         alertname: BackupBecomesUnusable
         exp_alerts:
-          - exp_labels: {cluster_id: a, name: offsite}
+          - exp_labels: {severity: critical, cluster_id: a, name: offsite}
             exp_annotations:
               summary: The newest backup offsite of cluster a is usable for only 50m 0s
               remedy: &unusable_remedy >-
@@ -338,7 +341,7 @@ tests:
       - eval_time: 310m
         alertname: BackupBecomesUnusable
         exp_alerts:
-          - exp_labels: {cluster_id: a, name: offsite}
+          - exp_labels: {severity: critical, cluster_id: a, name: offsite}
             exp_annotations:
               summary: The newest backup offsite of cluster a is not usable
               remedy: *unusable_remedy
@@ -354,7 +357,7 @@ tests:
       - eval_time: 17m
         alertname: BackupIsFailing
         exp_alerts:
-          - exp_labels: {instance: n2, name: offsite}
+          - exp_labels: {severity: warning, instance: n2, name: offsite}
             exp_annotations:
               summary: Backup offsite has been failing on n2 for 15 minutes
               remedy: >-
@@ -375,10 +378,36 @@ tests:
       - eval_time: 22m
         alertname: AllNodesAreDown
         exp_alerts:
-          - exp_annotations:
+          - exp_labels: {severity: critical}
+            exp_annotations:
               summary: No Trefoil node has reported metrics for 2 minutes
               remedy: >-
                 Run `systemctl status trefoil` on each node, and start the servers. If they are running, check that
                 Prometheus can reach their metrics ports. If all nodes are permanently lost, see
                 docs/incidents/disaster-recovery.md.
       - {eval_time: 31m, alertname: AllNodesAreDown, exp_alerts: []}
+
+  - name: one agent in three is evicted
+    interval: 5m
+    input_series:
+      - {series: 'trefoil_agents_connected{instance="n1"}', values: '3x300 2x40'}
+      - {series: 'trefoil_agents{instance="n1",state="attested"}', values: '3x300 2x40'}
+    alert_rule_test:
+      - {eval_time: 1560m, alertname: AgentsAreMissing, exp_alerts: []}
+
+  - name: a publisher fails, also at the next leader
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_problem{code="publisher_failing",subject="aws_s3",member="n1"}', values: '1x10 stale'}
+      - {series: 'trefoil_problem{code="publisher_failing",subject="aws_s3",member="n2"}', values: '_x10 1x10 stale'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: ProblemNeedsAttention, exp_alerts: []}
+      - eval_time: 18m
+        alertname: ProblemNeedsAttention
+        exp_alerts:
+          - exp_labels: {severity: warning, code: publisher_failing, subject: aws_s3}
+            exp_annotations:
+              summary: "Trefoil reports the problem publisher_failing (aws_s3)"
+              remedy: >-
+                Run `trefoil status` to see the cause and the remedy. See docs/reference/health.md.
+      - {eval_time: 25m, alertname: ProblemNeedsAttention, exp_alerts: []}

@@ -8,6 +8,7 @@ import re
 from lib import TD, check, has, same, until
 from page_setups import installed
 from pages import types
+from problems import CODES
 
 UPSTREAM, BACKUPS = "/var/lib/trefoil-upstream", "/var/backups/trefoil"
 SVID_S = 120  # several lifetimes pass during the test, and half of one outlasts the restore
@@ -109,6 +110,9 @@ def is_served(admin, agents, name):
         until("%s gets /%s" % (host.name, name), lambda: "/" + name in host.run(fetch % "x509", code=None), 30)
         has("a JWT-SVID", host.run(fetch % "jwt -audience " + name), "/" + name)
         same("invalid SVIDs on " + host.name, host.run("cat /root/invalid 2> /dev/null", code=None), "")
+        same("problems of " + host.name, json.loads(host.run("trefoil-agent status -output json"))["problems"], [])
+    problems = json.loads(admin.run("trefoil status -output json"))["problems"]
+    same("problems of jobs", [p for p in problems if p["code"] in CODES], [])
 
 
 def move_by_hand(op, old):

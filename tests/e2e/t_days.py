@@ -7,6 +7,7 @@ import os, random, time
 from cluster import *
 from fleet import *
 from lib import *
+from problems import CODES, problems
 
 HOSTS = ["127.0.0.%d" % n for n in range(1, 6)]
 NAME = "cluster.test"
@@ -169,6 +170,9 @@ class Days:
         same_entries(nodes, want)
         for n in nodes[1:]:
             check(entries(n) == entries(nodes[0]), "%s and %s do not hold the same entries" % (n.name, nodes[0].name))
+        for n in nodes:
+            same("problems of jobs", [p for p in problems(n) if p["code"] in CODES], [])
+            same("earlier problems", re.findall("A background job has a problem.*", n.log()), [])
         self.note("%d writes acknowledged, slowest %.2f s, tried again %d; slowest JWT-SVID %.2f s; %s",
                   self.load.acknowledged, self.load.slowest, sum(self.load.failures.values()), self.slowest_jwt, told)
         self.w.note = "; ".join(self.notes)

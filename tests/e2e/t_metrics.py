@@ -81,6 +81,8 @@ def metrics_of_a_cluster(w):
 def alerts(w):
     """deploy/alerts.yml fires when it should and only then."""
     tool(peer_tool("promtool"), "test", "rules", HERE + "/alerts.yml")
+    rules = open(ROOT + "/deploy/alerts.yml").read()
+    same("alerts with a severity", rules.count("{severity: "), rules.count("- alert: "))
 
 
 @test("debug-tasks")

@@ -3,6 +3,7 @@
  * the type. The server decodes a request before it authorizes the caller, so the types include those of all RPCs. */
 #include "access.pb-c.h"
 #include "agent.pb-c.h"
+#include "api/cluster/agent_problems.h"
 #include "api/route.h"
 #include "bundle.pb-c.h"
 #include "entry.pb-c.h"
@@ -41,11 +42,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	OWN_BUF once = { 0 }, twice = { 0 };
 	const ProtobufCMessageDescriptor *type;
 	struct err err = { 0 };
+	struct agent_problems *problems = NULL;
 	void *message;
 
 	if (size == 0)
 		return 0;
 	type = data[0] < n_types ? types[data[0]] : routes[(data[0] - n_types) % n_routes].request;
+	agent_problems_set(&problems, "agent", (struct span){ data + 1, size - 1 });
+	agent_problems_set(&problems, "agent", (struct span){ 0 });
 	message_unpack(type, (struct span){ data + 1, size - 1 }, arena); /* the decoder of the peer port */
 	if (pb_parse(type, (struct span){ data + 1, size - 1 }, arena, &message, &err) != CODE_OK) {
 		if (err.text[0] == '\0')

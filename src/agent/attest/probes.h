@@ -5,9 +5,9 @@
 #include "agent/attest/workload.h"
 
 /* Checks in the background that each workload attestor can use the service that it depends on. */
-void attestor_probes_start(const struct config *config, struct conn_pool *pool);
+void attestor_probes_start(const struct config *config, struct conn_pool *pool, bool are_required);
 
-/* UNAVAILABLE, with the cause, unless the last probe of each attestor has succeeded. OK if no probes were started. */
+/* UNAVAILABLE, with the cause, if a required probe has not succeeded, or if no attestor works. */
 enum code attestor_probes_check(const struct config *config, struct err *err);
 
 #endif

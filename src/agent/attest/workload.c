@@ -4,6 +4,7 @@
 #include "agent/attest/caller_log.h"
 #include "base/clock.h"
 #include "base/file.h"
+#include "base/job.h"
 #include "base/offload.h"
 #include "base/reason.h"
 #include "base/task.h"
@@ -127,6 +128,9 @@ enum code workload_attest(const struct config *config, const struct workload *wo
 			selectors->len = before;
 		if (rc != CODE_OK && rc != CODE_PERMISSION_DENIED)
 			*failed |= bit;
+		if (rc != CODE_PERMISSION_DENIED && rc != CODE_NOT_FOUND &&
+		    rc != CODE_ABORTED) /* those concern the caller */
+			job_report(JOB_WORKLOAD_ATTESTOR, at->name, rc, err->text);
 		if (rc != CODE_OK && !is_early)
 			log_failure(workload, at->name, err);
 		TRY(workload_reserve(workload, selectors->len, err));

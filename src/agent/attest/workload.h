@@ -42,6 +42,7 @@ struct workload_attestor {
 	struct { /* probes.c */
 		struct conn_pool *pool;
 		struct err result;
+		bool is_required;
 	} probing;
 	bool reads_programs; /* through /proc/PID/exe */
 	void *self; /* what `open` or the check has made */

@@ -6,6 +6,7 @@
 
 #include "base/blocking.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/sum.h"
@@ -21,7 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { SLACK = 256 << 10, AGAIN_MS = 60 * 1000 };
+enum { SLACK = 256 << 10, AGAIN_MS = 50 * 1000 };
 enum { PURGE_BYTES_PER_MS = 2048 }; /* limits the CPU time for rewrites while many entries are deleted */
 #define FILE_NAME "cache"
 #define NEW_NAME "cache.new"
@@ -205,19 +206,23 @@ void kept_flush(struct cache *cache)
 {
 	BLOCKING_ALLOWED; /* the folder is in memory */
 	struct kept *kept = cache->kept;
+	struct err result;
 	int folder;
 
 	if (kept == NULL || !cache->is_known || clock_mono_ms() < kept->again_ms ||
 	    (clock_mono_ms() < kept_purge_due_ms(cache) && goes_on(kept)))
 		return;
 	folder = open_folder(kept);
+	result.code = CODE_OK;
 	if (folder < 0 || !write_anew(cache, folder)) {
+		err_errno(&result, CODE_UNAVAILABLE, errno, "write in", buf_text(&kept->folder));
 		log_warn("Failed to save the SVID cache; after a restart, the agent has no SVIDs until it reaches a "
 			 "server. Set RUNTIME_DIRECTORY to a writable directory on a memory file system",
-			 KV("path", buf_text(&kept->folder)), KV("error", strerror(errno)));
+			 KV("path", buf_text(&kept->folder)), KV("error", result.text));
 		remove_files(kept);
-		kept->again_ms = clock_mono_ms() + AGAIN_MS;
+		kept->again_ms = clock_mono_ms() + job_time_ms(AGAIN_MS);
 	}
+	job_report(JOB_CACHE, NULL, result.code, result.text);
 	if (folder >= 0)
 		close(folder);
 	kept->needs_purge = false;

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
+#include "base/job_kinds.h"
 #include "base/string_list.h"
 #include "cli/terminal.h"
 
@@ -54,10 +55,22 @@ static const char *bundle_text(const Pb__AgentReportDetails *d, struct arena *ar
 			    cli_plural(d->jwt_authorities, "key", "keys"));
 }
 
+static const char *remedy_of(const Pb__JobProblem *problem)
+{
+	enum job_kind kind = job_kind_of(problem->code);
+
+	return kind < JOB_KINDS ? job_kinds[kind].remedy : "See the agent's log.";
+}
+
 static void print_details(const Pb__AgentReportDetails *d, struct arena *arena)
 {
 	if (d->problem[0] != '\0')
 		print_line("Problem", d->problem);
+	for (size_t i = 0; d->jobs != NULL && i < d->jobs->n_problems; i++) {
+		if (i > 0 || strcmp(d->jobs->problems[i]->text, d->problem) != 0)
+			print_line("Warning", d->jobs->problems[i]->text);
+		print_line("Remedy", remedy_of(d->jobs->problems[i]));
+	}
 	print_line("Agent ID", d->agent_id[0] != '\0' ? d->agent_id : "none");
 	if (d->svid_expires_at != 0)
 		print_line("Agent SVID expires", moment(d->svid_expires_at, arena));
@@ -98,10 +111,26 @@ static void print_pretty(const Pb__AgentReport *status, int exit_code, struct ar
 						    : STYLE_BAD,
 		       printable(status->health));
 	putchar('\n');
+	if (status->problem_count > 0 && exit_code == 0)
+		print_line("Problems", arena_printf(arena, "%" PRIu32, status->problem_count));
 	if (status->details != NULL)
 		print_details(status->details, arena);
 	else
 		terminal_say("For details, run this command as root or as the agent's user, outside of any container.");
+}
+
+static void put_problems(struct buf *out, const Pb__JobProblems *list, struct arena *arena)
+{
+	OWN_BUF problems = { 0 };
+
+	for (size_t i = 0; list != NULL && i < list->n_problems; i++) {
+		const Pb__JobProblem *p = list->problems[i];
+
+		json_write_object(&problems, J_STR("code", p->code), J_STR("text", p->text),
+				  J_STR("remedy", remedy_of(p)), J_OPT("subject", p->subject),
+				  J_OPT("deadline", timestamp(p->deadline, arena) ?: ""));
+	}
+	json_write(out, J_ARRAY("problems", J_FROM(&problems)));
 }
 
 static void print_as_json(const Pb__AgentReport *status, struct arena *arena)
@@ -127,6 +156,7 @@ static void print_as_json(const Pb__AgentReport *status, struct arena *arena)
 			   J_STR("started_at", timestamp(d->started_at, arena)), J_STR("version", d->version),
 			   J_STR("last_error", d->last_error),
 			   J_STR("last_error_at", timestamp(d->last_error_at, arena)));
+		put_problems(&details, d->jobs, arena);
 	}
 	print_object(stdout, J_STR("health", status->health), J_BOOL("restricted", d == NULL),
 		     J_IF(d != NULL, J_FROM(&details)));

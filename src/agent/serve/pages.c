@@ -5,6 +5,7 @@
 
 #include "agent/serve/pages_tls.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/json_writer.h"
 #include "base/task.h"
 #include "net/statsd.h"
@@ -51,6 +52,16 @@ static void count_bootstrap_attempts(const char *mode, unsigned n)
 	metric_set(metric_get(METRIC_GAUGE, "bootstrap_attempts", METRIC_LABELS({ "mode", mode })), n);
 }
 
+static void export_problems(void)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct job_problem *problems;
+
+	metric_forget(NAME "_problem");
+	for (size_t i = 0, n = job_problems(arena, &problems); i < n; i++)
+		job_export_problem(job_kinds[problems[i].kind].code, problems[i].subject, "");
+}
+
 static void refresh_gauges(void *ctx)
 {
 	const struct agent *agent = ctx;
@@ -75,6 +86,7 @@ static void refresh_gauges(void *ctx)
 	gauge(NAME "_agent_svid_expiry_timestamp_seconds", agent->own.not_after_s);
 	gauge(NAME "_agent_disk_failing", agent_check_disk(agent, NULL) != CODE_OK);
 	external_fill_gauges();
+	export_problems();
 	count_open(&agent->sockets->public);
 	count_open(&agent->sockets->admin);
 }
@@ -146,9 +158,11 @@ enum code pages_open(struct agent *agent, struct err *err)
 		task_spawn(loop_self(), "open ports", open_when_free, agent);
 		return CODE_OK;
 	}
-	if (open_metrics(agent, err) != CODE_OK)
+	if (open_metrics(agent, err) != CODE_OK) {
+		job_report(JOB_METRICS, "Prometheus", CODE_UNAVAILABLE, err->text);
 		log_warn("Failed to open the metrics port; continuing without metrics",
 			 KV("subsystem_name", "telemetry"), KV("error", err->text));
+	}
 	return open_health(agent, err);
 }
 

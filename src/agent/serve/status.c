@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "ca/x509.h"
+#include "proto/job_problems.h"
 #include "proto/pb.h"
 
 #include <fcntl.h>
@@ -38,6 +39,14 @@ static bool may_see_details(const struct local_caller *caller)
 	return (caller->is.uid == 0 || caller->is.uid == geteuid()) && shares_pid_namespace(caller);
 }
 
+static const char *degrading_problem(const Pb__JobProblems *list)
+{
+	for (size_t i = 0; i < list->n_problems; i++)
+		if (job_kinds[job_kind_of(list->problems[i]->code)].degrades)
+			return list->problems[i]->text;
+	return "";
+}
+
 static const char *verdict(const struct agent *agent, struct arena *arena, const char **problem)
 {
 	struct err why = { 0 };
@@ -60,7 +69,7 @@ static const char *verdict(const struct agent *agent, struct arena *arena, const
 	else if (agent->synced_at_s == 0)
 		*problem = "the agent has not synced since it started, and serves workloads from its cache";
 	else
-		*problem = "";
+		*problem = degrading_problem(job_problems_own(arena));
 	return (*problem)[0] != '\0' ? "degraded" : "healthy";
 }
 
@@ -132,6 +141,8 @@ static enum code get_status(struct rpc_call *call, const void *request __attribu
 	Pb__AgentReport out = PB__AGENT_REPORT__INIT;
 
 	out.health = verdict(call->agent, arena, &details.problem);
+	details.jobs = job_problems_own(arena);
+	out.problem_count = (uint32_t)details.jobs->n_problems;
 	if (may_see_details(rpc_caller(call))) {
 		describe(call->agent, &details, arena);
 		out.details = &details;

@@ -6,8 +6,10 @@
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "base/limits.h"
+#include "base/sum.h"
 #include "base/text_file.h"
 #include "bundle/bundle_conv.h"
+#include "ca/chain.h"
 #include "net/http_client.h"
 #include "proto/pb.h"
 
@@ -58,6 +60,42 @@ enum code agent_check_trust_bundle(const struct config *config, struct err *err)
 	TRY(text_file_read(path, LIMIT_INPUT, arena, &text, err));
 	if (parse(config, text, arena, &bundle, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle %s", path);
+	return CODE_OK;
+}
+
+static enum code verify_own_svid(const struct node_svid *own, const Pb__Bundle *bundle, struct err *err)
+{
+	OWN_CERTS chain = { 0 };
+	OWN_CERTS roots = { 0 };
+	OWN_CERTS issuers = { 0 };
+
+	TRY(certs_parse(own->chain, own->n_chain, &chain, err));
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+		TRY(certs_parse((struct span[]){ pb_span(bundle->x509_authorities[i]->asn1) }, 1, &roots, err));
+	return chain_verify(chain.list[0], &chain, &roots, own->not_before_s / 2 + own->not_after_s / 2, &issuers, err);
+}
+
+/* The CA of the agent's SVID also signs its server's certificate. An agent that cannot attest again needs a new token
+ * anyway, which comes with the current CAs. */
+enum code bootstrap_check_file(void *arg, struct err *err)
+{
+	struct agent *agent = arg;
+	const char *path = agent->config->agent->trust_bundle_path;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Bundle *bundle;
+	struct span text;
+	uint64_t sum;
+
+	if (!agent->own.can_reattest)
+		return CODE_OK;
+	TRY(text_file_read(path, LIMIT_INPUT, arena, &text, err));
+	sum = sum_add((uint64_t)agent->own.not_before_s, text.data, text.len);
+	if (agent->own.arena == NULL || sum == agent->bootstrap_sum)
+		return CODE_OK;
+	TRY(parse(agent->config, text, arena, &bundle, err));
+	if (verify_own_svid(&agent->own, bundle, err) != CODE_OK)
+		return err_set(err, CODE_FAILED_PRECONDITION, "%s is outdated: it lacks the CA that signs now", path);
+	agent->bootstrap_sum = sum;
 	return CODE_OK;
 }
 

@@ -12,6 +12,7 @@
 #include "agent/sync/inside.h"
 
 #include "agent/sync/report.h"
+#include "base/clock.h"
 #include "base/limits.h"
 #include "proto/pb.h"
 
@@ -178,6 +179,19 @@ static bool is_stuck(const Pb__AgentSyncRequest *request, const Pb__AgentSyncRes
 	return response->more && request->digest.len == 0 && progress->n_stored == 0;
 }
 
+static enum code call_with_report(struct agent *agent, Pb__AgentSyncRequest *request, struct arena *arena,
+				  Pb__AgentSyncResponse **out, struct err *err)
+{
+	enum { PROMPT_MS = 10 * 1000 }; /* the time in a later response may be old */
+	int64_t began_ms = clock_boot_ms();
+
+	report_add(agent, request, arena);
+	TRY(call_delta(agent, request, arena, out, err));
+	if (clock_boot_ms() - began_ms < PROMPT_MS)
+		agent->server_boot_ms = (*out)->clock_ms > 0 ? (*out)->clock_ms - clock_boot_ms() : 0;
+	return CODE_OK;
+}
+
 static enum code exchange(struct agent *agent, struct extras *extras, struct progress *progress, bool *more,
 			  struct err *err)
 {
@@ -201,8 +215,7 @@ static enum code exchange(struct agent *agent, struct extras *extras, struct pro
 	if (extras->signs)
 		TRY(add_due_keys(agent, arena, &request, &keys, err));
 	extras->renews = extras->signs = false; /* only the first call carries them */
-	report_add(agent, &request, arena);
-	TRY(call_delta(agent, &request, arena, &response, err));
+	TRY(call_with_report(agent, &request, arena, &response, err));
 	if (request.renewal == NULL && leader_search_is_due(agent, response->news))
 		TRY(leader_search(agent, err)); /* first, so that stale state does not replace newer state */
 	agent->digest.len = 0;

@@ -6,8 +6,10 @@
 #include "agent/sync/inside.h"
 #include "base/clock.h"
 #include "base/redact.h"
+#include "base/sum.h"
 #include "base/utf8.h"
 #include "contacts.pb-c.h"
+#include "proto/job_problems.h"
 #include "proto/pb.h"
 
 #include <stdlib.h>
@@ -165,8 +167,32 @@ static ProtobufCBinaryData encode(const ProtobufCMessage *message, struct arena 
 	return (ProtobufCBinaryData){ protobuf_c_message_pack(message, data), data };
 }
 
-void report_add(const struct agent *agent, Pb__AgentSyncRequest *request, struct arena *arena)
+void report_soon(struct agent *agent)
 {
+	sync_within(agent, REPORT_NEW_MS);
+}
+
+/* A text can change at each attempt, which is not worth a sync. */
+static uint64_t sum_of(const Pb__JobProblems *list)
+{
+	uint64_t sum = 0;
+
+	for (size_t i = 0; i < list->n_problems; i++)
+		sum += sum_add(0, list->problems[i]->code, strlen(list->problems[i]->code));
+	return sum;
+}
+
+void report_problems(struct agent *agent)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+
+	if (sum_of(job_problems_own(arena)) != agent->problems_sum)
+		report_soon(agent);
+}
+
+void report_add(struct agent *agent, Pb__AgentSyncRequest *request, struct arena *arena)
+{
+	const Pb__JobProblems *problems = job_problems_own(arena);
 	Pb__AgentFacts facts = PB__AGENT_FACTS__INIT;
 	Pb__Refusals list = PB__REFUSALS__INIT;
 	Pb__Refusal *refusals[REFUSALS_MAX];
@@ -182,4 +208,6 @@ void report_add(const struct agent *agent, Pb__AgentSyncRequest *request, struct
 	list.n_refusals = facts.refused;
 	request->facts = encode(&facts.base, arena);
 	request->refusals = encode(&list.base, arena);
+	request->problems = pb_bytes(job_problems_encode(problems, JOB_PROBLEMS_AGENT_MAX, arena));
+	agent->problems_sum = sum_of(problems);
 }

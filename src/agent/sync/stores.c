@@ -5,6 +5,7 @@
 #include "agent/cache/kept.h"
 #include "agent/sync/inside.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/sum.h"
 #include "base/task.h"
 #include "ca/der.h"
@@ -32,6 +33,7 @@ struct place { /* where the SVID of an entry is, or is to be */
 	struct external *plugin; /* NULL: there is no such store */
 	uint64_t sum;            /* of what has been put there; 0: nothing */
 	int64_t again_ms;        /* the last call has failed, and none is made before; else 0 */
+	struct buf failure;      /* of that call */
 };
 
 struct places {
@@ -118,6 +120,7 @@ static void remove_place(struct places *places, struct place *place)
 {
 	tdelete(place, &places->by_entry, by_entry);
 	list_remove(&place->link);
+	buf_done(&place->failure);
 	arena_free(place->arena);
 }
 
@@ -139,6 +142,9 @@ static enum code call(struct place *place, const char *method, const void *reque
 	enum code rc = external_call(place->plugin, method, request, &pb__empty__descriptor, arena, &ignored, clock_mono_ms() + ANSWER_MS, &err);
 
 	place->again_ms = rc == CODE_OK ? 0 : clock_mono_ms() + AGAIN_MS;
+	buf_done(&place->failure);
+	if (rc != CODE_OK)
+		buf_puts(&place->failure, err.text);
 	if (rc == CODE_OK)
 		log_debug(done, ABOUT(place));
 	else if (!task_cancelled())
@@ -259,6 +265,19 @@ static int64_t next_moment(struct places *places)
 	return INT64_MAX;
 }
 
+static enum code check_places(struct places *places, struct err *err)
+{
+	LIST_FOR (item, &places->all) {
+		struct place *place = LIST_ITEM(item, struct place, link);
+
+		if (place->plugin == NULL || place->again_ms != 0)
+			return err_set(err, CODE_UNAVAILABLE, "entry %s, SVIDStore \"%s\": %s", place->entry_id,
+				       place->store,
+				       place->plugin == NULL ? "not configured" : buf_text(&place->failure));
+	}
+	return CODE_OK;
+}
+
 void stores_keep(void *agent)
 {
 	struct places places = { .agent = agent };
@@ -267,6 +286,7 @@ void stores_keep(void *agent)
 	list_init(&places.all);
 	while (!task_cancelled()) {
 		uint64_t changes = cache->changes;
+		struct err err;
 		size_t bucket;
 
 		for (const struct record *record = cache->departed; record != NULL; record = record->next_by_id)
@@ -279,6 +299,7 @@ void stores_keep(void *agent)
 		if (kept_purge_due_ms(cache) != INT64_MAX) /* so that a restart repeats no deletion */
 			condition_wake(&places.agent->work);
 		each_due(&places, put_if_new);
+		job_report(JOB_STORE, NULL, check_places(&places, &err), err.text);
 		if (cache->changes == changes)
 			condition_wait(&places.agent->progress, next_moment(&places));
 	}

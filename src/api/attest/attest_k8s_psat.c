@@ -9,6 +9,7 @@
 #include "api/attest/psat_outage.h"
 #include "base/clock.h"
 #include "base/gotext.h"
+#include "base/job.h"
 #include "base/task.h"
 #include "config/registrar.h"
 #include "kube/kube_lane.h"
@@ -385,24 +386,27 @@ static enum code open_clusters(const struct config *config __attribute__((unused
 	return CODE_OK;
 }
 
-static void keep_keys(void *arg)
+static enum code refresh_keys(void *arg, struct err *err)
 {
 	struct lane *lane = arg;
 
-	do {
-		psat_outage_probe(lane->outage, lane->psat->fetcher);
-		psat_keys_read(lane->keys, lane->psat->fetcher, lane->cluster->kube_config_file);
-	} while (task_sleep(KEYS_MS) == CODE_OK);
+	psat_outage_probe(lane->outage, lane->psat->fetcher);
+	return psat_keys_read(lane->keys, lane->psat->fetcher, lane->cluster->kube_config_file, err);
 }
 
 static void run_clusters(void *self, struct loop *loop)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	struct psat *psat = self;
 
 	psat->fetcher = fetcher_new(loop);
-	for (size_t i = 0; i < psat->n; i++)
-		if (psat->lanes[i].cluster->max_staleness_s > 0)
-			task_spawn(loop, "refresh Kubernetes token signing keys", keep_keys, &psat->lanes[i]);
+	for (struct lane *lane = psat->lanes; lane < psat->lanes + psat->n; lane++) {
+		const char *subject = arena_printf(arena, "the token keys of cluster %s", lane->cluster->name);
+
+		if (lane->cluster->max_staleness_s > 0)
+			job_start(loop, &(struct job_plan){ JOB_KUBERNETES, subject, refresh_keys, lane,
+							    job_time_ms(KEYS_MS), job_time_ms(KEYS_MS / 3) });
+	}
 }
 
 static void close_clusters(void *self)

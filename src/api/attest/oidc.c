@@ -46,17 +46,6 @@ void oidc_close(struct oidc *oidc)
 	free(oidc);
 }
 
-struct strings oidc_problems(const struct oidc *oidc, struct arena *arena)
-{
-	struct strings out = { oidc != NULL ? arena_alloc(arena, oidc->n * sizeof *out.items) : NULL };
-
-	for (size_t i = 0; oidc != NULL && i < oidc->n; i++) {
-		out.items[out.n] = oidc_keys_problem(oidc->keys[i], arena);
-		out.n += out.items[out.n] != NULL;
-	}
-	return out;
-}
-
 /* --- claims --- */
 
 /* NULL for other values. C would cut a string at a NUL, and the parser turns all invalid UTF-8 into U+FFFD, so either

@@ -13,10 +13,9 @@ struct oidc;
 /* `issuers` has passed check_issuers. `use` is "exchange" or "attestor". Fails only for a bad file. The keys of a
  * jwks_file are usable at once. */
 enum code oidc_open(const struct blocks *issuers, const char *use, struct oidc **out, struct err *err);
-/* These three accept NULL. */
+/* These two accept NULL. */
 void oidc_run(struct oidc *oidc, struct loop *loop); /* keeps the keys current; the loop must outlive all callers */
 void oidc_close(struct oidc *oidc);                  /* after that loop is freed */
-struct strings oidc_problems(const struct oidc *oidc, struct arena *arena);
 
 /* The fields are set once the signature is verified, even if a later check fails. */
 struct oidc_token {

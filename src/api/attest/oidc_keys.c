@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/condition.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/json_file.h"
 #include "base/log.h"
 #include "base/metric.h"
@@ -13,6 +14,7 @@
 #include "base/text_file.h"
 #include "base/url.h"
 #include "bundle/jwk.h"
+#include "ca/chain.h"
 #include "net/fetch.h"
 
 #include <openssl/evp.h>
@@ -45,6 +47,7 @@ struct key_set {
 struct oidc_keys {
 	const struct config_issuer *issuer;
 	const char *use;
+	struct buf subject; /* of its jobs */
 	struct fetcher *fetcher;
 	struct condition wanted;
 	struct message wake;
@@ -91,6 +94,7 @@ static enum code get_document(const struct oidc_keys *keys, struct arena *arena,
 	const struct config_issuer *issuer = keys->issuer;
 	const struct json *discovery;
 	struct fetch_tls tls = { 0 };
+	OWN_CERTS roots = { 0 };
 	struct span text;
 
 	if (issuer->jwks_file != NULL) {
@@ -101,6 +105,8 @@ static enum code get_document(const struct oidc_keys *keys, struct arena *arena,
 		TRY(text_file_read(issuer->ca_file, TEXT_FILE_MAX, arena, &tls.roots, err));
 		if (strstr((const char *)tls.roots.data, "-----BEGIN CERTIFICATE") == NULL)
 			return err_set(err, CODE_INVALID_ARGUMENT, "%s has no PEM certificate", issuer->ca_file);
+		certs_read(tls.roots, issuer->ca_file, &roots, &(struct err){ 0 });
+		certs_report(&roots, CERTS_ROOTS, JOB_CERTIFICATE, issuer->ca_file);
 	}
 	if (keys->fetcher == NULL)
 		return CODE_OK;
@@ -148,12 +154,14 @@ static void set_failing(const struct oidc_keys *keys, bool is_failing)
 static void refresh(struct oidc_keys *keys, int64_t *retry_ms)
 {
 	int64_t pause_ms = fault_number("oidc.pause_ms", PAUSE_MS);
-	int64_t every_ms = fault_number("oidc.refresh_ms", keys->issuer->jwks_file ? REFRESH_FILE_MS : REFRESH_MS);
+	bool reads_files = keys->issuer->jwks_file != NULL || job_has_problem(JOB_CERTIFICATE);
+	int64_t every_ms = fault_number("oidc.refresh_ms", reads_files ? REFRESH_FILE_MS : REFRESH_MS);
 	OWN_KEY_SET set = { arena_new() };
 	struct err why = { 0 };
 	enum code rc;
 
 	set_failing(keys, true); /* in advance, because reading a file has no timeout */
+	job_expect(JOB_ISSUER_KEYS, buf_text(&keys->subject), STUCK_MS);
 	rc = read_keys(keys, &set, &why);
 	if (task_cancelled())
 		return;
@@ -173,6 +181,7 @@ static void refresh(struct oidc_keys *keys, int64_t *retry_ms)
 	keys->is_requested = false;
 	pthread_mutex_unlock(&keys->lock);
 	set_failing(keys, rc != CODE_OK);
+	job_report(JOB_ISSUER_KEYS, buf_text(&keys->subject), rc, why.text);
 	if (rc != CODE_OK && log_is_due(&keys->warned_ms, WARN_EVERY_MS))
 		log_warn("Cannot refresh the keys of an OIDC issuer; cached keys are used for at most 24 hours",
 			 KV("issuer", keys->issuer->name), KV("use", keys->use), KV("error", why.text));
@@ -212,6 +221,8 @@ enum code oidc_keys_open(const struct config_issuer *issuer, const char *use, st
 				    .expires_ms = clock_boot_ms() + KEEP_MS };
 	pthread_mutex_init(&keys->lock, NULL);
 	condition_init(&keys->wanted);
+	buf_printf(&keys->subject, "\"%s\"%s", issuer->name,
+		   strcmp(use, "exchange") == 0 ? "" : " of the NodeAttestor");
 	if (read_keys(keys, &keys->set, err) == CODE_OK || err->code == CODE_NOT_FOUND) /* a refresh reports that */
 		return CODE_OK;
 	oidc_keys_close(TAKE(*out));
@@ -231,6 +242,7 @@ void oidc_keys_run(struct oidc_keys *keys, struct loop *loop)
 void oidc_keys_close(struct oidc_keys *keys)
 {
 	key_set_done(&keys->set);
+	buf_done(&keys->subject);
 	fetcher_free(keys->fetcher);
 	pthread_mutex_destroy(&keys->lock);
 	free(keys);
@@ -288,7 +300,7 @@ static enum code await_key(struct oidc_keys *keys, const char *id, EVP_PKEY **ou
 	}
 }
 
-enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct err *err)
+static enum code verify(struct oidc_keys *keys, const struct jws *jws, struct err *err)
 {
 	bool is_signed;
 	EVP_PKEY *key;
@@ -304,17 +316,13 @@ enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct
 	return err_set(err, CODE_UNAUTHENTICATED, "the token's signature is invalid");
 }
 
-const char *oidc_keys_problem(struct oidc_keys *keys, struct arena *arena)
+/* Only the tokens can show that a jwks_file is outdated. */
+enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct err *err)
 {
-	const char *text = NULL;
+	enum code rc = verify(keys, jws, err);
 
-	pthread_mutex_lock(&keys->lock);
-	if (keys->failure.code != CODE_OK)
-		text = arena_printf(arena, "cannot refresh the keys of issuer \"%s\": %s", keys->issuer->name,
-				    keys->failure.text);
-	else if (keys->loop != NULL && clock_mono_ms() - keys->due_ms > STUCK_MS)
-		text = arena_printf(arena, "reading the ca_file or jwks_file of issuer \"%s\" hangs",
-				    keys->issuer->name);
-	pthread_mutex_unlock(&keys->lock);
-	return text;
+	if (keys->issuer->jwks_file != NULL && rc != CODE_UNAVAILABLE)
+		job_report(JOB_ISSUER_TOKENS, buf_text(&keys->subject), rc,
+			   "jwks_file is outdated, or the tokens are forged");
+	return rc;
 }

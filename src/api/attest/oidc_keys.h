@@ -16,7 +16,5 @@ void oidc_keys_close(struct oidc_keys *keys);                  /* after that loo
 
 /* Waits a moment if a refresh may bring the key. UNAUTHENTICATED, UNAVAILABLE or CANCELLED. */
 enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct err *err);
-/* Why the last refresh failed, or NULL. */
-const char *oidc_keys_problem(struct oidc_keys *keys, struct arena *arena);
 
 #endif

@@ -66,21 +66,20 @@ static void tell(const struct psat_keys *keys, const struct err *err)
 		 KV("cluster", keys->cluster), KV("error", err->text));
 }
 
-void psat_keys_read(struct psat_keys *keys, struct fetcher *fetcher, const char *kubeconfig)
+enum code psat_keys_read(struct psat_keys *keys, struct fetcher *fetcher, const char *kubeconfig, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct json *document;
-	struct err err = { 0 };
-	enum code rc = ask(fetcher, kubeconfig, arena, &document, &err);
+	enum code rc = ask(fetcher, kubeconfig, arena, &document, err);
 	bool news;
 
 	if (rc == CODE_CANCELLED)
-		return;
+		return rc;
 	if (rc != CODE_OK) {
 		if (!keys->told)
-			tell(keys, &err);
+			tell(keys, err);
 		keys->told = true;
-		return;
+		return rc;
 	}
 	psat_keys_heard(keys);
 	news = keys->keys == NULL || keys->told;
@@ -92,6 +91,7 @@ void psat_keys_read(struct psat_keys *keys, struct fetcher *fetcher, const char 
 	pthread_mutex_unlock(&keys->lock);
 	if (news)
 		log_info("Loaded the token signing keys of a Kubernetes cluster", KV("cluster", keys->cluster));
+	return CODE_OK;
 }
 
 static enum code verify(struct psat_keys *keys, const char *token, struct arena *arena, const struct json **claims,

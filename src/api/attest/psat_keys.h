@@ -15,7 +15,7 @@ void psat_keys_free(struct psat_keys *keys);
 void psat_keys_heard(struct psat_keys *keys);
 
 /* In a task, every minute: reads the keys. Why it cannot is told in the log, once. `kubeconfig`: as for kube_find. */
-void psat_keys_read(struct psat_keys *keys, struct fetcher *fetcher, const char *kubeconfig);
+enum code psat_keys_read(struct psat_keys *keys, struct fetcher *fetcher, const char *kubeconfig, struct err *err);
 
 /* What the token says of itself. */
 struct psat_claims {

@@ -6,12 +6,13 @@
 #include "availability/availability.h"
 #include "availability/renewals.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/offload.h"
 #include "base/task.h"
 
 #include <stdlib.h>
 
-enum { LOOK_MS = 200, AGAIN_MS = 1000, SAY_MS = 60 * 1000, AT_ONCE = 256, PROPOSE_MS = 10 * 1000, AWAIT_MS = 5 * 1000 };
+enum { LOOK_MS = 200, AGAIN_MS = 1000, AT_ONCE = 256, PROPOSE_MS = 10 * 1000, AWAIT_MS = 5 * 1000 };
 
 /* --- notes --- */
 
@@ -182,33 +183,25 @@ static enum code replay(struct server *server, struct err *err)
 	return rc;
 }
 
-static void keep_replaying(void *arg)
+static enum code replay_if_led(void *arg, struct err *err)
 {
 	struct server *server = arg;
-	int64_t said_ms = 0;
-	struct err err = { 0 };
 	enum code rc;
 
+	if (!renewals_pending(server->renewals) || availability_now(server->availability) != NODE_LED ||
+	    availability_is_leaderless(server->availability))
+		return CODE_OK;
+	rc = replay(server, err);
+	/* If the file could not be rewritten, it still has the replayed renewals. The store refuses them next time. */
 	replica_set_journal(server->replica, renewals_pending(server->renewals));
-	while (task_sleep(LOOK_MS) == CODE_OK) {
-		if (!renewals_pending(server->renewals) || availability_now(server->availability) != NODE_LED ||
-		    availability_is_leaderless(server->availability))
-			continue;
-		rc = replay(server, &err);
-		/* a file that could not be written anew holds what is done: that is refused if it ever comes again */
-		replica_set_journal(server->replica, renewals_pending(server->renewals));
-		if (rc == CODE_OK)
-			continue;
-		if (log_is_due(&said_ms, SAY_MS))
-			log_warn("Cannot replay the agent renewals that were journaled while there was no leader; "
-				 "retrying",
-				 KV("subsystem_name", "raft"), KV("error", err.text));
-		if (task_sleep(AGAIN_MS) != CODE_OK)
-			return;
-	}
+	return rc;
 }
 
 void replay_run(struct server *server, struct loop *loop)
 {
-	task_spawn(loop, "replay renewals", keep_replaying, server);
+	const char *failed = "Cannot replay the agent renewals that were journaled while there was no leader; retrying";
+
+	replica_set_journal(server->replica, renewals_pending(server->renewals));
+	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "replay renewals", replay_if_led, server, LOOK_MS,
+					    AGAIN_MS, .message = failed, .fields = { KV("subsystem_name", "raft") } });
 }

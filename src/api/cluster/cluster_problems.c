@@ -31,7 +31,10 @@ static void insert_problem(struct arena *arena, Pb__ClusterStatus *status, const
 	out->text = problem->text;
 	out->remedy = problem->remedy;
 	out->degrades = problem->degrades;
-	out->members = arena_alloc(arena, 2 * sizeof *out->members);
+	out->subject = problem->subject ?: "";
+	out->deadline = problem->deadline_s;
+	out->n_members = problem->members.n;
+	out->members = problem->members.items ?: arena_alloc(arena, 2 * sizeof *out->members);
 	if (problem->member != NULL)
 		out->members[out->n_members++] = problem->member;
 	if (problem->other_member != NULL)
@@ -67,6 +70,46 @@ void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status
 	};
 
 	cluster_add_problem(arena, status, &problem);
+}
+
+void cluster_check_log(struct arena *arena, Pb__ClusterStatus *status, bool is_stalled, const char *failure)
+{
+	enum health_problem kind = is_stalled ? HEALTH_LOG_STALLED : HEALTH_LOG_FAILING;
+	const struct cluster_problem problem = {
+		.code = health_code(kind),
+		.text = arena_printf(arena, "the server cannot write its log: %s",
+				     is_stalled ? "the write is blocked" : failure),
+		.remedy = health_remedy(kind),
+		.degrades = true,
+	};
+
+	if (is_stalled || failure[0] != '\0')
+		cluster_add_problem(arena, status, &problem);
+}
+
+void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const char *member, uint64_t free_mb)
+{
+	const struct cluster_problem problem = {
+		.code = "disk_low",
+		.member = member,
+		.text = arena_printf(arena, "%s has only %" PRIu64 " MiB of free disk space", member ?: "the server",
+				     free_mb),
+		.remedy = pod_remedy(REMEDY_DISK,
+				     "Free up space on the volume that holds its data_dir, or enlarge the volume."),
+		.degrades = free_mb < DISK_FULL_MB,
+	};
+
+	if (free_mb > 0 && free_mb < DISK_LOW_MB)
+		cluster_add_problem(arena, status, &problem);
+}
+
+size_t cluster_count_problems(const Pb__ClusterStatus *status)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < status->n_problems; i++)
+		n += strcmp(status->problems[i]->code, ORPHANED_AUTHORITY) != 0;
+	return n;
 }
 
 Pb__NodeCa *cluster_add_ca(struct arena *arena, Pb__ClusterStatus *status, const char *node)
@@ -183,11 +226,7 @@ static void check_member(const struct findings *findings)
 		    "%s is up, but this node cannot reach its API address %s (%s)", member->name, member->api_address,
 		    member->api_unreachable);
 	check_ca(findings);
-	if (member->disk_free_mb > 0 && member->disk_free_mb < DISK_LOW_MB)
-		add(findings, member->disk_free_mb < DISK_FULL_MB ? DEGRADES : ADVICE, "disk_low",
-		    pod_remedy(REMEDY_DISK,
-			       "Free up space on the volume that holds its data_dir, or enlarge the volume."),
-		    "%s has only %" PRIu64 " MiB of free disk space", member->name, member->disk_free_mb);
+	cluster_check_disk(findings->arena, findings->status, member->name, member->disk_free_mb);
 	if (member->holds_back)
 		add(findings, ADVICE, "old_version",
 		    pod_remedy(REMEDY_ROLLOUT, "Upgrade the member. Newer features are unavailable until then."),

@@ -4,6 +4,7 @@
 
 #include "api/cluster/cluster_decode.h"
 #include "base/arena.h"
+#include "config/config.h"
 
 #include <stdbool.h>
 
@@ -14,6 +15,9 @@ struct cluster_problem { /* see ClusterProblem in cluster.proto */
 	const char *member, *other_member; /* either may be NULL */
 	const char *text, *remedy;         /* a remedy may have several lines */
 	bool degrades;
+	struct strings members; /* instead of the two above */
+	const char *subject;    /* may be NULL */
+	int64_t deadline_s;
 };
 /* Problems that degrade the cluster are kept before mere advice. */
 void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
@@ -21,6 +25,10 @@ void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const s
 void cluster_add_root_cause(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
 /* The problem of a single server that cannot serve. */
 void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status, const char *reason);
+/* These add nothing if all is well. `failure` may be empty. `member` is NULL for a single server. */
+void cluster_check_log(struct arena *arena, Pb__ClusterStatus *status, bool is_stalled, const char *failure);
+void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const char *member, uint64_t free_mb);
+size_t cluster_count_problems(const Pb__ClusterStatus *status); /* without notes, which need no action */
 
 /* Adds the problems that the other fields of `status` show, and sets the verdict. The CLI
  * calls this for a server of release 0.2.0, which sends neither problems nor a verdict. `may_remove_voter`: the leader

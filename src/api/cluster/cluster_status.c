@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.Status, Cluster.BackupOverview and Cluster.Led: the members and their health (peers.md "Status as JSON"). */
 #include "api/cluster/cluster_status.h"
-#include "api/attest/attest.h"
-#include "api/attest/oidc.h"
 
 #include "api/auth/may_sign.h"
 #include "api/cluster/agent_census.h"
@@ -10,6 +8,7 @@
 #include "api/cluster/cluster_autopilot.h"
 #include "api/cluster/cluster_backups.h"
 #include "api/cluster/cluster_cas.h"
+#include "api/cluster/cluster_jobs.h"
 #include "api/cluster/cluster_placement.h"
 #include "api/cluster/cluster_settings.h"
 #include "api/cluster/cluster_upstream.h"
@@ -20,7 +19,10 @@
 #include "backup/overview.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/log_output.h"
+#include "base/log_queue.h"
 #include "pod_certificates/pod_certificates.h"
+#include "raft/capacity.h"
 #include "raft/health_text.h"
 #include "raft/membership/membership.h"
 #include "server/server.h"
@@ -214,30 +216,20 @@ static enum code add_totals(struct call *call, struct view *view, Pb__ClusterSta
 	return view_agent_count(view, NULL, &out->totals->agents, call->err);
 }
 
-static void add_warnings(struct call *call, Pb__ClusterStatus *out, const char *code, struct strings texts,
-			 const char *remedy)
+static void add_background_problems(struct call *call, Pb__ClusterStatus *out)
 {
-	for (size_t i = 0; i < texts.n; i++)
-		cluster_add_problem(
-			call->arena, out,
-			&(struct cluster_problem){ .code = code, .text = texts.items[i], .remedy = remedy });
-}
+	const struct strings texts = pod_certificates_problems(call->server->pod_certificates, call->arena);
+	struct cluster_problem problem = {
+		.code = "pod_certificates",
+		.remedy = "Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
+			  "requirements and permissions.",
+	};
 
-/* These are only warnings, because a pod or an issuer can cause one, and the Raft cluster is not affected. */
-static void add_certificate_problems(struct call *call, Pb__ClusterStatus *out)
-{
-	const struct attestor *attestor = attest_find_builtin(call->server->config, "oidc");
-	const struct oidc *verifiers[] = { call->server->exchange, attestor != NULL ? attestor->self : NULL };
-
-	add_warnings(call, out, "pod_certificates",
-		     pod_certificates_problems(call->server->pod_certificates, call->arena),
-		     "Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
-		     "requirements and permissions.");
-	for (size_t i = 0; i < sizeof verifiers / sizeof *verifiers; i++)
-		add_warnings(
-			call, out, "issuer_keys", oidc_problems(verifiers[i], call->arena),
-			"Remove the cause; the node keeps retrying. Its cached keys last for 24 hours, or until it "
-			"restarts.");
+	for (size_t i = 0; i < texts.n; i++) {
+		problem.text = texts.items[i];
+		cluster_add_problem(call->arena, out, &problem);
+	}
+	cluster_add_job_problems(call->server, call->arena, out);
 }
 
 static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
@@ -253,23 +245,18 @@ static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
 	TRY(add_totals(call, view, out));
 	TRY(cluster_add_cas(call, view, out));
 	view_close(TAKE(view));
-	add_certificate_problems(call, out);
+	cluster_check_disk(call->arena, out, NULL, capacity_free_mb(call->server->replica));
+	add_background_problems(call, out);
 	return cluster_add_settings_problems(call, out);
 }
 
-enum code cluster_status(struct call *call, const void *request, void *reply)
+static enum code describe_cluster(struct call *call, struct replica_cluster cluster, Pb__ClusterStatus *out)
 {
-	const Pb__ClusterStatusRequest *in = request;
-	Pb__ClusterStatus *out = reply;
-	struct replica_cluster cluster;
 	const struct agent_census census = agent_census_last();
 	struct replica_view now;
 	uint64_t known = 0;
 	OWN_STRUCT(view) view = NULL;
 
-	if (in->allow_single && !call->server->config->cluster.enabled)
-		return describe_single(call, out);
-	TRY(replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, &cluster, call->err));
 	replica_view(call->server->replica, &now);
 	out->cluster_id = cluster.cluster_id;
 	out->trust_domain = call->server->td;
@@ -284,7 +271,6 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	out->signing_budget_s = budget_s(call, &now);
 	out->differs = differs(call);
 	out->cut_off = cluster.leader == 0 && availability_others_are_led(call->server->availability);
-	out->path_closed = in->path[0] != '\0' && call_check_fail_closed(call, "", in->path, NULL) != CODE_OK;
 	out->members = arena_alloc(call->arena, (cluster.n + 1) * sizeof *out->members);
 	TRY(call_view(call, &view));
 	for (size_t i = 0; i < cluster.n; i++)
@@ -320,11 +306,42 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	out->backups = backup_overview_collect(call->server, &cluster, call->arena);
 	cluster_add_backup_problems(call->arena, out);
 	TRY(cluster_add_upstream_problems(call, out));
-	add_certificate_problems(call, out);
+	add_background_problems(call, out);
 	cluster_conclude(call->arena, out, may_remove_any(cluster.membership));
+	return CODE_OK;
+}
+
+enum code cluster_status(struct call *call, const void *request, void *reply)
+{
+	const Pb__ClusterStatusRequest *in = request;
+	Pb__ClusterStatus *out = reply;
+	struct replica_cluster cluster;
+
+	if (in->allow_single && !call->server->config->cluster.enabled)
+		return describe_single(call, out);
+	TRY(replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, &cluster, call->err));
+	out->path_closed = in->path[0] != '\0' && call_check_fail_closed(call, "", in->path, NULL) != CODE_OK;
+	TRY(describe_cluster(call, cluster, out));
 	if (cluster.leader == 0)
 		cluster_add_lost_address(call, out);
 	return CODE_OK;
+}
+
+enum code cluster_known_status(struct call *call, Pb__ClusterStatus *out)
+{
+	char failure[LOG_FAILURE_MAX];
+	struct replica_cluster cluster;
+
+	if (call->server->config->cluster.enabled) {
+		TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
+		return describe_cluster(call, cluster, out);
+	}
+	TRY(describe_single(call, out));
+	/* Released commands get the rest with other calls, so the response of Cluster.Status must not have it. */
+	out->backups = backup_overview_collect(call->server, NULL, call->arena);
+	cluster_add_backup_problems(call->arena, out);
+	cluster_check_log(call->arena, out, log_is_stalled(), log_is_failing(failure) ? failure : "");
+	return call->server->config->upstream != NULL ? cluster_add_upstream_problems(call, out) : CODE_OK;
 }
 
 /* Unlike Cluster.Status, this also works on a single server. */

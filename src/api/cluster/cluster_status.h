@@ -14,4 +14,7 @@ const char *cluster_pin_text(struct call *call, const struct pin *pin);
 Pb__ClusterMember *cluster_describe_member(struct call *call, const struct replica_cluster *cluster,
 					   const struct replica_member *from);
 
+/* What `status` shows, from the members' last reports. It never waits. */
+enum code cluster_known_status(struct call *call, Pb__ClusterStatus *out);
+
 #endif

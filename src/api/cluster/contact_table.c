@@ -6,6 +6,7 @@
 #include "api/cluster/contact_table.h"
 
 #include "api/cluster/agent_census.h"
+#include "api/cluster/agent_problems.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/ip_port.h"
@@ -39,6 +40,7 @@ struct record {
 	unsigned n_connections;
 	char *servers; /* NULL: unknown */
 	struct span facts, refusals;
+	struct agent_problems *problems;
 	int64_t report_ms;
 	char address[IP_PORT_TEXT];
 	char id[];
@@ -157,7 +159,7 @@ void contact_set_servers(struct contact *contact, const char *servers, bool is_c
 	pthread_mutex_unlock(&lock);
 }
 
-void contact_set_report(struct contact *contact, struct span facts, struct span refusals)
+void contact_set_report(struct contact *contact, struct span facts, struct span refusals, struct span problems)
 {
 	struct record *record = LIST_ITEM(contact, struct record, contact);
 
@@ -168,6 +170,7 @@ void contact_set_report(struct contact *contact, struct span facts, struct span 
 		refusals.len = 0;
 	replace_bytes(&record->facts, facts, &table_bytes);
 	replace_bytes(&record->refusals, refusals, &refusals_bytes);
+	agent_problems_set(&record->problems, record->id, problems);
 	record->report_ms = clock_mono_ms();
 	pthread_mutex_unlock(&lock);
 }
@@ -180,6 +183,7 @@ void contact_disconnect(struct contact *contact)
 	if (--record->n_connections == 0) {
 		list_push(&disconnected, &record->idle);
 		replace_bytes(&record->refusals, (struct span){ 0 }, &refusals_bytes);
+		agent_problems_set(&record->problems, record->id, (struct span){ 0 });
 	}
 	pthread_mutex_unlock(&lock);
 }

@@ -22,8 +22,8 @@ void contact_disconnect(struct contact *contact);
 /* Records the agent's addresses of servers, separated by commas: all that it knows, or else one that it has dialed.
  * Ignores NULL, and a text that is too long or not printable. */
 void contact_set_servers(struct contact *contact, const char *servers, bool is_complete);
-/* Stores the encoded AgentFacts and Refusals. The refusals last while the agent is connected. */
-void contact_set_report(struct contact *contact, struct span facts, struct span refusals);
+/* Stores the encoded AgentFacts, Refusals and JobProblems. The last two are kept while the agent is connected. */
+void contact_set_report(struct contact *contact, struct span facts, struct span refusals, struct span problems);
 
 uint64_t contact_key(const char *id); /* equal on all members */
 

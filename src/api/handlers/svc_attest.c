@@ -12,6 +12,7 @@
 #include "availability/availability.h"
 #include "base/fault.h"
 #include "base/id.h"
+#include "base/job.h"
 #include "base/metric.h"
 #include "base/utf8.h"
 #include "ca/csr.h"
@@ -112,6 +113,14 @@ static enum code check_params(struct call *call, const Pb__AttestAgentRequest *r
 	return CODE_OK;
 }
 
+/* Other codes are verdicts on the agent, and say nothing about the attestor. */
+static enum code report_result(const struct attestor *attestor, enum code rc, const struct err *err)
+{
+	if (!task_cancelled() && (rc == CODE_OK || rc == CODE_UNAVAILABLE || rc == CODE_INTERNAL || rc == CODE_UNKNOWN))
+		job_report(JOB_NODE_ATTESTOR, attestor->type, rc, err->text);
+	return rc;
+}
+
 static enum code run_attestor(struct call *call, const Pb__AttestationData *data, struct attested *out)
 {
 	const struct span payload = { data->payload.data, data->payload.len };
@@ -121,7 +130,7 @@ static enum code run_attestor(struct call *call, const Pb__AttestationData *data
 		return attest_token(call, payload, out);
 	for (const struct attestor *attestor = call->server->config->attestors; attestor != NULL; attestor = attestor->next)
 		if (strcmp(data->type, attestor->type) == 0)
-			return attestor->attest(attestor, call, payload, out);
+			return report_result(attestor, attestor->attest(attestor, call, payload, out), call->err);
 	return err_set(call->err, CODE_FAILED_PRECONDITION,
 		       "error getting node attestor: could not find node attestor type \"%s\"", data->type);
 }

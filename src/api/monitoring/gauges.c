@@ -3,6 +3,8 @@
  * Events are counted where they happen. */
 #include "api/monitoring/gauges.h"
 
+#include "api/cluster/cluster_status.h"
+#include "api/cluster/strays.h"
 #include "api/conn.h"
 #include "authority/upstream_chain.h"
 #include "availability/availability.h"
@@ -10,6 +12,7 @@
 #include "backup/schedule.h"
 #include "backup/summary.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/metric.h"
 #include "ca/x509.h"
 #include "plugin_host/external.h"
@@ -250,16 +253,22 @@ static void put_upstream_intermediates(const struct ca_owner *owner, struct aren
 			put_authority(&facts, "upstream", "intermediate", owner->node);
 }
 
-/* A root of the bundle is a node's, or stands above the nodes. */
+/* An upstream root needs an operator only if a node's next CA will depend on it. An upstream server rotates its own. */
 static void put_root(const Pb__X509Certificate *root, const struct owners *owners, struct arena *arena)
 {
-	const char *state = "upstream", *node = "";
+	const char *state = "old", *node = "";
 	struct x509_facts facts;
 
 	if (x509_read((struct span){ root->asn1.data, root->asn1.len }, arena, &facts, NULL) != CODE_OK)
 		return;
 	for (size_t i = 0; i < owners->n; i++) {
-		if (strcmp(owners->items[i].authority->authority_id, facts.subject_key_id) != 0)
+		const Pb__Journal__X509Authority *ca = owners->items[i].authority;
+		const char *root_id = owners->items[i].watch_issuer ? upstream_root_id(ca, arena) : NULL;
+
+		if (root_id != NULL && node[0] == '\0' &&
+		    (root_id[0] == '\0' || strcmp(root_id, facts.subject_key_id) == 0))
+			state = "upstream";
+		if (strcmp(ca->authority_id, facts.subject_key_id) != 0)
 			continue;
 		state = state_name(&owners->items[i]);
 		node = owners->items[i].node;
@@ -403,6 +412,24 @@ static void fill_process(struct server *server)
 		gauge(NAME "_disk_free_bytes", (double)free_bytes);
 }
 
+static void fill_problems(struct server *server, struct reader *reader, struct arena *arena)
+{
+	struct api_loop api = { server, loop_self(), reader };
+	struct call call = { server, &api, .arena = arena, .caller = &(struct caller){ 0 } };
+	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
+
+	metric_forget(NAME "_problem");
+	if (cluster_known_status(&call, &status) != CODE_OK)
+		job_export_problem("out_of_service", "", "");
+	for (size_t i = 0; i < status.n_problems; i++) {
+		const Pb__ClusterProblem *problem = status.problems[i];
+
+		for (size_t k = 0; k < (problem->n_members ?: 1) && strcmp(problem->code, ORPHANED_AUTHORITY) != 0; k++)
+			job_export_problem(problem->code, problem->subject,
+					   problem->n_members > 0 ? problem->members[k] : "");
+	}
+}
+
 void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_failures)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -419,6 +446,7 @@ void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_
 	external_fill_gauges();
 	pod_certificates_fill_gauges(server->pod_certificates);
 	fill_own_backups(server, backup_failures, arena);
+	fill_problems(server, reader, arena);
 	if (view_open(reader, &view, NULL) != CODE_OK)
 		return;
 	if (!has_no_cluster(server->availability))
@@ -436,6 +464,7 @@ void gauges_forget_states(void)
 	metric_forget(NAME "_oidc_keys_failing");
 	metric_forget(NAME "_pod_certificates_api_failing");
 	metric_forget(NAME "_pod_certificates_pending");
+	metric_forget(NAME "_problem");
 	metric_forget(NAME "_registrar_pods");
 	metric_forget(NAME "_upstream_authority_files_unusable");
 }

@@ -8,6 +8,8 @@
 #include "authority/rotate.h"
 #include "authority/sign.h"
 #include "availability/availability.h"
+#include "base/host_name.h"
+#include "base/job.h"
 #include "base/json_writer.h"
 #include "base/limits.h"
 #include "base/metric.h"
@@ -258,13 +260,14 @@ static void start_metrics(struct pages *pages, struct loop *loop)
 	struct err err = { 0 };
 	OWN_BUF text = { 0 };
 
-	if (strcmp(config->prometheus_host, "localhost") != 0)
+	if (!host_is_loopback(config->prometheus_host))
 		log_warn("Server is now configured to accept remote network connections for Prometheus stats collection. Please ensure access to this port is tightly controlled",
 			 KV("subsystem_name", "telemetry"));
 	log_info("Starting prometheus exporter", KV("host", config->prometheus_host), KV_NUM("port", config->prometheus_port),
 		 KV("subsystem_name", "telemetry"));
 	if (listen_for_metrics(pages, loop, &err) == CODE_OK)
 		return;
+	job_report(JOB_METRICS, "Prometheus", CODE_UNAVAILABLE, err.text);
 	buf_printf(&text, "Prometheus listener stopped unexpectedly: %s", err.text);
 	log_warn(buf_text(&text), KV("subsystem_name", "telemetry"));
 }

@@ -4,6 +4,7 @@
 #include "cmd/cluster/cluster_print.h"
 
 #include "api/cluster/cluster_decode.h"
+#include "api/cluster/cluster_problems.h"
 #include "api/cluster/strays.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
@@ -75,9 +76,12 @@ static const char *time_until(const struct page *page, int64_t unix_s)
 static void print_verdict(const struct page *page)
 {
 	enum terminal_style unhealthy = page->status->quorum ? STYLE_WARNING : STYLE_BAD;
+	size_t n_problems = cluster_count_problems(page->status);
 
 	field(page, "Health", cluster_health_of(page->status) == CLUSTER_HEALTHY ? STYLE_GOOD : unhealthy, "%s",
 	      page->status->health);
+	if (n_problems > 0 && cluster_health_of(page->status) == CLUSTER_HEALTHY)
+		field(page, "Problems", STYLE_WARNING, "%zu, listed below", n_problems);
 }
 
 /* Agents that renew by re-attesting need a leader, whatever the signing budget of this node. */

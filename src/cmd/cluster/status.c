@@ -1,23 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` needs no cluster. */
-#include "api/cluster/cluster_decode.h"
+#include "api/cluster/cluster_problems.h"
 #include "cmd/cluster/status_watch.h"
 #include "cmd/commands.h"
 
-enum { EXIT_DEGRADED = 3, EXIT_NO_QUORUM = 4 }; /* 1 and 2 mean that the command itself failed */
+enum { EXIT_DEGRADED = 3, EXIT_NO_QUORUM = 4, EXIT_PROBLEMS = 5 }; /* 1 and 2 mean that the command itself failed */
 enum { MILLISECOND = 1000000, INTERVAL_MIN_MS = 100, INTERVAL_NS = 2000 * MILLISECOND };
 
 struct status_options {
 	struct cli_flags cli;
-	bool check, all, watch;
+	bool check, strict, all, watch;
 	int64_t interval_ns;
 };
 
 static enum code check_options(const struct status_options *options, struct err *err)
 {
-	if (options->watch && options->check)
+	if (options->watch && (options->check || options->strict))
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-check cannot be combined with -watch, which runs until you stop it");
+			       "%s cannot be combined with -watch, which runs until you stop it",
+			       options->check ? "-check" : "-strict");
 	if (options->interval_ns / MILLISECOND < INTERVAL_MIN_MS)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-interval must be at least %dms", INTERVAL_MIN_MS);
 	if (!options->watch && options->interval_ns != INTERVAL_NS)
@@ -42,7 +43,12 @@ static enum code show(struct cli *cli, const struct status_options *options, sta
 	} else {
 		cluster_print_status(stdout, &report, detail);
 	}
-	if (!options->check || cluster_health_of(report.status) == CLUSTER_HEALTHY)
+	if (options->strict && cluster_health_of(report.status) == CLUSTER_HEALTHY &&
+	    cluster_count_problems(report.status) > 0) {
+		cli->exit_code = EXIT_PROBLEMS;
+		return err_set(err, CODE_ABORTED, "health check failed: a problem needs attention");
+	}
+	if (!(options->check || options->strict) || cluster_health_of(report.status) == CLUSTER_HEALTHY)
 		return CODE_OK;
 	cli->exit_code = report.status->quorum ? EXIT_DEGRADED : EXIT_NO_QUORUM;
 	return err_set(err, CODE_ABORTED, "health check failed: %s", printable(report.status->health));
@@ -62,6 +68,7 @@ static const struct flag status_flags[] = {
 	CLI_FLAGS(struct status_options),
 	FLAG_BOOL(struct status_options, check, "check",
 		  "Exit with status 3 if the health is degraded, or 4 if there is no quorum"),
+	FLAG_BOOL(struct status_options, strict, "strict", "Like -check, and exit with status 5 for any other problem"),
 	FLAG_BOOL(struct status_options, all, "all",
 		  "List every removed member, and every orphaned authority with the commands that revoke it"),
 	FLAG_BOOL(

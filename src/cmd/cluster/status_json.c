@@ -90,9 +90,11 @@ static void put_health(struct buf *out, const Pb__ClusterStatus *status)
 
 	for (size_t i = 0; i < status->n_problems; i++) {
 		const Pb__ClusterProblem *p = status->problems[i];
+		char time[GO_TIME_MAX];
 
 		json_write_object(&problems, J_STR("code", p->code), J_STRINGS("members", p->members, p->n_members),
-				  J_STR("text", p->text), J_STR("remedy", p->remedy), J_BOOL("degrades", p->degrades));
+				  J_STR("text", p->text), J_STR("remedy", p->remedy), J_BOOL("degrades", p->degrades),
+				  J_OPT("subject", p->subject), J_OPT("deadline", time_or_empty(p->deadline, time)));
 	}
 	backup_put_json(out, status);
 	json_write(out, J_STR("health", status->health), J_ARRAY("problems", J_FROM(&problems)));

@@ -10,7 +10,6 @@
 #include "cli/health.h"
 #include "cmd/agent_contacts.h"
 #include "proto/pb.h"
-#include "raft/health_text.h"
 
 #include "agent.pb-c.h"
 #include "entry.pb-c.h"
@@ -84,9 +83,7 @@ static void complete_older_member(struct cli *cli, Pb__ClusterStatus *status)
 static void assess_reported(struct cli *cli, Pb__ClusterStatus *status)
 {
 	Pb__ClusterTasksRequest request = PB__CLUSTER_TASKS_REQUEST__INIT;
-	struct cluster_problem problem = { .degrades = true };
 	struct err ignored = { 0 };
-	enum health_problem kind;
 	Pb__ClusterTasks *tasks;
 
 	if (cli_call(cli, RPC(Tasks, &request, &tasks), &ignored) != CODE_OK)
@@ -97,14 +94,7 @@ static void assess_reported(struct cli *cli, Pb__ClusterStatus *status)
 							       .text = tasks->problems[i]->text,
 							       .remedy = tasks->problems[i]->remedy,
 							       .degrades = tasks->problems[i]->degrades });
-	if (!tasks->log_stalled && tasks->log_failure[0] == '\0')
-		return;
-	kind = tasks->log_stalled ? HEALTH_LOG_STALLED : HEALTH_LOG_FAILING;
-	problem.code = health_code(kind);
-	problem.text = arena_printf(cli_replies(cli), "the server cannot write its log: %s",
-				    tasks->log_stalled ? "the write is blocked" : tasks->log_failure);
-	problem.remedy = health_remedy(kind);
-	cluster_add_problem(cli_replies(cli), status, &problem);
+	cluster_check_log(cli_replies(cli), status, tasks->log_stalled, tasks->log_failure);
 }
 
 /* SPIRE and older releases lack the call, and have no scheduled backups. */

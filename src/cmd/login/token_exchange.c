@@ -110,8 +110,13 @@ static enum code fetch_certs(struct job *job, struct fetch_request request, cons
 	request.max = TEXT_FILE_MAX;
 	request.timeout_ms = MAX(MIN(job->request_ms, job->end_ms - clock_mono_ms()), 1);
 	if (fetch(job->fetcher, &request, &answer, err) != CODE_OK)
-		return err_set(err, answer.unauthentic ? CODE_PERMISSION_DENIED : CODE_UNAVAILABLE, "%s%s", err->text,
-			       answer.unauthentic ? "; for a private web CA, set " CA_VARIABLE " to its file" : "");
+		return err_set(
+			err, answer.unauthentic ? CODE_PERMISSION_DENIED : CODE_UNAVAILABLE, "%s%s", err->text,
+			answer.unauthentic
+				? "; `" NAME
+				  " status` reports an expired certificate, and for a private web CA, set " CA_VARIABLE
+				  " to its file"
+				: "");
 	if (answer.status != 200)
 		return explain_status(job, &answer, err);
 	in.bytes = buf_span(&answer.body);

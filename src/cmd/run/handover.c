@@ -184,7 +184,7 @@ enum code handover_read_stored(const struct config *config, const char *file, in
 	out->file = file;
 	close(fd);
 	unlink(path);
-	if (out->settings == NULL || out->purpose > HANDOVER_PROPOSAL ||
+	if (out->settings == NULL || out->purpose > HANDOVER_NEXT_START ||
 	    (out->purpose == HANDOVER_START) != (number == RESTART_FILE))
 		return err_set(err, CODE_DATA_LOSS, "%s is damaged", path);
 	return CODE_OK;

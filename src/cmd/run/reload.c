@@ -14,6 +14,7 @@
 #include "base/file.h"
 #include "base/hangup.h"
 #include "base/io_source.h"
+#include "base/job.h"
 #include "base/json_writer.h"
 #include "base/offload.h"
 #include "base/string_list.h"
@@ -234,8 +235,7 @@ static void apply(struct server *server, struct reload *reload, struct buf *repo
 	config_reload_log_success(config->path, reload->applied, reload->pending, reload->arena);
 }
 
-/* The error does not name unknown keys; the notes do. */
-static void name_unknown_keys(const struct config_notes *notes, struct arena *arena, struct err *err)
+void reloader_name_unknown_keys(const struct config_notes *notes, struct arena *arena, struct err *err)
 {
 	for (size_t i = 0; i < notes->n; i++)
 		for (const struct log_pair *pair = notes->items[i].pairs; pair->kind != LOG_KIND_END; pair++)
@@ -270,9 +270,11 @@ static enum code perform(struct reloader *reloader, struct reload *reload, struc
 		apply(reloader->server, reload, report);
 		keep_texts(reloader, &reload->config);
 	} else {
-		name_unknown_keys(&reload->notes, reload->arena, err);
+		reloader_name_unknown_keys(&reload->notes, reload->arena, err);
 		config_reload_log_failure(err);
 	}
+	if (reloader->is_credential && reload->settings == NULL) /* JOB_NEXT_START cannot read the original file */
+		job_report(JOB_RELOAD, NULL, rc, err->text);
 	reloader->busy = false;
 	condition_wake(&reloader->changed);
 	return rc;

@@ -31,4 +31,7 @@ struct handover reloader_texts(struct reloader *reloader, struct arena *arena);
 /* Whether the configuration is a systemd credential, so that only `reload` can open the original. */
 bool reloader_is_credential(const char *path);
 
+/* Adds the unknown keys to an error of config_load, which names them only in its notes. */
+void reloader_name_unknown_keys(const struct config_notes *notes, struct arena *arena, struct err *err);
+
 #endif

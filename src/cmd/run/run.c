@@ -9,6 +9,7 @@
 #include "api/auth/replay.h"
 #include "api/call/audit_chain.h"
 #include "api/call/limit.h"
+#include "api/cluster/cluster_jobs.h"
 #include "api/exchange/http.h"
 #include "api/monitoring/pages.h"
 #include "api/serve.h"
@@ -38,6 +39,7 @@
 #include "base/text_file.h"
 #include "cli/print.h"
 #include "cmd/run/checks.h"
+#include "cmd/run/conditions.h"
 #include "cmd/run/initial_entries.h"
 #include "cmd/run/reload.h"
 #include "cmd/run/restart_lock.h"
@@ -125,6 +127,7 @@ struct run {
 	struct reloader *reloader;
 	struct handover handover; /* from the previous program of this process; `file` is NULL without one */
 	struct settings_task *settings;
+	struct conditions conditions;
 	bool serves;       /* the start is complete */
 	bool was_signaled; /* by SIGINT or SIGTERM, so the process must exit */
 	struct control *control;
@@ -435,6 +438,7 @@ static enum code serve_until_stopped(struct run *run)
 	struct server *server = &run->server;
 
 	backup_overview_publish(server, run->loop);
+	cluster_jobs_start(server, run->loop);
 	TRY(rotation_init(server->rotation, &run->err));
 	TRY(external_serve(server, &run->err));
 	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* before the API opens */
@@ -460,6 +464,8 @@ static enum code serve_until_stopped(struct run *run)
 	run->serves = true;
 	reloader_start(run->reloader);
 	settings_task_start(run->settings);
+	run->conditions = (struct conditions){ server, run->keys, run->reloader };
+	conditions_start(&run->conditions);
 	run->control = control_open(handle_control, run, run->arena);
 	restart_lock_serve(&run->restart_lock, server, run->control != NULL);
 	supervisor_run(server, run->loop);

@@ -81,6 +81,16 @@ static enum code confine(struct comparison *c, struct err *err)
 	return key_process_start(&c->new, c->preflight.arena, err);
 }
 
+static enum code load_current_file(struct comparison *c, struct config_flags flags, const char *settings,
+				   struct err *err)
+{
+	flags.settings = settings;
+	if (config_load(&flags, c->preflight.arena, &c->new, &c->notes, err) == CODE_OK)
+		return CODE_OK;
+	reloader_name_unknown_keys(&c->notes, c->preflight.arena, err);
+	return err->code;
+}
+
 static enum code check(struct comparison *c, const struct handover *handover, const struct config_flags *flags,
 		       struct err *err)
 {
@@ -88,7 +98,10 @@ static enum code check(struct comparison *c, const struct handover *handover, co
 	const struct key_manager_plugin *keys;
 
 	TRY(handover_load(handover, handover->old_settings, flags, arena, &c->old, &c->old_notes, err));
-	TRY(handover_load(handover, handover->settings, flags, arena, &c->new, &c->notes, err));
+	if (handover->purpose == HANDOVER_NEXT_START)
+		TRY(load_current_file(c, *flags, handover->settings, err));
+	else
+		TRY(handover_load(handover, handover->settings, flags, arena, &c->new, &c->notes, err));
 	TRY(config_plugins(&c->new, arena, &(struct config_notes){ 0 }, err));
 	keys = c->new.key_manager;
 	if (c->is_proposal && !keys->external && strcmp(keys->name, "memory") == 0 &&

@@ -15,16 +15,19 @@
 #include "base/fault.h"
 #include "base/fd_reserve.h"
 #include "base/file.h"
+#include "base/job.h"
 #include "base/log.h"
-#include "base/progress.h"
 #include "base/metric.h"
+#include "base/progress.h"
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -244,6 +247,34 @@ static void complete(struct wal *wal, struct wal_write *writes)
 	}
 }
 
+/* Asking for a file's times would make the next write update its inode. */
+static bool is_unlinked(const struct segment *segment)
+{
+	struct statx named, open;
+
+	if (statx(AT_FDCWD, segment->path, 0, STATX_INO, &named) != 0)
+		return errno == ENOENT || errno == ENOTDIR;
+	return statx(segment->fd, "", AT_EMPTY_PATH, STATX_INO, &open) == 0 && open.stx_ino != named.stx_ino;
+}
+
+/* A sync of a deleted file succeeds, but the next start would not find the writes. So they wait, as on a stalled disk.
+ * An exit would lose the only copy of a single server's state. */
+static void await_linked(struct wal *wal)
+{
+	for (bool closing = false; is_unlinked(wal_newest(wal));) {
+		errno = ENOENT;
+		if (closing)
+			wal_failed(wal_newest(wal)->path, "write");
+		job_report(JOB_DATA_FILES, "in the Raft log", CODE_DATA_LOSS,
+			   "its newest file was deleted or replaced");
+		pthread_mutex_lock(&wal->lock);
+		cond_wait_until(&wal->wake, &wal->lock, cond_in(IDLE_MS));
+		closing = wal->closing;
+		pthread_mutex_unlock(&wal->lock);
+	}
+	job_report(JOB_DATA_FILES, "in the Raft log", CODE_OK, NULL);
+}
+
 static void turn(struct wal *wal, struct wal_write *writes)
 {
 	for (struct wal_write *write = writes; write != NULL; write = write->next) {
@@ -254,6 +285,7 @@ static void turn(struct wal *wal, struct wal_write *writes)
 	}
 	flush(wal);
 	sync_newest(wal);
+	await_linked(wal);
 	publish(wal, writes);
 	complete(wal, writes);
 	if (wal->staged->cap > KEEP_BYTES)

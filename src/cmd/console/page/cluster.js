@@ -55,9 +55,14 @@ function summary(status) {
 
 export const healthTone = ({health = "healthy"}) => ({healthy: "good", degraded: "warn"})[health] ?? "bad";
 
+export function headline(status) {
+  const open = (status.problems ?? []).filter(({code}) => code !== "orphaned_authority").length;
+  return capitalized(status.health) + (open > 0 && status.health === "healthy" ? `, ${count(open, "problem")}` : "");
+}
+
 export function verdict(status, caveat) {
   return h(`section.verdict.${healthTone(status)}`,
-    h("div.headline", h("h1", capitalized(status.health)), h("p", summary(status)), caveat),
+    h("div.headline", h("h1", headline(status)), h("p", summary(status)), caveat),
     status.problems.filter(problem => problem.degrades).map(({text, remedy}) =>
       finding("warn", "problem", "", text, remedy)));
 }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The first view: the identities, and what needs attention.
 import {pollAll} from "./api.js";
-import {doctorCard, healthTone, verdict} from "./cluster.js";
+import {doctorCard, headline, healthTone, verdict} from "./cluster.js";
 import {card, empty, finding, h, link, quiet, state, tile, whenLoaded} from "./dom.js";
-import {agentName, capitalized, count, number, relative, spiffePath} from "./format.js";
+import {agentName, count, number, relative, spiffePath} from "./format.js";
 import {guides} from "./guides.js";
 import {recentChanges} from "./history.js";
 import {entryProblem, folders} from "./records.js";
@@ -28,7 +28,7 @@ function clusterTile(status) {
   if (status.denied) return tile("Cluster", "–", "hidden by your roles", "cluster");
   const detail = !status.newest_backup ? state("warn", "no known backup")
     : ["backed up ", relative(status.newest_backup.taken_at)];
-  return tile(status.members ? "Cluster" : "Single server", capitalized(status.health), detail, "cluster");
+  return tile(status.members ? "Cluster" : "Single server", headline(status), detail, "cluster");
 }
 
 const causeRow = cause => entryProblem(cause.problem, [link("entry", {id: cause.id}, spiffePath(cause.spiffe_id)),

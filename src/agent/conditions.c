@@ -1,0 +1,106 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* All of these jobs have the same interval, so an idle agent wakes up once for them. */
+#include "agent/conditions.h"
+
+#include "agent/attest/node.h"
+#include "agent/cache/kept.h"
+#include "agent/serve/sockets.h"
+#include "agent/sync/inside.h"
+#include "agent/sync/one_shot.h"
+#include "agent/sync/report.h"
+#include "base/clock.h"
+#include "base/duration_text.h"
+#include "base/job.h"
+#include "base/offload.h"
+#include "base/path.h"
+#include "ca/chain.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum { EVERY_MS = 20 * 1000, OFFSET_MAX_S = 30 };
+
+/* The server's time is kept relative to the boot clock, so a jump of this machine's clock shows without a sync. */
+static enum code check_clock(void *arg, struct err *err)
+{
+	struct agent *agent = arg;
+	int64_t ahead_s = (clock_wall_ms() - clock_boot_ms() - agent->server_boot_ms) / 1000;
+	OWN_STRUCT(arena) arena = arena_new();
+
+	if (agent->server_boot_ms == 0 || llabs(ahead_s) <= OFFSET_MAX_S) {
+		agent->clock_failures = 0;
+		return CODE_OK;
+	}
+	/* The server's clock may be the one that gets corrected. Then all its agents ask, so they back off. */
+	if ((agent->clock_failures & (agent->clock_failures + 1)) == 0)
+		report_soon(agent);
+	agent->clock_failures++;
+	return err_set(err, CODE_OUT_OF_RANGE, "it is %s %s", duration_rounded(llabs(ahead_s), arena),
+		       ahead_s > 0 ? "ahead" : "behind");
+}
+
+static enum code check_certificate(void *path, struct err *err)
+{
+	OWN_CERTS certs = { 0 };
+
+	TRY(certs_load(path, &certs, err));
+	certs_report(&certs, CERTS_CHAIN, JOB_CERTIFICATE, path);
+	return CODE_OK;
+}
+
+static enum code find_file(void *path, struct err *err)
+{
+	return access(path, F_OK) == 0 || errno != ENOENT ? CODE_OK
+							  : err_errno(err, CODE_NOT_FOUND, errno, "find", path);
+}
+
+static void restore_files(struct agent *agent)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *paths[] = { path_join(arena, agent->config->data_dir, AGENT_DATA_FILE),
+				agent->config->agent->keys_path };
+
+	for (size_t i = 0; i < 2 && paths[i] != NULL; i++) {
+		if (offload_call(find_file, (void *)paths[i], NULL) == CODE_OK || agent->own.arena == NULL ||
+		    agent->persist.since_ms != 0 || task_cancelled())
+			continue;
+		log_warn("A file with the agent's identity was deleted; writing it again", KV("path", paths[i]));
+		job_report(JOB_FILE_RESTORED, paths[i], CODE_NOT_FOUND, "it has the agent's identity");
+		persist_later(agent, "Could not store SVID");
+	}
+}
+
+/* A failing sync is left out: the server would learn of it only when it is over. */
+static enum code check_health(void *arg, struct err *err)
+{
+	struct agent *agent = arg;
+
+	restore_files(agent);
+	kept_flush(agent->cache); /* notices a deleted file, and retries after a failure */
+	report_problems(agent);
+	TRY(agent_check_disk(agent, err));
+	if (agent->is_failing)
+		return CODE_OK;
+	if (agent->own_backoff.pause_ms > 0)
+		return err_set(err, CODE_UNAVAILABLE, "it cannot renew its own SVID: %s", agent->last_error.text);
+	return sockets_check_live(agent, err);
+}
+
+static void start(enum job_kind kind, const char *subject, enum code (*step)(void *, struct err *), void *arg)
+{
+	job_start(loop_self(),
+		  &(struct job_plan){ kind, subject, step, arg, job_time_ms(EVERY_MS), .waits_first = true });
+}
+
+void agent_conditions_start(struct agent *agent)
+{
+	const char *certificate = node_attestor_of(agent->config).certificate_file;
+
+	start(JOB_CLOCK, NULL, check_clock, agent);
+	if (certificate != NULL)
+		start(JOB_CERTIFICATE, certificate, check_certificate, (void *)certificate);
+	if (agent->config->agent->trust_bundle_path != NULL)
+		start(JOB_BOOTSTRAP, NULL, bootstrap_check_file, agent);
+	start(JOB_AGENT, NULL, check_health, agent);
+}

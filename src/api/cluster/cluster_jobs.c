@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/cluster/cluster_jobs.h"
+
+#include "api/cluster/agent_problems.h"
+#include "api/cluster/cluster_problems.h"
+#include "base/string_list.h"
+#include "proto/job_problems.h"
+#include "raft/job_reports.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+enum { REPORT_MS = 1000 };
+
+static Pb__JobProblems *own_problems(struct arena *arena)
+{
+	Pb__JobProblems *list = job_problems_own(arena);
+
+	agent_problems_add(list, arena);
+	return list;
+}
+
+static enum code update_report(void *arg, struct err *err __attribute__((unused)))
+{
+	const struct server *server = arg;
+	OWN_STRUCT(arena) arena = arena_new();
+
+	job_reports_set_own(server->replica, job_problems_encode(own_problems(arena), JOB_PROBLEMS_MEMBER_MAX, arena));
+	return CODE_OK;
+}
+
+void cluster_jobs_start(struct server *server, struct loop *loop)
+{
+	if (server->config->cluster.enabled)
+		job_start(loop,
+			  &(struct job_plan){ JOB_MAINTENANCE, "report problems", update_report, server, REPORT_MS });
+}
+
+struct group {
+	const Pb__JobProblem *example;
+	struct strings members;
+	uint64_t agents;
+};
+
+struct groups {
+	struct group *items;
+	size_t n;
+};
+
+static bool is_alike(const Pb__JobProblem *a, const Pb__JobProblem *b)
+{
+	return strcmp(a->code, b->code) == 0 && (a->agents > 0) == (b->agents > 0) &&
+	       (a->agents > 0 || strcmp(a->text, b->text) == 0);
+}
+
+/* `member` is NULL for a single server. */
+static void add_report(struct groups *groups, const Pb__JobProblems *list, const char *member, struct arena *arena)
+{
+	for (size_t i = 0; i < list->n_problems; i++) {
+		size_t k = 0;
+
+		while (k < groups->n && !is_alike(groups->items[k].example, list->problems[i]))
+			k++;
+		if (k == groups->n)
+			ARENA_PUSH(arena, groups->items, groups->n, ((struct group){ list->problems[i] }));
+		groups->items[k].agents += list->problems[i]->agents;
+		if (member != NULL && list->problems[i]->agents == 0)
+			ARENA_PUSH(arena, groups->items[k].members.items, groups->items[k].members.n, member);
+	}
+}
+
+/* The remedy comes from this program's table, so that no agent can give an administrator a command to run. */
+static void add_group(const struct group *group, struct arena *arena, Pb__ClusterStatus *status)
+{
+	const Pb__JobProblem *example = group->example;
+	enum job_kind kind = job_kind_of(example->code);
+	struct cluster_problem problem = {
+		.code = kind < JOB_KINDS ? example->code : "newer_problem",
+		.text = example->text,
+		.remedy = kind < JOB_KINDS ? job_kinds[kind].remedy : "See the log of that node or agent.",
+		.degrades = kind < JOB_KINDS && job_kinds[kind].degrades && group->agents == 0,
+		.members = group->members,
+		.subject = group->agents > 0 ? "agents" : example->subject,
+		.deadline_s = example->deadline,
+	};
+
+	if (group->agents > 1)
+		problem.text = arena_printf(arena, "%" PRIu64 " agents, such as %s, report: %s", group->agents,
+					    example->subject, example->text);
+	else if (group->agents == 1)
+		problem.text = arena_printf(arena, "agent %s reports: %s", example->subject, example->text);
+	else if (group->members.n > 0)
+		problem.text =
+			arena_printf(arena, "%s: %s", strings_join(arena, group->members.items, group->members.n, ", "),
+				     example->text);
+	cluster_add_problem(arena, status, &problem);
+}
+
+/* A member that is down has a problem of its own, and its agents report to the others. */
+void cluster_add_job_problems(struct server *server, struct arena *arena, Pb__ClusterStatus *status)
+{
+	struct replica_member *members = NULL;
+	size_t n = status->n_members > 0 ? replica_members(server->replica, arena, &members) : 0;
+	struct groups groups = { 0 };
+
+	if (n == 0)
+		add_report(&groups, own_problems(arena), NULL, arena);
+	for (size_t i = 0; i < n; i++)
+		if (members[i].self)
+			add_report(&groups, own_problems(arena), members[i].name, arena);
+		else if (members[i].up)
+			add_report(&groups,
+				   job_problems_decode(job_reports_get(server->replica, members[i].id, arena), arena),
+				   members[i].name, arena);
+	for (size_t i = 0; i < groups.n; i++)
+		add_group(&groups.items[i], arena, status);
+}

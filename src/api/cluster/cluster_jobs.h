@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_CLUSTER_CLUSTER_JOBS_H
+#define API_CLUSTER_CLUSTER_JOBS_H
+
+#include "base/loop.h"
+#include "cluster.pb-c.h"
+#include "server/server.h"
+
+/* The problems of background jobs (base/job.h): those of all members, and of the agents that are connected to them. */
+
+void cluster_jobs_start(struct server *server, struct loop *loop); /* keeps this member's report current */
+
+/* Call it after `status` has its members. Members with the same problem share one line, and so do all agents. */
+void cluster_add_job_problems(struct server *server, struct arena *arena, Pb__ClusterStatus *status);
+
+#endif

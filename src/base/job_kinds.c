@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/job_kinds.h"
+
+#include <string.h>
+
+/* clang-format off */
+const struct job_kind_info job_kinds[JOB_KINDS] = {
+	[JOB_NEXT_START] = {
+		"next_start", JOB_CONDITION, "the next start would fail",
+		"Correct the file before you restart. The check repeats when a configured file "
+		"changes.",
+	},
+	[JOB_CERTIFICATE] = {
+		"certificate", JOB_RETRIED, "certificate",
+		"Renew or correct the files. They are read again without a restart.",
+	},
+	[JOB_PLUGIN] = {
+		"plugin_down", JOB_RETRIED, "cannot run plugin",
+		"Check the plugin's binary, and its output in the log. It is restarted "
+		"automatically.",
+	},
+	[JOB_METRICS] = {
+		"metrics_failing", JOB_RETRIED, "cannot export metrics to",
+		"Start the collector, or correct the address in the telemetry block and restart.",
+	},
+	[JOB_FILE_RESTORED] = {
+		"file_restored", JOB_EVENT, "a deleted file was written again from memory at",
+		"Find out what has deleted the file. This notice ends after 10 minutes.",
+	},
+	[JOB_DATA_FILES] = {
+		"data_lost", JOB_CONDITION, "the state is not on disk",
+		"Do not restart yet. If the files were moved, move them back. Otherwise replace "
+		"this node, or on a single server save the entries with `" NAME " export entries` and "
+		"restore a backup.",
+		.degrades = true,
+	},
+	[JOB_KEY_FILE] = {
+		"key_file", JOB_CONDITION, "the CA keys are not on disk",
+		"Do not restart yet. Make the directory writable, and move a damaged file away. "
+		"The server then writes the keys again.",
+		.degrades = true,
+	},
+	[JOB_RELOAD] = {
+		"reload_failed", JOB_CONDITION, "the last reload has failed, and so may the next start",
+		"Correct the file, and run `" NAME " reload`.",
+	},
+	[JOB_SIGNING] = {
+		"signing_failing", JOB_RETRIED, "a test signature has failed",
+		"Check the KeyManager, its permissions, and the service behind it.",
+		.degrades = true,
+	},
+	[JOB_COMPOSER] = {
+		"composer_failing", JOB_REQUESTS, "cannot sign because of CredentialComposer",
+		"Check the plugin, and the service that it calls. The next success ends this problem.",
+	},
+	[JOB_UPSTREAM] = {
+		"upstream_unreachable", JOB_RETRIED, "cannot follow the upstream authority",
+		"Check that the upstream server runs, and that its agent on this machine is "
+		"healthy. Until then, this node gets no new CA and learns of no revocation.",
+	},
+	[JOB_PUBLISHER] = {
+		"publisher_failing", JOB_RETRIED, "cannot publish the trust bundle with",
+		"Check the destination and the credentials before the next CA signs. The leader "
+		"keeps retrying.",
+	},
+	[JOB_FEDERATION] = {
+		"federation_failing", JOB_RETRIED, "cannot refresh the bundle of",
+		"Check the partner's endpoint, and run `" NAME " federation refresh -id TRUST_DOMAIN`.",
+	},
+	[JOB_ACME] = {
+		"acme_failing", JOB_RETRIED, "ACME certificate for",
+		"Check that the ACME CA can reach port 443 of this name. The node keeps retrying,"
+		" and at once after a restart.",
+	},
+	[JOB_NODE_ATTESTOR] = {
+		"attestation_failing", JOB_REQUESTS, "no agent can attest with NodeAttestor",
+		"Check the attestor's settings, and the service that it calls. The next "
+		"successful attestation ends this problem.",
+	},
+	[JOB_ATTESTOR_CA] = {
+		"attestor_ca", JOB_CONDITION, "newest CA of NodeAttestor",
+		"Add a current CA to ca_bundle_path, and restart the nodes one at a time.",
+	},
+	[JOB_ISSUER_KEYS] = {
+		"issuer_keys", JOB_CONDITION, "cannot refresh the keys of issuer",
+		"Remove the cause; the node keeps retrying. Its cached keys last for 24 hours, or"
+		" until it restarts.",
+	},
+	[JOB_ISSUER_TOKENS] = {
+		"issuer_key_unknown", JOB_REQUESTS, "no recent token has a known key of issuer",
+		"Put the issuer's current keys into jwks_file. The next valid token ends this "
+		"problem.",
+	},
+	[JOB_KUBERNETES] = {
+		"kubernetes_failing", JOB_RETRIED, "cannot use the Kubernetes API for",
+		"Check the API server, the kubeconfig, and the permissions of the server's "
+		"service account.",
+	},
+	[JOB_BACKUP_FILE] = {
+		"backup_missing", JOB_EVENT, "the newest file is missing from backup",
+		"Check the destination, and what has removed the file. Then run `" NAME " snapshot "
+		"backup` on that node.",
+	},
+	[JOB_HISTORY] = {
+		"history_short", JOB_CONDITION, "the history holds less than history.keep",
+		"Raise history.max_records, or lower history.keep, with `" NAME " settings set`.",
+	},
+	[JOB_MAINTENANCE] = {
+		"maintenance_failing", JOB_RETRIED, "cannot finish the task to",
+		"Solve the other problems of this node first. The task keeps retrying.",
+	},
+	[JOB_ATTESTOR_SERVICE] = {
+		"attestor_unavailable", JOB_RETRIED, "cannot reach the service of WorkloadAttestor",
+		"Check the attestor's settings, permissions and service, or remove the attestor.",
+	},
+	[JOB_WORKLOAD_ATTESTOR] = {
+		"attestor_failing", JOB_REQUESTS, "cannot identify workloads with WorkloadAttestor",
+		"Check the attestor's settings, permissions and service.",
+		.degrades = true,
+	},
+	[JOB_CLOCK] = {
+		"clock_offset", JOB_CONDITION, "the agent's clock differs from the server's",
+		"Synchronize the clocks of both machines.",
+		.degrades = true,
+	},
+	[JOB_CACHE] = {
+		"cache_not_saved", JOB_CONDITION, "after a restart, the agent would need a server for its SVIDs",
+		"Set RUNTIME_DIRECTORY to a writable directory on a memory file system, or free "
+		"its space.",
+	},
+	[JOB_BOOTSTRAP] = {
+		"bootstrap_bundle", JOB_CONDITION, "the agent could not attest again without its data",
+		"Write the output of `" NAME " bundle show` to trust_bundle_path. With an upstream CA, "
+		"that file stays valid.",
+	},
+	[JOB_STORE] = {
+		"svid_store_failing", JOB_RETRIED, "cannot store an SVID",
+		"Check that the agent has this SVIDStore, and that the plugin may write the "
+		"secret.",
+	},
+	[JOB_AGENT] = {
+		"agent_unhealthy", JOB_RETRIED, "the agent is not healthy",
+		"Run `" NAME "-agent status` on that machine.",
+	},
+};
+/* clang-format on */
+
+enum job_kind job_kind_of(const char *code)
+{
+	enum job_kind kind = 0;
+
+	while (kind < JOB_KINDS && strcmp(job_kinds[kind].code, code) != 0)
+		kind++;
+	return kind;
+}

@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "preflight/next_start.h"
+
+#include "base/clock.h"
+#include "base/job.h"
+#include "base/offload.h"
+#include "base/sum.h"
+#include "config/hcl_flatten.h"
+
+#include <fnmatch.h>
+#include <sys/stat.h>
+
+enum { LOOK_MS = 20 * 1000, LOOKS_UNTIL_REPEAT_MAX = 128 };
+
+struct watch {
+	struct arena *arena;
+	struct strings files;
+	enum code (*check)(void *arg, struct err *err);
+	void *arg;
+
+	uint64_t seen, previous, checked; /* sums of the metadata */
+	bool has_pipe;                    /* a check could not read it again */
+	struct err result;
+	unsigned looks; /* since the files have changed */
+};
+
+/* The programs write the excluded files themselves, or need them only once. */
+static void add_files(struct watch *watch, const struct hcl_value *tree)
+{
+	const struct hcl_leaves values = hcl_flatten(tree, watch->arena);
+
+	for (size_t i = 0; i < values.n; i++)
+		if (fnmatch("*_@(path|paths|file)", values.items[i].key, FNM_EXTMATCH | FNM_CASEFOLD) == 0 &&
+		    fnmatch("*@(log_file|keys_path|socket_path|token_path|token_file)", values.items[i].key,
+			    FNM_EXTMATCH | FNM_CASEFOLD) != 0)
+			ARENA_PUSH(watch->arena, watch->files.items, watch->files.n, values.items[i].text);
+}
+
+static void sum_metadata(void *arg)
+{
+	struct watch *watch = arg;
+
+	watch->previous = watch->seen;
+	watch->seen = 0;
+	for (size_t i = 0; i < watch->files.n; i++) {
+		struct stat st = { 0 };
+
+		stat(watch->files.items[i], &st);
+		watch->has_pipe |= S_ISFIFO(st.st_mode) && watch->checked == 0;
+		watch->seen = sum_add(watch->seen, &st.st_ino, sizeof st.st_ino);
+		if (S_ISREG(st.st_mode))
+			watch->seen = sum_add(watch->seen, &st.st_ctim, sizeof st.st_ctim);
+	}
+}
+
+/* New files get one interval to become complete. A failed check repeats ever more rarely, because its cause can be in
+ * another file, and because it reads each plugin's binary. */
+static enum code look(void *arg, struct err *err)
+{
+	struct watch *watch = arg;
+	bool is_failing = watch->result.code != CODE_OK, is_due;
+
+	offload_wait(sum_metadata, watch);
+	watch->looks = watch->seen != watch->previous ? 0 : watch->looks + 1;
+	if (is_failing)
+		is_due = (watch->looks & (watch->looks - 1)) == 0 || watch->looks % LOOKS_UNTIL_REPEAT_MAX == 0;
+	else
+		is_due = watch->seen != watch->checked && watch->looks > 0;
+	if (is_due && !watch->has_pipe) {
+		job_expect(JOB_NEXT_START, NULL, 3L * LOOK_MS);
+		watch->checked = watch->seen;
+		watch->result.code = watch->check(watch->arg, &watch->result);
+	}
+	*err = watch->result;
+	return err->code;
+}
+
+static void watch_free(void *arg)
+{
+	arena_free(((struct watch *)arg)->arena);
+}
+
+void next_start_watch(const struct config *config, enum code (*check)(void *arg, struct err *err), void *arg)
+{
+	struct arena *arena = arena_new();
+	struct watch *watch = arena_memdup(arena, &(struct watch){ arena, .check = check, .arg = arg }, sizeof *watch);
+
+	ARENA_PUSH(arena, watch->files.items, watch->files.n, config->path);
+	add_files(watch, config->tree);
+	add_files(watch, config->shared_tree);
+	for (size_t i = 0; i < config->n_plugins; i++)
+		if (config->plugins[i].cmd != NULL)
+			ARENA_PUSH(arena, watch->files.items, watch->files.n, config->plugins[i].cmd);
+	offload_wait(sum_metadata, watch);
+	watch->checked = watch->seen;
+	job_start(loop_self(), &(struct job_plan){ JOB_NEXT_START, NULL, look, watch, job_time_ms(LOOK_MS),
+						   .waits_first = true, .done = watch_free });
+}

@@ -1,0 +1,330 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Each background job of the server fails, shows, and clears after its remedy. REAL_TIME=1 uses the default timers."""
+import hashlib
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import urllib.request
+
+from cluster import Cluster
+from issuers import AUDIENCE, OWNER, Issuer, exchange_server, rule, web_files, x509
+from lib import ROOT, SERVER, TD, accepts, check, create_entry, free_port, has, run, same, test, tool, until
+from problems import CODES, FAST, clears, is_advice, problems, shows, status
+from s3_mock import QUIET, STATIC
+from sites import web_pair
+from small_kube import Pods
+from t_acme import Pebble, Site
+from t_control import as_service
+from t_key_process import upstream
+from t_nesting import Level
+from t_plugins import PLUGIN, Plugin, attest
+from t_publish import Store, block
+from t_registrar import TELEMETRY, registrar
+from t_replaced_files import X509POP
+from t_rights import Clock
+from t_settings import make_pki
+
+HOST, WEB = "spiffe://%s/host" % TD, "spiffe://%s/web" % TD
+
+
+def metrics(port):
+    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % port, timeout=30) as page:
+        return page.read().decode()
+
+
+def edit(process, old, new):
+    path = pathlib.Path(process.conf)
+    path.write_text(re.sub(old, new, path.read_text(), count=1))
+
+
+def pinned_plugin(w, kind):
+    """-> a plugin with a checksum, and its binary"""
+    binary = pathlib.Path(w.write("pinned", '#!/bin/sh\nexec "%s" "$@"\n' % PLUGIN))
+    binary.chmod(0o755)
+    plugin = Plugin(w, kind, more='plugin_checksum = "%s"' % hashlib.sha256(binary.read_bytes()).hexdigest())
+    plugin.block = plugin.block.replace(PLUGIN, str(binary))
+    return plugin, binary
+
+
+def breaks_next_start(process, path, text, phrase):
+    good = path.read_text()
+    path.write_text(text.replace("GOOD", good))
+    shows(process, "next_start", phrase)
+    path.write_text(good)
+    clears(process, "next_start")
+
+
+@test("jobs-are-tested")
+def are_tested(w):
+    root = pathlib.Path(ROOT)
+    kinds = re.findall(r"JOB_\w+,\n", (root / "src/base/job_kinds.h").read_text().split("JOB_KINDS\n")[0])
+    same("rows of the table", len(CODES), len(kinds))
+    tests = "".join(path.read_text() for path in root.glob("tests/e2e/t_jobs*.py"))
+    page = (root / "docs/reference/health.md").read_text()
+    same("jobs that no test makes fail", [c for c in CODES if not re.search(r'shows\([\w.]+, "%s"' % c, tests)], [])
+    same("jobs that the manual lacks", [c for c in CODES if "`%s`" % c not in page], [])
+
+
+@test("jobs-data-lost")
+def data_lost(w):
+    s = w.server(env=FAST).start()
+    create_entry(s, "before", HOST, "unix:uid:1")
+    s.cli("status", "-strict")
+    os.rename(s.data, s.data + "-moved")
+    early = s.link(timeout=1)  # before any timer can notice
+    entry = {"spiffe_id": {"trust_domain": TD, "path": "/early"}, "parent_id": {"trust_domain": TD, "path": "/host"},
+             "selectors": [{"type": "unix", "value": "uid:1"}]}
+    try:
+        answers = early.call("Entry.BatchCreateEntry", [{"entries": [entry]}])[0]
+    except TimeoutError:
+        answers = []
+    check("/early" not in str(answers), "a write to a missing file was acknowledged")
+    shows(s, "data_lost", "node/id")
+    same("-check", s.cli("status", "-check", code=None)[0], 3)
+    has("the remedy", s.cli("export", "entries"), "/before")
+    s.cli("jwt", "mint", "-spiffeID", WEB, "-audience", "a")
+    os.rename(s.data + "-moved", s.data)
+    clears(s, "data_lost")
+    create_entry(s, "after", HOST, "unix:uid:1")
+    s.kill()
+    has("the entries", s.start().cli("entry", "show"), "/before", "/after")
+    shutil.rmtree(s.data)
+    shows(s, "data_lost", "node/id")
+    has("a write", "".join(s.cli("token", "generate", code=None)[1:]), "files in its data_dir are missing")
+    s.stop()
+
+
+@test("jobs-data-lost-member")
+def data_lost_member(w):
+    c = Cluster(w, env=FAST)
+    old, other = c.leader(), c.follower()
+    shutil.rmtree(old.data + "/raft")
+    create_entry(other, "web", HOST, "unix:uid:1")
+    same("the member", shows(other, "data_lost", "raft/")["members"], [old.name])
+    until("another member leads", lambda: other.status()["leader"] not in ("", old.name), 20)
+
+
+@test("jobs-maintenance")
+def maintenance(w):
+    s = w.server(env=FAST, top='history { keep = "1h" }').start()
+    os.rename(s.data + "/node/id", w.dir + "/id")
+    shows(s, "data_lost", "node/id")
+    edit(s, '"1h"', '"2h"')
+    s.child.send_signal(signal.SIGHUP)
+    shows(s, "maintenance_failing", "maintain the history")
+    os.rename(w.dir + "/id", s.data + "/node/id")
+    clears(s, "maintenance_failing")
+
+
+@test("jobs-key-file")
+def key_file(w):
+    for name, options in ("apart", ""), ("within", "key_process = false"):
+        s = w.server(name, home=name, env=FAST, server=options).start()
+        keys = pathlib.Path(s.data, "keys.json")
+        old = keys.read_text()
+        s.cli("localauthority", "x509", "prepare")
+        bundle = s.cli("bundle", "show")
+        keys.write_text(old)
+        check(shows(s, "key_file", "lacks the current key")["degrades"], "the server is healthy")
+        keys.unlink()
+        shows(s, "file_restored", str(keys))
+        clears(s, "key_file")
+        s.kill()
+        same("the CAs", s.start().cli("bundle", "show"), bundle)
+
+
+@test("jobs-next-start", slow=True, limit=600)
+def next_start(w):
+    (plugin, binary), pki = pinned_plugin(w, "NodeAttestor"), make_pki(w)
+    s = w.server(env=FAST, plugins=plugin.block + "\n" + upstream(pki)).start()
+    certificate = re.search('cert_file_path = "(.*?)"', upstream(pki))[1]
+    foreign = pathlib.Path(certificate.replace(pki, make_pki(w, "second"))).read_text()
+    breaks_next_start(s, pathlib.Path(s.conf), "GOOD {{", "server.conf")
+    breaks_next_start(s, binary, "GOOD # a new version", "checksums did not match")
+    breaks_next_start(s, pathlib.Path(certificate), foreign, "key")
+    same("problems", problems(s), [])
+
+
+@test("jobs-reload", needs="root")
+def reload(w):
+    """Under systemd, the server has only a copy of its file."""
+    runtime = w.dir + "/run"
+    s = w.server(env=dict(FAST, CREDENTIALS_DIRECTORY=w.dir, **as_service(runtime)), home="run").start()
+    until("the control socket is open", lambda: accepts(runtime + "/control.sock"), 10)
+    env = dict(os.environ, MAINPID="1", RUNTIME_DIRECTORY=runtime)
+    run([SERVER, "reload", "-config", w.write("original.conf", "{{")], env=env)
+    shows(s, "reload_failed", "original.conf")
+    run([SERVER, "reload", "-config", s.conf], env=env)
+    clears(s, "reload_failed")
+
+
+@test("jobs-publisher")
+def publisher(w):
+    """Every member shows the leader's problem, which moves with the leadership and blocks nothing."""
+    store = Store(w)
+    store.broken = "AccessDenied"
+    c = Cluster(w, plugins=block(store, STATIC, 'object_key = "b" format = "pem"'), env=dict(QUIET, **FAST),
+                metrics=True)
+    old, other = c.leader(), c.follower()
+    problem = shows(other, "publisher_failing", "AccessDenied")
+    same("who and what", (problem["members"], problem["subject"]), ([old.name], "aws_s3"))
+    until("the cluster is healthy", lambda: status(other)["health"] == "healthy", 30)
+    is_advice(other, problem)
+    has("the gauge", metrics(other.metrics_port), 'trefoil_problem{code="publisher_failing"')
+    old.kill()
+    shows(other, "publisher_failing", c.leader(30).name + ": ")
+    has("any other problem", metrics(other.metrics_port), 'trefoil_problem{code="unreachable"')
+    store.broken = None
+    old.start()
+    until("no problem is left", lambda: not problems(old) and not other.gauges("trefoil_problem"), 60)
+
+
+@test("jobs-plugins", slow=True, limit=600)
+def plugins(w):
+    attestor, keys, composer = Plugin(w), Plugin(w, "KeyManager", "kms"), Plugin(w, "CredentialComposer", "claims")
+    s = w.server(env=FAST, plugins=attestor.block + "\n" + composer.block, server="ratelimit { attestation = false }")
+    edit(s, 'KeyManager "disk".*', keys.block)
+    s.start()
+
+    def mint():
+        s.cli("jwt", "mint", "-spiffeID", WEB, "-audience", "a", code=None)
+
+    attestor.go_wrong("unavailable Attest")
+    shows(s, "attestation_failing", "own", lambda: attest(w, s, "one"))
+    attestor.go_wrong(None)
+    clears(s, "attestation_failing", lambda: attest(w, s, "one"))
+    attestor.go_wrong("die", "start")
+    os.kill(attestor.pid, signal.SIGKILL)
+    is_advice(s, shows(s, "plugin_down", 'NodeAttestor "own"'))
+    attestor.go_wrong(None, "start")
+    clears(s, "plugin_down")
+    composer.go_wrong("fail ComposeWorkloadJWTSVID")
+    shows(s, "composer_failing", "claims", mint)
+    composer.go_wrong(None)
+    keys.go_wrong("deny SignData")
+    check(shows(s, "signing_failing", "kms")["degrades"], "the server is healthy")
+    keys.go_wrong(None)
+    clears(s, "signing_failing")
+    clears(s, "composer_failing", mint)
+
+
+@test("jobs-certificates")
+def certificates(w):
+    clock, port = Clock(w), free_port()
+    s = exchange_server(w, Issuer(w).block(), env=dict(FAST, **clock.env), plugins=X509POP % w.pop_authority(),
+                        server='ca_ttl = "720h"', top=TELEMETRY % port).start()
+    same("problems", problems(s), [])
+    has("the date", metrics(port), 'trefoil_certificate_not_after_seconds{code="certificate"')
+    clock.set(45 * 3600)
+    check(shows(s, "certificate", "localhost.crt: it expires at")["deadline"], "the problem has no deadline")
+    shows(s, "attestor_ca", "x509pop: it expires at")
+    clock.set(49 * 3600)
+    is_advice(s, shows(s, "certificate", "localhost.crt: it expired at"))
+    has("the gauge", metrics(port), 'trefoil_problem{code="certificate"')
+    certificate, key = web_pair(w, "localhost", days=("-days", "90"))
+    until("the renewal counts", lambda: "localhost.crt" not in str(problems(s)), 10)
+    tool("openssl", "req", "-x509", "-key", key, "-out", certificate, "-subj", "/CN=a", "-days", "90", "-addext",
+         "extendedKeyUsage=clientAuth")
+    tool("openssl", "req", "-x509", "-key", key, "-out", w.dir + "/pop-ca.pem", "-subj", "/CN=b", "-days", "90")
+    s.stop()
+    s.start()
+    shows(s, "certificate", "lacks serverAuth")
+    clears(s, "attestor_ca")
+
+
+@test("jobs-acme", needs="pebble")
+def acme(w):
+    port = free_port()
+    pebble = Pebble(w, port, 3600)
+    site = Site(w, port, pebble.ca, pebble.url, accepted="false")
+    s = site.server
+    s.env.update(FAST)
+    s.start()
+    shows(s, "acme_failing", "tos_accepted")
+    s.stop()
+    site.accept()
+    s.start().wait_log("Bundle endpoint certificate obtained", 60)
+    clears(s, "acme_failing")
+
+
+@test("jobs-upstream", agent=True, slow=True)
+def upstream_server(w):
+    above, port = Level(w, "above", SERVER).start(), free_port()
+    above.admit("below")
+    s = Level(w, "below", SERVER, above).server
+    s.env = FAST
+    edit(s, r"\Z", TELEMETRY % port)
+    s.start(60)
+    check('state="upstream"' not in metrics(port), "RootEnds would fire for a root that rotates by itself")
+    above.server.kill()
+    is_advice(s, shows(s, "upstream_unreachable", str(above.server.port)))
+    above.server.start()
+    clears(s, "upstream_unreachable")
+
+
+@test("jobs-issuers")
+def issuers(w):
+    issuer = Issuer(w)
+    keys = w.write("jwks.json", json.dumps(issuer.jwks))
+    s = exchange_server(w, 'issuer "github" { url = "%s" audience = "%s" jwks_file = "%s"\n%s\n}' % (
+        issuer.url, AUDIENCE, keys, OWNER), env={name: FAST[name] + ",oidc.pause_ms=200" for name in FAST}).start()
+    rule(s, "job", "repository_id:99")
+    issuer.rotate("second")
+    token = issuer.token()
+    shows(s, "issuer_key_unknown", "github", lambda: x509(s, token))
+    os.unlink(keys)
+    shows(s, "issuer_keys", keys, lambda: x509(s, token))
+    w.write("jwks.json", json.dumps(issuer.jwks))
+    clears(s, "issuer_keys")
+    clears(s, "issuer_key_unknown", lambda: x509(s, token))
+
+
+@test("jobs-outside-services")
+def outside_services(w):
+    pods, partner, port, collector = Pods(w), Issuer(w), free_port(), free_port()
+    pods.close()
+    s = w.server(env=dict(FAST, SSL_CERT_FILE=web_files(w)[0]), top=registrar(demo=pods.config) + """
+        telemetry { Prometheus { host = "127.0.0.1" port = %d } Statsd = [{ address = "127.0.0.1:%d" }] }""" % (
+        port, collector)).start()
+    s.cli("federation", "create", "-trustDomain", "partner.test", "-bundleEndpointProfile", "https_web",
+          "-bundleEndpointURL", partner.url + "/bundle")
+    shows(s, "kubernetes_failing", "pods of cluster demo")
+    shows(s, "metrics_failing", str(collector))
+    is_advice(s, shows(s, "federation_failing", "partner.test"))
+    has("the gauge of PodsAreNotSeen", metrics(port), "trefoil_registrar_seen_timestamp_seconds{")
+    check("remote network connections" not in s.log(), "a warning about metrics on a loopback address")
+    pods.open()
+    partner.web.serve("/bundle", {"keys": []})
+    s.cli("federation", "refresh", "-id", "partner.test")
+    with socket.socket(type=socket.SOCK_DGRAM) as sink:
+        sink.bind(("127.0.0.1", collector))
+        clears(s, None)
+
+
+@test("jobs-backup")
+def backup(w):
+    s = w.server(env=FAST, home="node").start()
+    s.cli("snapshot", "schedule", w.dir + "/backups", "-identity", w.dir + "/backup.key")
+    s.cli("snapshot", "backup")
+    shutil.rmtree(w.dir + "/backups")
+    shows(s, "backup_missing", w.dir + "/backups")
+    s.cli("snapshot", "backup")
+    same("problems", problems(s), [])
+
+
+@test("jobs-history")
+def history(w):
+    s = w.server(env=FAST).start()
+    s.cli("settings", "set", "history.max_records=1000")
+    for batch in range(11):
+        s.call("Entry.BatchCreateEntry", {"entries": [
+            {"spiffe_id": {"trust_domain": TD, "path": "/%d/%d" % (batch, n)},
+             "parent_id": {"trust_domain": TD, "path": "/host"}, "selectors": [{"type": "unix", "value": "uid:1"}]}
+            for n in range(100)]})
+    shows(s, "history_short", "cannot be undone")
+    s.cli("settings", "set", "history.max_records=2000")
+    clears(s, "history_short")

@@ -1,0 +1,127 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Each background job of the agent fails, shows at the agent and at the servers, and clears after its remedy."""
+import json
+import os
+import pathlib
+import shutil
+
+from cluster import Cluster
+from lib import OUR_AGENT, create_entry, free_port, has, run, same, test, until
+from problems import FAST, WAIT_S, clears, is_advice, problems, shows, status
+from t_jobs import breaks_next_start, edit, metrics, pinned_plugin
+from t_plugins import Plugin
+from t_registrar import TELEMETRY
+from t_replaced_files import X509POP
+from t_rights import Clock
+
+
+def new_agent(w, server, name="agent", **more):
+    agent = w.agent(server, name, binary=OUR_AGENT, **more)
+    agent.env.update(FAST)
+    edit(agent, "experimental.*", "")
+    return agent
+
+
+def join(agent, server):
+    return agent.start(json.loads(server.cli("token", "generate", "-output", "json"))["value"])
+
+
+@test("jobs-agents-grouped")
+def grouped(w):
+    """Agents of different members share one line, which does not degrade the cluster."""
+    c = Cluster(w, server="ratelimit { attestation = false }")
+    agents, first = [new_agent(w, node, "agent-" + node.name) for node in c.nodes], c.nodes[0]
+    for agent, node in zip(agents, c.nodes):
+        join(agent, node)
+        edit(agent, r"\Z", "{{")
+    problem = shows(first, "next_start", "3 agents, such as spiffe://")
+    same("lines", len(problems(first, "next_start")), 1)
+    until("the cluster is healthy", lambda: status(first)["health"] == "healthy", 30)
+    is_advice(first, problem)
+    agents[1].kill()
+    shows(first, "next_start", "2 agents")
+    for agent in agents:
+        edit(agent, r"\{\{\Z", "")
+    clears(first, "next_start")
+
+
+@test("jobs-agent-attestor", limit=400)
+def attestor(w):
+    s, (plugin, binary), port = w.server().start(), pinned_plugin(w, "AgentWorkloadAttestor"), free_port()
+    a = new_agent(w, s, top=TELEMETRY % port)
+    edit(a, 'WorkloadAttestor "unix".*', plugin.block)
+    join(a, s)
+    plugin.go_wrong("fail AttestWorkload")
+    shows(s, "attestor_unavailable", "own")
+    shows(a, "attestor_failing", "own", lambda: run([OUR_AGENT, "api", "fetch", "-socketPath", a.sock]))
+    same("the verdict", status(a)["health"], "unhealthy")
+    same("healthcheck", run([OUR_AGENT, "healthcheck", "-socketPath", a.sock])[0], 1)
+    has("the gauge", metrics(port), 'trefoil_problem{code="attestor_failing"')
+    plugin.go_wrong(None)
+    clears(s, None)
+    same("the verdict", status(a)["health"], "healthy")
+    breaks_next_start(a, binary, "GOOD # a new version", "checksums did not match")
+
+
+@test("jobs-agent-clock")
+def clock_offset(w):
+    s, clock = w.server().start(), Clock(w)
+    a = new_agent(w, s)
+    a.env.update(clock.env)
+    join(a, s)
+    until("the agent has synced", lambda: status(a)["health"] == "healthy", 10)
+    clock.set(600)
+    shows(s, "clock_offset", "ahead")
+    same("the verdicts", (status(a)["health"], status(s)["health"]), ("degraded", "healthy"))
+    clock.set(0)
+    clears(s, "clock_offset")
+
+
+@test("jobs-agent-files", limit=400)
+def files(w):
+    s = w.server().start()
+    a, runtime = new_agent(w, s), pathlib.Path(w.dir, "run")
+    runtime.mkdir(0o700)
+    a.env["RUNTIME_DIRECTORY"] = str(runtime)
+    join(a, s)
+    cache = until("the cache is saved", lambda: [path for path in runtime.rglob("*") if path.is_file()], 10)[0]
+    data = pathlib.Path(w.dir, "agent/agent-data.json")
+    for path in cache, data:
+        path.unlink()
+        (path / "obstacle").mkdir(parents=True)
+    os.unlink(w.dir + "/agent/keys.json")
+    shows(s, "file_restored", "keys.json")
+    shows(s, "cache_not_saved", str(runtime))
+    shows(s, "agent_unhealthy", "cannot store its identity")
+    for path in cache, data:
+        shutil.rmtree(path)
+    clears(s, "cache_not_saved")
+    clears(s, "agent_unhealthy")
+    a.kill()
+    same("problems after a start without a token", problems(a.start()), [])
+
+
+@test("jobs-agent-bootstrap")
+def bootstrap(w):
+    s = w.server(plugins=X509POP % w.pop_authority(), server="ratelimit { attestation = false }").start()
+    a = new_agent(w, s, pop=w.pop_certificate("host"))
+    edit(a, "insecure_bootstrap = true", 'trust_bundle_path = "%s"' % w.write("bundle.pem", s.cli("bundle", "show")))
+    a.start()
+    s.cli("ca", "rotate", "-yes", "-bundleWait", "1s", "-svidWait", "1s")
+    shows(s, "bootstrap_bundle", "bundle.pem is outdated")
+    has("the agent's status", run([OUR_AGENT, "status", "-socketPath", a.sock])[1], "Problems", "Remedy")
+    w.write("bundle.pem", s.cli("bundle", "show"))
+    clears(s, "bootstrap_bundle")
+    os.unlink(w.dir + "/host.pem")
+    shows(s, "certificate", "host.pem")
+
+
+@test("jobs-agent-store")
+def store(w):
+    s, plugin = w.server().start(), Plugin(w, "AgentSVIDStore")
+    a = join(new_agent(w, s, plugins=plugin.block), s)
+    plugin.go_wrong("deny PutX509SVID")
+    create_entry(s, "web", a.id(s), "own:secret", more=["-storeSVID"])
+    shows(s, "svid_store_failing", 'SVIDStore "own"')
+    plugin.go_wrong(None)
+    until("the SVID is stored", lambda: not problems(s), WAIT_S)

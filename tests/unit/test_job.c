@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The rules that turn a job's record into a problem, and the reports of agents. */
+#include "api/cluster/agent_problems.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "lib/test.h"
+
+#include <string.h>
+
+static enum code hang(void *arg __attribute__((unused)), struct err *err __attribute__((unused)))
+{
+	return task_wait(&(struct wait){ 0 }, INT64_MAX);
+}
+
+static void await_problem(void *err)
+{
+	while (job_check(JOB_PUBLISHER, "hung", err) == CODE_OK)
+		task_sleep(1);
+	loop_stop(loop_self());
+}
+
+TEST(a_hung_step_is_a_problem_until_its_job_ends)
+{
+	struct loop *loop = loop_new("jobs");
+	struct err err = { 0 };
+
+	fault_number_set("job.speed", 10000);
+	job_start(loop, &(struct job_plan){ JOB_PUBLISHER, "hung", hang, NULL, 1 });
+	task_spawn(loop, "await", await_problem, &err);
+	loop_run(loop);
+	loop_free(loop);
+	fault_number_set("job.speed", 1);
+	CHECK(strstr(err.text, "has not finished") != NULL);
+	CHECK(!job_has_problem(JOB_PUBLISHER));
+}
+
+TEST(a_short_outage_is_no_problem)
+{
+	for (int i = 0; i < 100; i++)
+		job_report(JOB_UPSTREAM, NULL, CODE_UNAVAILABLE, "restarting");
+	CHECK(!job_has_problem(JOB_UPSTREAM));
+	job_forget(JOB_UPSTREAM, NULL);
+}
+
+TEST(a_certificate_is_a_problem_after_automatic_renewals_are_due)
+{
+	const struct {
+		int64_t from_days, until_days;
+		bool is_problem;
+	} cases[] = { { -70, 20, false },  { -76, 14, true }, { -3000, 31, false },
+		      { -3000, 29, true }, { -9, -1, true },  { 1, 90, true } };
+
+	for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+		job_valid(JOB_CERTIFICATE, "a", clock_wall_s() + cases[i].from_days * 86400,
+			  clock_wall_s() + cases[i].until_days * 86400);
+		CHECK_NUM(job_has_problem(JOB_CERTIFICATE), cases[i].is_problem);
+	}
+	job_forget(JOB_CERTIFICATE, "a");
+}
+
+TEST(ten_thousand_agents_are_one_line_without_control_characters)
+{
+	enum { AGENTS = 10000 };
+	static struct agent_problems *agents[AGENTS];
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__JobProblem problem = PB__JOB_PROBLEM__INIT, *twice[] = { &problem, &problem };
+	Pb__JobProblems sent = PB__JOB_PROBLEMS__INIT, all = sent, none = sent;
+
+	problem.code = "clock_offset";
+	problem.text = "a\nb\x1b";
+	sent.problems = twice;
+	sent.n_problems = 2;
+	for (int i = 0; i < AGENTS; i++)
+		agent_problems_set(&agents[i], "agent", job_problems_encode(&sent, JOB_PROBLEMS_AGENT_MAX, arena));
+	agent_problems_add(&all, arena);
+	CHECK_NUM(all.n_problems, 1);
+	CHECK_NUM(all.problems[0]->agents, AGENTS);
+	CHECK(strcmp(all.problems[0]->text, "a b ") == 0);
+	for (int i = 0; i < AGENTS; i++)
+		agent_problems_set(&agents[i], "agent", (struct span){ 0 });
+	agent_problems_add(&none, arena);
+	CHECK_NUM(none.n_problems, 0);
+}
