@@ -49,6 +49,18 @@ static enum code check_certificate(void *path, struct err *err)
 	return CODE_OK;
 }
 
+/* An SVID that is still needed is requested again within the interval. */
+static enum code check_svids(void *arg, struct err *err)
+{
+	const struct cache *cache = ((struct agent *)arg)->cache;
+	size_t bucket;
+
+	CACHE_FOR (record, bucket, cache)
+		if (record->refused_ms != 0 && clock_mono_ms() - record->refused_ms < EVERY_MS)
+			return err_set(err, CODE_UNAVAILABLE, "the requests for %s keep failing", record->spiffe_id);
+	return CODE_OK;
+}
+
 static enum code find_file(void *path, struct err *err)
 {
 	return access(path, F_OK) == 0 || errno != ENOENT ? CODE_OK
@@ -102,5 +114,6 @@ void agent_conditions_start(struct agent *agent)
 		start(JOB_CERTIFICATE, certificate, check_certificate, (void *)certificate);
 	if (agent->config->agent->trust_bundle_path != NULL)
 		start(JOB_BOOTSTRAP, NULL, bootstrap_check_file, agent);
+	start(JOB_SVID, NULL, check_svids, agent);
 	start(JOB_AGENT, NULL, check_health, agent);
 }

@@ -318,7 +318,8 @@ enum code news_sync(struct call *call, const void *request, void *reply)
 		TRY(sign(call, req, reply));
 	if (task_cancelled())
 		return err_set(call->err, CODE_CANCELLED, "context canceled");
-	((Pb__AgentSyncResponse *)reply)->clock_ms = clock_wall_ms();
+	if (req->facts.len > 0)
+		((Pb__AgentSyncResponse *)reply)->clock_ms = clock_wall_ms();
 	pb_encode(reply, call_reply_raw(call)); /* after the items */
 	return CODE_OK;
 }

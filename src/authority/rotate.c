@@ -10,6 +10,7 @@
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "ca/chain.h"
@@ -432,8 +433,10 @@ static bool rotate_or_log(struct rotation *r, struct slots *slots, bool publish,
 static void check_server_svid(struct rotation *r)
 {
 	struct err err = { 0 };
+	enum code rc = server_svid_due(r) ? rotate_server_svid(r, &err) : CODE_OK;
 
-	if (server_svid_due(r) && rotate_server_svid(r, &err) != CODE_OK)
+	job_report(JOB_MAINTENANCE, "renew the server's SVID", rc, err.text);
+	if (rc != CODE_OK)
 		log_error("Could not rotate server SVID", KV("subsystem_name", "svid_rotator"), KV("error", err.text));
 }
 
@@ -512,6 +515,7 @@ struct timer {
 
 static void run(void *arg)
 {
+	enum { HUNG_MS = 80 * 1000 };
 	struct rotation *r = arg;
 	struct timer timers[] = {
 		{ fault_number("rotate.check_ms", CHECK_AUTHORITIES_MS), 0, pass },
@@ -531,6 +535,7 @@ static void run(void *arg)
 
 		for (size_t i = 0; i < n; i++)
 			next_ms = timers[i].next_ms < next_ms ? timers[i].next_ms : next_ms;
+		job_expect(JOB_MAINTENANCE, "rotate the CA", HUNG_MS);
 		rc = task_wait(&r->wake, next_ms);
 		r->wake.done = false;
 		rotate_answer(r);

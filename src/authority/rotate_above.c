@@ -9,6 +9,7 @@
 #include "authority/upstream_chain.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "bundle/bundle_conv.h"
 #include "ca/upstream.h"
@@ -420,11 +421,14 @@ void rotate_follow(struct rotation *r)
 	OWN_BUF news = r->news; /* more may come while we wait */
 	struct err err = { 0 };
 	bool again = false;
+	enum code rc;
 
 	r->news = (struct buf){ 0 };
 	if (news.len == 0)
 		return;
-	if (follow(r, &news, &again, &err) != CODE_OK) {
+	rc = follow(r, &news, &again, &err);
+	job_report(JOB_MAINTENANCE, "apply the upstream bundle", rc, err.text);
+	if (rc != CODE_OK) {
 		log_error("Failed to apply a bundle update from the upstream server",
 			  KV("subsystem_name", "ca_manager"), KV("error", err.text)); /* it comes again */
 	} else if (!again) {

@@ -3,6 +3,7 @@
  * and a tainted authority of this node no longer signs, not even for other members. */
 #include "authority/rotate_inside.h"
 
+#include "base/job.h"
 #include "base/log.h"
 #include "store/view.h"
 
@@ -86,6 +87,7 @@ void rotate_watch(struct rotation *r)
 		    (taints.bundle == NULL || rotate_leave_revoked(r, taints.bundle, &err) == CODE_OK))
 			r->bundle_version = version;
 	}
+	job_report(JOB_MAINTENANCE, "replace a tainted CA", err.code, err.text);
 	if (err.code != CODE_OK) /* again at the next look */
 		log_error("Failed to rotate away from a tainted authority", KV("subsystem_name", "ca_manager"),
 			  KV("error", err.text));

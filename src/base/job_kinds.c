@@ -25,7 +25,7 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 	},
 	[JOB_FILE_RESTORED] = {
 		"file_restored", JOB_EVENT, "a deleted file was written again from memory at",
-		"Find out what has deleted the file. This notice ends after 10 minutes.",
+		"Find out what has deleted the file. This notice clears after 10 minutes.",
 	},
 	[JOB_DATA_FILES] = {
 		"data_lost", JOB_CONDITION, "the state is not on disk",
@@ -51,7 +51,7 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 	},
 	[JOB_COMPOSER] = {
 		"composer_failing", JOB_REQUESTS, "cannot sign because of CredentialComposer",
-		"Check the plugin, and the service that it calls. The next success ends this problem.",
+		"Check the plugin, and the service that it calls. The next success clears this problem.",
 	},
 	[JOB_UPSTREAM] = {
 		"upstream_unreachable", JOB_RETRIED, "cannot follow the upstream authority",
@@ -73,9 +73,9 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		" and at once after a restart.",
 	},
 	[JOB_NODE_ATTESTOR] = {
-		"attestation_failing", JOB_REQUESTS, "no agent can attest with NodeAttestor",
+		"attestation_failing", JOB_REQUESTS, "all recent attestations have failed with",
 		"Check the attestor's settings, and the service that it calls. The next "
-		"successful attestation ends this problem.",
+		"successful attestation clears this problem.",
 	},
 	[JOB_ATTESTOR_CA] = {
 		"attestor_ca", JOB_CONDITION, "newest CA of NodeAttestor",
@@ -88,7 +88,7 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 	},
 	[JOB_ISSUER_TOKENS] = {
 		"issuer_key_unknown", JOB_REQUESTS, "no recent token has a known key of issuer",
-		"Put the issuer's current keys into jwks_file. The next valid token ends this "
+		"Put the issuer's current keys into jwks_file. The next valid token clears this "
 		"problem.",
 	},
 	[JOB_KUBERNETES] = {
@@ -107,7 +107,7 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 	},
 	[JOB_MAINTENANCE] = {
 		"maintenance_failing", JOB_RETRIED, "cannot finish the task to",
-		"Solve the other problems of this node first. The task keeps retrying.",
+		"Remove the cause, and solve the other problems of this node. The task keeps retrying.",
 	},
 	[JOB_ATTESTOR_SERVICE] = {
 		"attestor_unavailable", JOB_RETRIED, "cannot reach the service of WorkloadAttestor",
@@ -132,6 +132,10 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"bootstrap_bundle", JOB_CONDITION, "the agent could not attest again without its data",
 		"Write the output of `" NAME " bundle show` to trust_bundle_path. With an upstream CA, "
 		"that file stays valid.",
+	},
+	[JOB_SVID] = {
+		"svid_refused", JOB_RETRIED, "cannot get an X509-SVID",
+		"See \"Failed to mint X509 SVID\" in the agent's log, and correct the entry or the server's plugin.",
 	},
 	[JOB_STORE] = {
 		"svid_store_failing", JOB_RETRIED, "cannot store an SVID",

@@ -275,7 +275,10 @@ static _Noreturn void run_monitor(bool had_data_dir)
 	log.file = NULL;
 	log_open(&log, &(struct err){ 0 });
 	log_to_standard_error();
-	memory_protect_secrets(false);
+	if (options->allow_dump) /* the server inherits the limit for core files at a restart */
+		prctl(PR_SET_DUMPABLE, 0);
+	else
+		memory_protect_secrets(false);
 	self.key_memory = options->prepare();
 	self.fds[SLOT_DELIVERY] = (struct pollfd){ -1, POLLIN };
 	if (options->delivery_socket != NULL)

@@ -17,6 +17,7 @@ typedef enum code monitor_handler(const struct config *config, const struct moni
 
 struct monitor_options {
 	const struct config *config; /* after config_plugins */
+	bool allow_dump;
 	bool expand_env;
 	const char *runtime_directory; /* NULL: none */
 	const char *delivery_socket;   /* where `reload` delivers the file; NULL: the monitor opens the file itself */

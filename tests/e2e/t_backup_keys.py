@@ -43,7 +43,7 @@ def without_keys(w):
 
 @test("backup-keys-after-upgrade", needs="0.4.0")
 def after_upgrade(w):
-    """Nobody has approved the recipient, as release 0.4.0 required."""
+    """The recipient lacks the approval that release 0.4.0 required."""
     old, directory, identity = peer_tool("0.4.0"), w.dir + "/backups", w.dir + "/backup.key"
     cluster = Cluster(w, binary=old)
     cluster.nodes[0].cli("snapshot", "schedule", directory, "-identity", identity, binary=old)

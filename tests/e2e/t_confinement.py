@@ -80,9 +80,9 @@ def in_namespace(process, script, argument):
 
 
 def protect(server, pki):
-    """The server has these files in the protected directory. /var/lib is a second mount of "/srv/data disk"."""
-    return in_namespace(server, 'mount -t tmpfs none /srv; mkdir "/srv/data disk"; '
-                        'mount --bind "/srv/data disk" /var/lib; ln -s "data disk" /srv/disk; '
+    """The server has these files in the protected directory. /var/lib is a second mount of "/var/local/data disk"."""
+    return in_namespace(server, 'mount -t tmpfs none /var/local; mkdir "/var/local/data disk"; '
+                        'mount --bind "/var/local/data disk" /var/lib; ln -s "data disk" /var/local/disk; '
                         'cp -a "$0" ' + PROTECTED, pki)
 
 
@@ -110,7 +110,7 @@ def upstream_key(w):
     hook = Hook(s)
 
     def is_hidden():
-        for key in (PROTECTED + "/ca.key", PROTECTED + "/archive/old.key", "/srv/disk/trefoil-upstream/ca.key",
+        for key in (PROTECTED + "/ca.key", PROTECTED + "/archive/old.key", "/var/local/disk/trefoil-upstream/ca.key",
                     "/proc/self/root%s/ca.key" % PROTECTED, inside(s, PROTECTED + "/ca.key")):
             for call in "read", "write", "unlink":
                 hook.denied(call, key)

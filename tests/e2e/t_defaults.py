@@ -60,7 +60,7 @@ def runtime_directory(w):
         register(s, agent, "/web")
     check_logs(w)
     misplaced = enroll(s, "misplaced", RUNTIME_DIRECTORY=w.write("file", ""))
-    has("the warning", misplaced.log(), "Failed to save the SVID cache", "Not a directory")
+    has("the warning", misplaced.log(), "Failed to save the SVID cache", "not a directory")
     s.kill()
     for agent in agents:
         agent.kill()

@@ -266,6 +266,14 @@ def upstream_server(w):
     clears(s, "upstream_unreachable")
 
 
+@test("jobs-upstream-setting")
+def upstream_setting(w):
+    s, data = w.server(env=FAST).start(), "plugins.UpstreamAuthority.spire.plugin_data."
+    s.cli("settings", "set", data + "server_address=127.0.0.1", data + "server_port=%d" % free_port(),
+          data + "workload_api_socket=%s/none.sock" % w.dir)
+    shows(s, "upstream_unreachable", "none.sock")
+
+
 @test("jobs-issuers")
 def issuers(w):
     issuer = Issuer(w)

@@ -8,6 +8,7 @@ import shutil
 from cluster import Cluster
 from lib import OUR_AGENT, create_entry, free_port, has, run, same, test, until
 from problems import FAST, WAIT_S, clears, is_advice, problems, shows, status
+from roles import role_caller
 from t_jobs import breaks_next_start, edit, metrics, pinned_plugin
 from t_plugins import Plugin
 from t_registrar import TELEMETRY
@@ -38,6 +39,8 @@ def grouped(w):
     same("lines", len(problems(first, "next_start")), 1)
     until("the cluster is healthy", lambda: status(first)["health"] == "healthy", 30)
     is_advice(first, problem)
+    seen = role_caller(w, first, "viewer", "-allow", "cluster:read").cli("status")
+    same("what a role sees", ("3 of the agents" in seen, "/spire/agent/" in seen), (True, False))
     agents[1].kill()
     shows(first, "next_start", "2 agents")
     for agent in agents:
@@ -84,7 +87,7 @@ def files(w):
     runtime.mkdir(0o700)
     a.env["RUNTIME_DIRECTORY"] = str(runtime)
     join(a, s)
-    cache = until("the cache is saved", lambda: [path for path in runtime.rglob("*") if path.is_file()], 10)[0]
+    cache = until("the cache is saved", lambda: list(runtime.rglob("cache")), 10)[0]
     data = pathlib.Path(w.dir, "agent/agent-data.json")
     for path in cache, data:
         path.unlink()
@@ -125,3 +128,15 @@ def store(w):
     shows(s, "svid_store_failing", 'SVIDStore "own"')
     plugin.go_wrong(None)
     until("the SVID is stored", lambda: not problems(s), WAIT_S)
+
+
+@test("jobs-agent-refused")
+def refused(w):
+    plugin = Plugin(w, "CredentialComposer")
+    s = w.server(plugins=plugin.block).start()
+    a = join(new_agent(w, s), s)
+    plugin.go_wrong("deny ComposeWorkloadX509SVID")
+    create_entry(s, "web", a.id(s), "unix:uid:1")
+    shows(s, "svid_refused", "/web")
+    plugin.go_wrong(None)
+    clears(s, "svid_refused")

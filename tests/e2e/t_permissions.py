@@ -127,7 +127,8 @@ def after_root(w):
     s.sock = w.dir + "/home/run/private/api.sock"
     service, s.argv = s.argv, s.argv[-4:]
     s.start().kill()
-    os.chown(w.dir + "/home/log/server.log", 0, 0)
+    for path in "log/server.log", "run", "run/private":
+        os.chown("%s/home/%s" % (w.dir, path), 0, 0)
     s.argv, commands = service, []
 
     def log():

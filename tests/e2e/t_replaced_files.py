@@ -126,17 +126,17 @@ def replaced_files(w):
 def replaced_directories(w):
     """The directories of the log and the backups are mounted after the start, and then deleted and created again."""
     identity = w.dir + "/backup.key"
-    s = w.server(server='log_file = "/mnt/logs/server.log" log_file_rotation { max_files = 5 }')
-    in_namespace(protect(s, make_pki(w)), "mount -t tmpfs none /mnt; mkdir /mnt/logs", "-").start()
-    s.cli("snapshot", "schedule", "/mnt/backups", "-identity", identity)
-    logs = pathlib.Path(inside(s, "/mnt/logs"))
-    for change in "mount -t tmpfs none /mnt", "rm -r /mnt/*":
+    s = w.server(server='log_file = "/var/opt/logs/server.log" log_file_rotation { max_files = 5 }')
+    in_namespace(protect(s, make_pki(w)), "mount -t tmpfs none /var/opt; mkdir /var/opt/logs", "-").start()
+    s.cli("snapshot", "schedule", "/var/opt/backups", "-identity", identity)
+    logs = pathlib.Path(inside(s, "/var/opt/logs"))
+    for change in "mount -t tmpfs none /var/opt", "rm -r /var/opt/*":
         s.cli("snapshot", "backup")
-        tool("nsenter", "-m", "-t", str(s.child.pid), "sh", "-ec", change + "; mkdir /mnt/logs")
+        tool("nsenter", "-m", "-t", str(s.child.pid), "sh", "-ec", change + "; mkdir /var/opt/logs")
         for count in 1, 2:
             s.child.send_signal(signal.SIGUSR2)
             until("a new log file exists", lambda: len(list(logs.iterdir())) >= count, 10)
-            has("the backup", back_up(s, inside(s, "/mnt/backups"), identity), "match")
+            has("the backup", back_up(s, inside(s, "/var/opt/backups"), identity), "match")
         until("the log continues", lambda: "Backup verified" in (logs / "server.log").read_text(), 10)
 
 

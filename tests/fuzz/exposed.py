@@ -39,7 +39,6 @@ TARGETS = {
 # Each use of a function that accepts connections, as "FILE FUNCTION", with its targets. None needs a reason.
 LISTENERS = [
     ("net/listener accept4", None),  # implements listener_accept, and reads nothing
-    ("monitor/monitor accept4", None),  # only root can deliver a configuration file
     ("net/http listener_accept", "http"),
     ("net/http http_serve", "http"),
     ("api/serve listener_accept", "proxy handshake spki certs id h2 frame message api json jws csr x509pop"),

@@ -336,7 +336,7 @@ static enum code read_keys(struct call *call, void *self)
 {
 	struct lane *lane = ((struct psat *)self)->lanes;
 
-	psat_keys_read(lane->keys, attest_fetcher(call), lane->cluster->kube_config_file);
+	psat_keys_read(lane->keys, attest_fetcher(call), lane->cluster->kube_config_file, &(struct err){ 0 });
 	return CODE_OK;
 }
 

@@ -216,9 +216,11 @@ void kept_flush(struct cache *cache)
 	result.code = CODE_OK;
 	if (folder < 0 || !write_anew(cache, folder)) {
 		err_errno(&result, CODE_UNAVAILABLE, errno, "write in", buf_text(&kept->folder));
-		log_warn("Failed to save the SVID cache; after a restart, the agent has no SVIDs until it reaches a "
-			 "server. Set RUNTIME_DIRECTORY to a writable directory on a memory file system",
-			 KV("path", buf_text(&kept->folder)), KV("error", result.text));
+		if (!job_has_problem(JOB_CACHE))
+			log_warn("Failed to save the SVID cache; after a restart, the agent has no SVIDs until it "
+				 "reaches a server. Set RUNTIME_DIRECTORY to a writable directory on a memory file "
+				 "system",
+				 KV("path", buf_text(&kept->folder)), KV("error", result.text));
 		remove_files(kept);
 		kept->again_ms = clock_mono_ms() + job_time_ms(AGAIN_MS);
 	}

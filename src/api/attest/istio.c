@@ -3,6 +3,7 @@
 
 #include "api/attest/attest.h"
 #include "base/gotext.h"
+#include "base/job.h"
 #include "bundle/jws.h"
 #include "config/istio.h"
 #include "kube/kube_lane.h"
@@ -129,6 +130,9 @@ static enum code review(struct call *call, struct place *place, const char *toke
 		rc = kube_review_token(&asking, token, audience.items, audience.n, out, err);
 		kube_lane_leave(&place->lane);
 	}
+	if (rc == CODE_OK || !kube_has_judged(&asking))
+		job_report(JOB_NODE_ATTESTOR, arena_printf(call->arena, "Istio cluster %s", place->cluster->name), rc,
+			   err->text);
 	if (rc == CODE_OK)
 		return rc;
 	return err_wrap(err, rc == CODE_CANCELLED ? rc : kube_has_judged(&asking) ? CODE_UNAUTHENTICATED : CODE_UNAVAILABLE,

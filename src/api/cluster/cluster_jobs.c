@@ -70,7 +70,7 @@ static void add_report(struct groups *groups, const Pb__JobProblems *list, const
 }
 
 /* The remedy comes from this program's table, so that no agent can give an administrator a command to run. */
-static void add_group(const struct group *group, struct arena *arena, Pb__ClusterStatus *status)
+static void add_group(const struct group *group, bool is_role, struct arena *arena, Pb__ClusterStatus *status)
 {
 	const Pb__JobProblem *example = group->example;
 	enum job_kind kind = job_kind_of(example->code);
@@ -84,7 +84,11 @@ static void add_group(const struct group *group, struct arena *arena, Pb__Cluste
 		.deadline_s = example->deadline,
 	};
 
-	if (group->agents > 1)
+	if (group->agents > 0 && is_role) /* the example can be outside the role's paths */
+		problem.text =
+			arena_printf(arena, "%" PRIu64 " of the agents reported %s; an administrator sees the details",
+				     group->agents, problem.code);
+	else if (group->agents > 1)
 		problem.text = arena_printf(arena, "%" PRIu64 " agents, such as %s, report: %s", group->agents,
 					    example->subject, example->text);
 	else if (group->agents == 1)
@@ -97,8 +101,10 @@ static void add_group(const struct group *group, struct arena *arena, Pb__Cluste
 }
 
 /* A member that is down has a problem of its own, and its agents report to the others. */
-void cluster_add_job_problems(struct server *server, struct arena *arena, Pb__ClusterStatus *status)
+void cluster_add_job_problems(struct call *call, Pb__ClusterStatus *status)
 {
+	const struct server *server = call->server;
+	struct arena *arena = call->arena;
 	struct replica_member *members = NULL;
 	size_t n = status->n_members > 0 ? replica_members(server->replica, arena, &members) : 0;
 	struct groups groups = { 0 };
@@ -113,5 +119,5 @@ void cluster_add_job_problems(struct server *server, struct arena *arena, Pb__Cl
 				   job_problems_decode(job_reports_get(server->replica, members[i].id, arena), arena),
 				   members[i].name, arena);
 	for (size_t i = 0; i < groups.n; i++)
-		add_group(&groups.items[i], arena, status);
+		add_group(&groups.items[i], call->caller->roles != NULL, arena, status);
 }

@@ -2,6 +2,7 @@
 #ifndef API_CLUSTER_CLUSTER_JOBS_H
 #define API_CLUSTER_CLUSTER_JOBS_H
 
+#include "api/call/call.h"
 #include "base/loop.h"
 #include "cluster.pb-c.h"
 #include "server/server.h"
@@ -11,6 +12,6 @@
 void cluster_jobs_start(struct server *server, struct loop *loop); /* keeps this member's report current */
 
 /* Call it after `status` has its members. Members with the same problem share one line, and so do all agents. */
-void cluster_add_job_problems(struct server *server, struct arena *arena, Pb__ClusterStatus *status);
+void cluster_add_job_problems(struct call *call, Pb__ClusterStatus *status);
 
 #endif

@@ -229,7 +229,7 @@ static void add_background_problems(struct call *call, Pb__ClusterStatus *out)
 		problem.text = texts.items[i];
 		cluster_add_problem(call->arena, out, &problem);
 	}
-	cluster_add_job_problems(call->server, call->arena, out);
+	cluster_add_job_problems(call, out);
 }
 
 static enum code describe_single(struct call *call, Pb__ClusterStatus *out)

@@ -39,7 +39,7 @@ enum code handover_load(const struct handover *handover, const char *settings, c
 enum code handover_to_child(const struct config *config, const struct handover *handover, struct arena *arena,
 			    const char **out, struct err *err);
 
-/* Ends this program, and returns only after an error. */
+/* Exits or replaces this program, and returns only after an error. */
 enum code handover_restart(const struct config *config, const struct handover *handover, struct err *err);
 
 /* --- in the monitor --- */

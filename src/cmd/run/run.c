@@ -575,6 +575,7 @@ static enum code start_monitor(struct run *run)
 	bool is_credential = reloader_is_credential(run->config.path);
 	const struct monitor_options options = {
 		.config = &run->config,
+		.allow_dump = run->options.allow_dump,
 		.expand_env = run->options.config.expand_env,
 		.runtime_directory = control_runtime_path(".", run->arena),
 		.delivery_socket = is_credential ? control_runtime_path(CONTROL_DELIVERY_SOCKET, run->arena) : NULL,

@@ -137,9 +137,8 @@ int settings_check_main(const struct handover *handover, const struct config_fla
 	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) /* for the log and for plugins */
 		dup2(null, fd);
 	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL); /* the monitor or a worker thread has started this process */
-	c->deadline_ms =
-		clock_mono_ms() + limit_s * 1000; /* the probe of a bucket ends first, and has a better error */
+	sigprocmask(SIG_SETMASK, &none, NULL);             /* the monitor or a worker thread has started this process */
+	c->deadline_ms = clock_mono_ms() + limit_s * 1000; /* the probe of a bucket fails first, with a better error */
 	alarm((unsigned)limit_s + 1);
 	signal(SIGPIPE, SIG_IGN);
 	memory_protect_secrets(false);
