@@ -54,6 +54,7 @@ def load(path):
 def configuration(w, rendered, program="server"):
     """Writes the files of a program's ConfigMap. Returns the arguments and the environment that its pod would have."""
     for name, text in rendered["ConfigMap", "trefoil-config" if program == "server" else "spire-agent"]["data"].items():
+        text = text.replace("/var/lib/trefoil-upstream/", "/run/spire/upstream/")
         w.write("pod/config/" + name, text.replace("/run/spire/", w.dir + "/pod/"))
     env = {**rendered["ConfigMap", "trefoil-settings"]["data"], "POD_NAME": "trefoil-0", "POD_NAMESPACE": "identity"}
     return ["-expandEnv", "-config", "%s/pod/config/%s.conf" % (w.dir, program)], env
