@@ -705,6 +705,7 @@ static const struct term environment[] = {
 	{ "TREFOIL_JOIN_TOKEN",
 	  "Cluster token for the first `run` of a new node. It overrides join_token_file, and -join overrides it." },
 	{ "TREFOIL_FLAGS", "Additional flags for `run`. The systemd unit reads this variable; the program does not." },
+	{ "TREFOIL_ORIGINAL_CONFIG", "Set by the systemd unit: the file of which the server has only a copy." },
 	{ "TREFOIL_HANDOVER", "Set by the server when it checks or applies shared settings. Do not set it." },
 	{ "CREDENTIALS_DIRECTORY",
 	  "Directory of the systemd credentials that the configuration names. systemd sets it for the service." },

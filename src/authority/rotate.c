@@ -425,7 +425,8 @@ static bool rotate_or_log(struct rotation *r, struct slots *slots, bool publish,
 
 	if (rotate_kind(r, slots, publish, &err) == CODE_OK)
 		return true;
-	atomic_fetch_add_explicit(&r->failures, 1, memory_order_relaxed);
+	if (atomic_fetch_add_explicit(&r->failures, 1, memory_order_relaxed) >= 2) /* an election fails two */
+		job_report(JOB_ROTATION, NULL, err.code, err.text);
 	log_error(failure, KV("subsystem_name", "ca_manager"), KV("error", err.text));
 	return false;
 }
@@ -448,6 +449,8 @@ static void pass(struct rotation *r)
 
 	if (x509_ok && jwt_ok && publish) /* without a leader, the step that fails was not tried */
 		atomic_store_explicit(&r->failures, 0, memory_order_relaxed);
+	if (rotation_failures(r) == 0)
+		job_forget(JOB_ROTATION, NULL);
 	rotate_tell_members(r);
 }
 
@@ -535,7 +538,7 @@ static void run(void *arg)
 
 		for (size_t i = 0; i < n; i++)
 			next_ms = timers[i].next_ms < next_ms ? timers[i].next_ms : next_ms;
-		job_expect(JOB_MAINTENANCE, "rotate the CA", HUNG_MS);
+		job_expect(JOB_MAINTENANCE, "rotate the CA", job_time_ms(HUNG_MS));
 		rc = task_wait(&r->wake, next_ms);
 		r->wake.done = false;
 		rotate_answer(r);

@@ -269,6 +269,8 @@ static int64_t run_step(struct runner *runner)
 		return 0;
 	job_report(plan->kind, plan->subject, rc == CODE_CANCELLED ? CODE_UNAVAILABLE : rc, err.text);
 	log_result(runner, rc, &err, job_check(plan->kind, plan->subject, &problem) != CODE_OK ? problem.text : NULL);
+	if (plan->pause_ms != NULL)
+		return plan->pause_ms(plan->arg);
 	return rc == CODE_OK && problem.code == CODE_OK ? plan->every_ms : plan->retry_ms ?: plan->every_ms;
 }
 

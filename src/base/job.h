@@ -22,9 +22,10 @@ struct job_plan {
 	enum code (*step)(void *arg, struct err *err);
 	void *arg;
 	int64_t every_ms;
-	int64_t retry_ms;        /* while the job fails or its result expires soon; 0: every_ms */
-	bool waits_first;        /* for every_ms */
-	void (*done)(void *arg); /* after the task was cancelled; may be NULL */
+	int64_t retry_ms;               /* while the job fails or its result expires soon; 0: every_ms */
+	bool waits_first;               /* for every_ms */
+	void (*done)(void *arg);        /* after the task was cancelled; may be NULL */
+	int64_t (*pause_ms)(void *arg); /* replaces every_ms after each step; may be NULL */
 
 	/* The log line for a failure. It gets the field "error". Without a message, it is a general warning. */
 	const char *message;

@@ -19,6 +19,10 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"Check the plugin's binary, and its output in the log. It is restarted "
 		"automatically.",
 	},
+	[JOB_PLUGIN_CONFIG] = {
+		"plugin_config", JOB_CONDITION, "cannot apply the new plugin_data_file of",
+		"Correct the file, and send SIGUSR1 again. The plugin keeps its previous configuration.",
+	},
 	[JOB_METRICS] = {
 		"metrics_failing", JOB_RETRIED, "cannot export metrics to",
 		"Start the collector, or correct the address in the telemetry block and restart.",
@@ -30,8 +34,8 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 	[JOB_DATA_FILES] = {
 		"data_lost", JOB_CONDITION, "the state is not on disk",
 		"Do not restart yet. If the files were moved, move them back. Otherwise replace "
-		"this node, or on a single server save the entries with `" NAME " export entries` and "
-		"restore a backup.",
+		"this node, or on a single server run `" NAME " snapshot save FILE` first. Then stop the "
+		"server, move data_dir away, and restore that file with -config and -keys.",
 		.degrades = true,
 	},
 	[JOB_KEY_FILE] = {
@@ -41,13 +45,18 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		.degrades = true,
 	},
 	[JOB_RELOAD] = {
-		"reload_failed", JOB_CONDITION, "the last reload has failed, and so may the next start",
+		"reload_failed", JOB_CONDITION, "the configuration file cannot be loaded, so the next start may fail",
 		"Correct the file, and run `" NAME " reload`.",
 	},
 	[JOB_SIGNING] = {
 		"signing_failing", JOB_RETRIED, "a test signature has failed",
 		"Check the KeyManager, its permissions, and the service behind it.",
 		.degrades = true,
+	},
+	[JOB_ROTATION] = {
+		"rotation_failing", JOB_CONDITION, "cannot rotate the CA or the JWT key",
+		"Remove the cause before the CA expires. Avoid restarts until then: the server retries "
+		"automatically, but may fail to start.",
 	},
 	[JOB_COMPOSER] = {
 		"composer_failing", JOB_REQUESTS, "cannot sign because of CredentialComposer",
@@ -95,6 +104,11 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"kubernetes_failing", JOB_RETRIED, "cannot use the Kubernetes API for",
 		"Check the API server, the kubeconfig, and the permissions of the server's "
 		"service account.",
+	},
+	[JOB_POD_CERTIFICATES] = {
+		"pod_certificates", JOB_CONDITION, "Kubernetes cluster",
+		"Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
+		"requirements and permissions.",
 	},
 	[JOB_BACKUP_FILE] = {
 		"backup_missing", JOB_EVENT, "the newest file is missing from backup",

@@ -372,18 +372,23 @@ enum code chain_verify_presented(X509 *leaf, STACK_OF(X509) * chain, const struc
 	return chain_verify(leaf, &intermediates, roots, clock_wall_s(), &issuers, err);
 }
 
-void certs_report(const struct certs *certs, enum certs_use use, enum job_kind kind, const char *subject)
+struct certs_validity certs_validity(const struct certs *certs, enum certs_use use)
 {
-	int64_t from_s = 0, until_s = 0;
+	struct certs_validity out = { 0 };
 
 	for (size_t i = 0; i < certs->n; i++) {
 		int64_t end_s = cert_time(X509_get0_notAfter(certs->list[i]));
 
-		if (i == 0 || (use == CERTS_CHAIN ? end_s < until_s : end_s > until_s)) {
-			from_s = cert_time(X509_get0_notBefore(certs->list[i]));
-			until_s = end_s;
-		}
+		if (i == 0 || (use == CERTS_CHAIN ? end_s < out.until_s : end_s > out.until_s))
+			out = (struct certs_validity){ cert_time(X509_get0_notBefore(certs->list[i])), end_s };
 	}
+	return out;
+}
+
+void certs_report(const struct certs *certs, enum certs_use use, enum job_kind kind, const char *subject)
+{
+	const struct certs_validity validity = certs_validity(certs, use);
+
 	if (certs->n > 0)
-		job_valid(kind, subject, from_s, until_s);
+		job_valid(kind, subject, validity.from_s, validity.until_s);
 }

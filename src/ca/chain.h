@@ -39,8 +39,13 @@ enum code chain_verify(X509 *leaf, const struct certs *intermediates, const stru
 /* chain_verify at the current time, for the certificates that a TLS peer presented. `chain` may include the leaf. */
 enum code chain_verify_presented(X509 *leaf, STACK_OF(X509) * chain, const struct certs *roots, struct err *err);
 
-/* Calls job_valid. A chain works until its first certificate expires, and a set of roots until its last one does. */
+/* A chain works until its first certificate expires, and a set of roots until its last one does. */
 enum certs_use { CERTS_CHAIN, CERTS_ROOTS };
+struct certs_validity {
+	int64_t from_s, until_s;
+};
+struct certs_validity certs_validity(const struct certs *certs, enum certs_use use);
+/* Passes that result to job_valid. */
 void certs_report(const struct certs *certs, enum certs_use use, enum job_kind kind, const char *subject);
 
 #endif

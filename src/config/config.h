@@ -57,6 +57,7 @@ struct config_bundle_endpoint {
 	int port;
 	int64_t refresh_hint_s;
 	enum config_endpoint_profile profile;
+	const char *oidc_host; /* of jwt_issuer; NULL without oidc_discovery */
 	const char *oidc_path; /* of the issuer's URL: "" or "/a"; NULL: no discovery */
 	/* https_web has one of the two */
 	bool acme;

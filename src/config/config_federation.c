@@ -181,6 +181,7 @@ static enum code check_oidc(struct check *c, const struct raw_bundle_endpoint *r
 			       "federation.bundle_endpoint.oidc_discovery needs server.jwt_issuer to be the https URL "
 			       "of the bundle endpoint%s%s",
 			       issuer == NULL ? "" : ", got ", issuer == NULL ? "" : go_quoted(c->arena, issuer));
+	c->out->bundle_endpoint.oidc_host = url.host;
 	*path = url_join(url.path, "", c->arena);
 	return CODE_OK;
 }

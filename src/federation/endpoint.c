@@ -432,7 +432,8 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 		tls.acme = webacme_challenge;
 		tls.ctx = e->webacme;
 	} else if (config->profile == ENDPOINT_HTTPS_WEB) {
-		TRY(webcert_open("bundle endpoint", config->cert_file_path, config->key_file_path, &e->webcert, err));
+		TRY(webcert_open("bundle endpoint", config->oidc_host, config->cert_file_path, config->key_file_path,
+				 &e->webcert, err));
 		tls.identity = webcert_shown;
 		tls.ctx = e->webcert;
 	}

@@ -3,6 +3,7 @@
  * cached by the digest of their input. */
 #include "kube/kube_pem.h"
 
+#include "base/job.h"
 #include "base/log.h"
 #include "base/secret.h"
 #include "ca/chain.h"
@@ -20,6 +21,7 @@ enum { CACHED = 256 };
 struct result {
 	uint8_t digests[2][EVP_MAX_MD_SIZE]; /* of the input: the certificates, and the key or zeros */
 	struct buf certs, key;
+	struct certs_validity validity;
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -97,10 +99,11 @@ static enum code convert(const struct kube_pem *pem, const struct kube_pem *key,
 		TRY(convert_key(key, certs.list[0], &out->key, err));
 	for (size_t i = 0; i < certs.n; i++)
 		write_pem(certs.list[i], NULL, &out->certs);
+	out->validity = certs_validity(&certs, key != NULL ? CERTS_CHAIN : CERTS_ROOTS);
 	return CODE_OK;
 }
 
-static bool find_cached(const struct result *wanted, struct arena *arena, struct span *certs, struct span *key)
+static bool find_cached(struct result *wanted, struct arena *arena, struct span *certs, struct span *key)
 {
 	bool found = false;
 
@@ -108,6 +111,7 @@ static bool find_cached(const struct result *wanted, struct arena *arena, struct
 	for (size_t i = 0; !found && i < n_results && i < CACHED; i++) {
 		found = memcmp(cache[i].digests, wanted->digests, sizeof wanted->digests) == 0;
 		if (found) {
+			wanted->validity = cache[i].validity;
 			*certs = copy_span(buf_span(&cache[i].certs), arena);
 			*key = copy_span(buf_span(&cache[i].key), arena);
 		}
@@ -137,12 +141,14 @@ static enum code read_cached(const struct kube_pem *certs, const struct kube_pem
 	digest_of(DIGEST_SHA256, certs->text.data, certs->text.len, result.digests[0]);
 	if (key != NULL)
 		digest_of(DIGEST_SHA256, key->text.data, key->text.len, result.digests[1]);
-	if (find_cached(&result, arena, certs_out, key_out))
-		return CODE_OK;
-	TRY(convert(certs, key, &result, err));
-	*certs_out = copy_span(buf_span(&result.certs), arena);
-	*key_out = copy_span(buf_span(&result.key), arena);
-	store(&result);
+	if (!find_cached(&result, arena, certs_out, key_out)) {
+		TRY(convert(certs, key, &result, err));
+		*certs_out = copy_span(buf_span(&result.certs), arena);
+		*key_out = copy_span(buf_span(&result.key), arena);
+		store(&result);
+	}
+	if (certs->subject != NULL && result.validity.until_s != 0)
+		job_valid(JOB_CERTIFICATE, certs->subject, result.validity.from_s, result.validity.until_s);
 	return CODE_OK;
 }
 

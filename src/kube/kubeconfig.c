@@ -5,6 +5,7 @@
 
 #include "base/file.h"
 #include "base/file_access.h"
+#include "base/job.h"
 #include "base/text_file.h"
 #include "base/url.h"
 #include "base/yaml.h"
@@ -216,6 +217,14 @@ static enum code read_proxy(const struct section *s, struct kube *out)
 	return CODE_OK;
 }
 
+/* Only a kubeconfig that is in use has a name in `kube`. */
+static void watch_expiry(const struct section *s, const struct kube *kube, const char *owner, struct kube_pem *pem)
+{
+	pem->subject = kube->kubeconfig ? arena_printf(s->arena, "of the %s in %s", owner, kube->kubeconfig) : NULL;
+	if (pem->subject != NULL && pem->name == NULL)
+		job_forget(JOB_CERTIFICATE, pem->subject);
+}
+
 static enum code read_cluster(const struct section *s, struct kube *out)
 {
 	const char *key = "certificate-authority";
@@ -226,6 +235,7 @@ static enum code read_cluster(const struct section *s, struct kube *out)
 	out->skips_verify = section_flag(s, "insecure-skip-tls-verify");
 	out->skips_compression = section_flag(s, "disable-compression");
 	TRY(read_data_or_file(s, &key, &roots));
+	watch_expiry(s, out, "CA", &roots);
 	if (roots.name == NULL)
 		return CODE_OK;
 	if (out->skips_verify) {
@@ -290,6 +300,7 @@ static enum code read_certificate(const struct section *s, struct kube *out)
 	struct kube_pem cert, key;
 
 	TRY(read_data_or_file(s, &cert_key, &cert));
+	watch_expiry(s, out, "user", &cert);
 	TRY(read_data_or_file(s, &key_key, &key));
 	if ((cert.name == NULL) != (key.name == NULL))
 		return section_fail(s, NULL, "%s must set client-certificate and client-key together", s->what);

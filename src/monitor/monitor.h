@@ -50,6 +50,7 @@ extern const int monitor_signals[MONITOR_SIGNALS];
  * `channel` is NULL, the caller must close *channel after a success. */
 enum code monitor_call(struct monitor_message *message, int timeout_ms, int *channel, struct err *err);
 enum { MONITOR_CALL_MS = 30 * 1000 };
+enum { MONITOR_NEWEST_FILE = 'n' }; /* as data of MONITOR_CHECK_SETTINGS: use the file that root has last delivered */
 
 /* Replaces the key process, and returns its control socket. */
 enum code monitor_start_key_process(int *fd, struct err *err);

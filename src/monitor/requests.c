@@ -53,9 +53,17 @@ HANDLER(run_key_process)
 
 HANDLER(check_settings)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *file = monitor_file();
+	struct span text;
+
+	if (request->data[0] == MONITOR_NEWEST_FILE && monitor.delivered != 0) {
+		TRY(config_reload_read(monitor.delivered, config->path, monitor.options.expand_env, arena, &text, err));
+		file = arena_strndup(arena, (const char *)text.data, text.len);
+	}
 	message_send(request->fds[0], reply);
 	if (monitor.options.check_settings != NULL)
-		monitor.options.check_settings(config, monitor_file(), request->number, request->fds[1]);
+		monitor.options.check_settings(config, file, request->number, request->fds[1]);
 	return err_set(err, CODE_UNAVAILABLE, "cannot start the check of the settings");
 }
 

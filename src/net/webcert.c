@@ -4,6 +4,7 @@
 #include "net/webcert.h"
 
 #include "base/arena.h"
+#include "base/host_name.h"
 #include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
@@ -27,7 +28,7 @@ struct seen { /* of a file */
 };
 
 struct webcert {
-	const char *of;
+	const char *of, *host;
 	char *cert_path, *key_path;
 	struct seen cert_seen, key_seen;
 	struct identity *identity;
@@ -73,12 +74,27 @@ struct reading {
 	struct identity *identity; /* NULL: the files are unchanged */
 };
 
+static enum code check_fitness(X509 *leaf, const char *host, struct err *err)
+{
+	char name[HOST_NAME_MAX_BYTES];
+
+	if ((X509_get_extended_key_usage(leaf) & (XKU_SSL_SERVER | XKU_ANYEKU)) == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "its extended key usage lacks serverAuth, so clients reject it");
+	if (X509_get_ext_by_NID(leaf, NID_subject_alt_name, -1) < 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "it has no subject alternative name, so clients reject it");
+	if (host != NULL && X509_check_ip_asc(leaf, host_canonical(host, name), 0) != 1 &&
+	    X509_check_host(leaf, name, 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL) != 1)
+		return err_set(err, CODE_INVALID_ARGUMENT, "it lacks the name %s, which clients use", name);
+	return CODE_OK;
+}
+
 static enum code read_pair(struct reading *r, struct err *err)
 {
 	OWN(EVP_PKEY) key = NULL;
 	OWN_CERTS certs = { 0 };
 	OWN_BUF subject = { 0 };
-	bool is_fit;
+	struct err why = { 0 };
 
 	TRY(key_load_pem(r->key_path, &key, err));
 	TRY(certs_load(r->cert_path, &certs, err));
@@ -86,10 +102,8 @@ static enum code read_pair(struct reading *r, struct err *err)
 	if (r->known == NULL)
 		return CODE_OK;
 	certs_report(&certs, CERTS_CHAIN, JOB_CERTIFICATE, r->cert_path);
-	is_fit = (X509_get_extended_key_usage(certs.list[0]) & (XKU_SSL_SERVER | XKU_ANYEKU)) != 0;
 	buf_printf(&subject, "of the %s", r->known->of);
-	job_report(JOB_CERTIFICATE, buf_text(&subject), is_fit ? CODE_OK : CODE_INVALID_ARGUMENT,
-		   "its extended key usage lacks serverAuth, so clients reject it");
+	job_report(JOB_CERTIFICATE, buf_text(&subject), check_fitness(certs.list[0], r->known->host, &why), why.text);
 	return CODE_OK;
 }
 
@@ -135,12 +149,14 @@ enum code webcert_sync(struct webcert *w, struct err *err)
 	return CODE_OK;
 }
 
-enum code webcert_open(const char *of, const char *cert_path, const char *key_path, struct webcert **out, struct err *err)
+enum code webcert_open(const char *of, const char *host, const char *cert_path, const char *key_path,
+		       struct webcert **out, struct err *err)
 {
 	struct webcert *w = xcalloc(1, sizeof *w);
 	enum code rc;
 
 	w->of = of;
+	w->host = host;
 	w->cert_path = xstrdup(cert_path);
 	w->key_path = xstrdup(key_path);
 	rc = webcert_sync(w, err);

@@ -10,8 +10,10 @@
  * the functions that read the files wait for a worker thread. */
 struct webcert;
 
-/* `of`: whose it is, "bundle endpoint". INVALID_ARGUMENT: names the file and what is wrong with it. */
-enum code webcert_open(const char *of, const char *cert_path, const char *key_path, struct webcert **out, struct err *err);
+/* `of`: whose it is, "bundle endpoint". `host` is the name that clients use, or NULL. Neither is copied.
+ * INVALID_ARGUMENT: names the file and what is wrong with it. */
+enum code webcert_open(const char *of, const char *host, const char *cert_path, const char *key_path,
+		       struct webcert **out, struct err *err);
 void webcert_free(struct webcert *webcert); /* NULL is fine */
 
 /* Reads the files again if one of them is another than before, by its time, size or inode. A pair that cannot be used

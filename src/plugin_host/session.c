@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/file_later.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/resolve.h"
@@ -289,7 +290,9 @@ void session_reload(struct external *plugin)
 	void *ignored;
 	char sum[65];
 	enum code rc = read_text(plugin, arena, &text, &err);
+	const char *subject = arena_printf(arena, "%s \"%s\"", plugin->type, plugin->name);
 
+	job_forget(JOB_PLUGIN_CONFIG, subject);
 	if (rc == CODE_OK) {
 		sum_up(text, sum);
 		if (strcmp(sum, plugin->sum) == 0) {
@@ -299,6 +302,7 @@ void session_reload(struct external *plugin)
 		rc = ask_config(plugin, "Configure", text, &pb__empty__descriptor, arena, &ignored, &err);
 	}
 	if (rc != CODE_OK) {
+		job_report(JOB_PLUGIN_CONFIG, subject, rc, err.text);
 		log_error("Failed to reconfigure plugin", ABOUT(plugin), KV("error", err.text));
 		return;
 	}

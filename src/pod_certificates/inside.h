@@ -64,6 +64,9 @@ struct signer_cluster {
 	size_t n_requests;
 	struct condition work;
 	int64_t warned_ms;
+
+	uint64_t bundles_version; /* of the last pass */
+	int64_t bundles_due_ms;
 };
 
 struct pod_certificates {
@@ -88,7 +91,11 @@ void signer_set_text(struct signer_cluster *cluster, char **slot, const char *te
 
 void pod_requests_watch(void *cluster);
 void pod_requests_work(void *cluster);
-void trust_bundles_reconcile(void *cluster);
+
+/* --- Steps of jobs. They have the same argument. --- */
+
+enum code trust_bundles_reconcile(void *cluster, struct err *err);
+enum code signer_check(void *cluster, struct err *err);
 
 /* --- issue.c --- */
 

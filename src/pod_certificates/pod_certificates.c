@@ -3,13 +3,14 @@
 #include "pod_certificates/inside.h"
 
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/task.h"
 #include "kube/kube_objects.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { WORKERS = 8, CALL_MS = 30 * 1000, WARN_EVERY_MS = 5 * 60 * 1000 };
+enum { WORKERS = 8, BUNDLES_MS = 200, CHECK_MS = 1000, CALL_MS = 30 * 1000, WARN_EVERY_MS = 5 * 60 * 1000 };
 
 bool signer_leads(const struct signer_cluster *cluster)
 {
@@ -118,10 +119,17 @@ void pod_certificates_start(struct pod_certificates *self)
 	if (self == NULL)
 		return;
 	for (size_t i = 0; i < self->n_clusters; i++) {
-		task_spawn(self->api.loop, "publish trust bundles", trust_bundles_reconcile, &self->clusters[i]);
-		task_spawn(self->api.loop, "watch certificate requests", pod_requests_watch, &self->clusters[i]);
+		struct signer_cluster *cluster = &self->clusters[i];
+		OWN_BUF subject = { 0 };
+
+		buf_printf(&subject, "the trust bundles of cluster %s", cluster->config->name);
+		job_start(self->api.loop, &(struct job_plan){ JOB_KUBERNETES, buf_text(&subject),
+							      trust_bundles_reconcile, cluster, BUNDLES_MS });
+		job_start(self->api.loop, &(struct job_plan){ JOB_POD_CERTIFICATES, cluster->config->name, signer_check,
+							      cluster, CHECK_MS });
+		task_spawn(self->api.loop, "watch certificate requests", pod_requests_watch, cluster);
 		for (int k = 0; k < WORKERS; k++)
-			task_spawn(self->api.loop, "sign pod certificates", pod_requests_work, &self->clusters[i]);
+			task_spawn(self->api.loop, "sign pod certificates", pod_requests_work, cluster);
 	}
 	self->started = true;
 	loop_start(self->api.loop);

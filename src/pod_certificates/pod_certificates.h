@@ -17,8 +17,6 @@ void pod_certificates_free(struct pod_certificates *self); /* not in a task */
 
 /* --- What this node knows. Thread-safe. --- */
 
-/* One text for each failing API, and for each cluster with requests that cannot be signed. */
-struct strings pod_certificates_problems(struct pod_certificates *self, struct arena *arena);
 void pod_certificates_fill_gauges(struct pod_certificates *self);
 /* Sets the fields about certificates for the path of a SPIFFE ID. No view may be open. */
 void pod_certificates_explain(struct call *call, const char *path, Pb__ClusterPods *out);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Every member attempts every pending request, so each can report without asking the leader. These functions run on
- * other threads than the signer's. */
+/* Every member attempts every pending request, so each can report without asking the leader. Only signer_check runs on
+ * the signer's thread. */
 #include "pod_certificates/inside.h"
 
 #include "base/id.h"
@@ -9,7 +9,7 @@
 
 enum { NAMED_MAX = 10 };
 
-/* The next two functions need the lock. */
+/* Other threads need the lock for the next two functions. */
 
 static size_t count_blocked(const struct signer_cluster *cluster, const struct pod_request **oldest)
 {
@@ -30,30 +30,21 @@ static const char *api_problem(const struct signer_cluster *cluster, int api, st
 			    cluster->config->name, cluster->apis[api].error);
 }
 
-struct strings pod_certificates_problems(struct pod_certificates *self, struct arena *arena)
+enum code signer_check(void *arg, struct err *err)
 {
-	struct strings out = { 0 };
+	const struct signer_cluster *cluster = arg;
+	const struct pod_request *oldest = NULL;
+	size_t n = count_blocked(cluster, &oldest);
+	OWN_BUF text = { 0 };
 
-	if (self == NULL)
-		return out;
-	out.items = arena_alloc(arena, self->n_clusters * (API_COUNT + 1) * sizeof *out.items);
-	for (struct signer_cluster *cluster = self->clusters; cluster < self->clusters + self->n_clusters; cluster++) {
-		const struct pod_request *oldest = NULL;
-		size_t n;
-
-		pthread_mutex_lock(&cluster->lock);
-		for (int api = 0; api < API_COUNT; api++)
-			if (cluster->apis[api].error != NULL)
-				out.items[out.n++] = api_problem(cluster, api, arena);
-		n = count_blocked(cluster, &oldest);
-		if (oldest != NULL)
-			out.items[out.n++] =
-				arena_printf(arena, "%zu Pod %s pending in Kubernetes cluster %s; pod %s/%s: %s", n,
-					     n == 1 ? "Certificate is" : "Certificates are", cluster->config->name,
-					     oldest->field[PCR_NAMESPACE], oldest->field[PCR_POD], oldest->obstacle);
-		pthread_mutex_unlock(&cluster->lock);
-	}
-	return out;
+	if (oldest != NULL)
+		buf_printf(&text, "; %zu Pod %s pending; pod %s/%s: %s", n,
+			   n == 1 ? "Certificate is" : "Certificates are", oldest->field[PCR_NAMESPACE],
+			   oldest->field[PCR_POD], oldest->obstacle);
+	for (const struct certificate_api *api = cluster->apis; api < cluster->apis + API_COUNT; api++)
+		if (api->error != NULL)
+			buf_printf(&text, "; cannot use %s: %s", api->resource, api->error);
+	return text.len == 0 ? CODE_OK : err_set(err, CODE_UNAVAILABLE, "%s", buf_text(&text) + 2);
 }
 
 void pod_certificates_fill_gauges(struct pod_certificates *self)

@@ -18,7 +18,7 @@
 
 #define OWNER_LABEL "app.kubernetes.io/managed-by"
 
-enum { POLL_MS = 200, PASS_EVERY_MS = 10 * 1000 };
+enum { PASS_EVERY_MS = 10 * 1000 };
 
 struct bundle_object {
 	const char *name, *version, *pem;
@@ -186,18 +186,16 @@ static uint64_t bundles_version(const struct signer_cluster *cluster)
 	return hash;
 }
 
-void trust_bundles_reconcile(void *cluster)
+/* signer_check reports a failure, so this job is a problem only if it hangs. */
+enum code trust_bundles_reconcile(void *arg, struct err *err __attribute__((unused)))
 {
-	uint64_t published = 0;
-	int64_t due_ms = 0;
+	struct signer_cluster *cluster = arg;
+	uint64_t version = bundles_version(cluster);
 
-	do {
-		uint64_t version = bundles_version(cluster);
-
-		if (version == published && clock_mono_ms() < due_ms)
-			continue;
-		reconcile(cluster);
-		published = version;
-		due_ms = clock_mono_ms() + fault_number("pod_certificates.bundles_ms", PASS_EVERY_MS);
-	} while (task_sleep(POLL_MS) == CODE_OK);
+	if (version == cluster->bundles_version && clock_mono_ms() < cluster->bundles_due_ms)
+		return CODE_OK;
+	reconcile(cluster);
+	cluster->bundles_version = version;
+	cluster->bundles_due_ms = clock_mono_ms() + fault_number("pod_certificates.bundles_ms", PASS_EVERY_MS);
+	return CODE_OK;
 }

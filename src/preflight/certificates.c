@@ -12,7 +12,7 @@ enum code preflight_key_pair(struct preflight *preflight, const char *purpose, c
 
 	if (preflight_is_hidden(preflight, cert) || preflight_is_hidden(preflight, key))
 		return CODE_OK;
-	TRY(webcert_open(purpose, cert, key, &webcert, err));
+	TRY(webcert_open(purpose, NULL, cert, key, &webcert, err));
 	webcert_free(webcert);
 	return CODE_OK;
 }

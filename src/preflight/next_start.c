@@ -24,6 +24,13 @@ struct watch {
 	unsigned looks; /* since the files have changed */
 };
 
+static _Atomic uint64_t n_repeats;
+
+void next_start_repeat(void)
+{
+	n_repeats++;
+}
+
 /* The programs write the excluded files themselves, or need them only once. */
 static void add_files(struct watch *watch, const struct hcl_value *tree)
 {
@@ -41,7 +48,7 @@ static void sum_metadata(void *arg)
 	struct watch *watch = arg;
 
 	watch->previous = watch->seen;
-	watch->seen = 0;
+	watch->seen = n_repeats;
 	for (size_t i = 0; i < watch->files.n; i++) {
 		struct stat st = { 0 };
 

@@ -8,4 +8,6 @@
  * `config` names. It calls `check`, in a task, when one of them has changed. Call it in a task. */
 void next_start_watch(const struct config *config, enum code (*check)(void *arg, struct err *err), void *arg);
 
+void next_start_repeat(void); /* a file has changed that the timer cannot see */
+
 #endif

@@ -127,7 +127,7 @@ struct replica_signing {     /* of the authorities of a kind (V8) */
 	bool settled;        /* the member has set them up since it started */
 	bool signs;          /* it has one that may be used, with its key */
 	int64_t waits_s;     /* one that may not be used yet is published, and was issued then; Unix seconds, 0: none */
-	bool rotation_fails; /* repeatedly, for either kind */
+	bool rotation_fails; /* JOB_ROTATION, for members of version 0.4.0 */
 };
 
 /* The view of the cluster, from which status, metrics, remedies and membership decisions are all derived. */

@@ -424,8 +424,7 @@ static enum code work(struct watch *w, int64_t *look_ms, struct err *err)
 	if (known && (w->look || clock_mono_ms() >= *look_ms)) {
 		w->look = false;
 		*look_ms = clock_mono_ms() + fault_number("registrar.look_ms", LOOK_MS);
-		if (w->registrar->leads)
-			stale_agents_evict(w); /* first, so that the agent does not see its pods' entries vanish */
+		stale_agents_evict(w); /* first, so that the agent does not see its pods' entries vanish */
 		TRY(look_over(w, err));
 	}
 	while (w->nodes_known && (!list_empty(&w->pods.waiting) || !list_empty(&w->pods.routine))) {

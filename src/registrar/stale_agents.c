@@ -6,6 +6,7 @@
 #include "registrar/inside.h"
 
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/log.h"
 #include "kube/kube_objects.h"
 #include "proto/pb.h"
@@ -162,8 +163,11 @@ static enum code evict_batch(struct watch *w, struct err *err)
 void stale_agents_evict(struct watch *w)
 {
 	struct err err = { 0 };
-	enum code rc = evict_batch(w, &err);
+	enum code rc = w->registrar->leads ? evict_batch(w, &err) : CODE_OK;
+	OWN_BUF subject = { 0 };
 
+	buf_printf(&subject, "the eviction of a replaced node's agent in cluster %s", w->cluster->name);
+	job_report(JOB_KUBERNETES, buf_text(&subject), rc, err.text);
 	if (rc != CODE_OK && rc != CODE_CANCELLED && log_is_due(&w->eviction_warned_ms, WARN_EVERY_MS))
 		log_warn("Registrar cannot evict the agent of a Kubernetes node that was registered again; the node's "
 			 "pods get no SVIDs until the agent attests again",

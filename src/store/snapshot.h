@@ -52,6 +52,7 @@ struct snapshot_taker { /* who takes it */
 	const char *node_id, *node, *software;
 	int64_t taken_at;
 	const struct config *config; /* for its federates_with and its shareable settings; may be NULL */
+	struct reader *reader;       /* to read instead of the file; may be NULL */
 };
 
 /* Writes the state at `state_path` as of one moment (one read transaction; readers and the writer go on) into `to`,

@@ -14,7 +14,7 @@ class Pods:
         self.on_page = lambda kind, number: None  # may answer "cut", "gone" or "hang"
         self.deaf = set()  # watches that are told nothing any more, nor of their end
         self.watches, self.server = set(), None
-        self.port = 0
+        self.port, self.forbidden = 0, False
         self.open()
         self.config = self.kubeconfig(name)
 
@@ -43,6 +43,8 @@ class Pods:
                 path, _, query = self.path.partition("?")
                 query = dict(urllib.parse.parse_qsl(query))
                 pods.asked.append((path, query, self.headers.get("Authorization")))
+                if pods.forbidden or path not in KINDS:
+                    return pods.answer(self, 403, {"kind": "Status", "message": path + " is forbidden", "code": 403})
                 (pods.watch if "watch" in query else pods.list)(self, KINDS[path], query)
 
         self.server = Server(("127.0.0.1", self.port), Handler)

@@ -19,9 +19,12 @@ from sites import web_pair
 from small_kube import Pods
 from t_acme import Pebble, Site
 from t_control import as_service
+from t_durable import blow_up, small_disks
+from t_istio import ask
 from t_key_process import upstream
 from t_nesting import Level
 from t_plugins import PLUGIN, Plugin, attest
+from t_pod_certificates import block as pod_certificates
 from t_publish import Store, block
 from t_registrar import TELEMETRY, registrar
 from t_replaced_files import X509POP
@@ -85,17 +88,23 @@ def data_lost(w):
     check("/early" not in str(answers), "a write to a missing file was acknowledged")
     shows(s, "data_lost", "node/id")
     same("-check", s.cli("status", "-check", code=None)[0], 3)
-    has("the remedy", s.cli("export", "entries"), "/before")
     s.cli("jwt", "mint", "-spiffeID", WEB, "-audience", "a")
     os.rename(s.data + "-moved", s.data)
     clears(s, "data_lost")
     create_entry(s, "after", HOST, "unix:uid:1")
     s.kill()
     has("the entries", s.start().cli("entry", "show"), "/before", "/after")
-    shutil.rmtree(s.data)
+    bundle = s.cli("bundle", "show")
+    tool("find", s.data, "-mindepth", "1", "-delete")
     shows(s, "data_lost", "node/id")
     has("a write", "".join(s.cli("token", "generate", code=None)[1:]), "files in its data_dir are missing")
+    s.cli("snapshot", "save", w.dir + "/rescued")
+    shows(s, "file_restored", "keys.json")
     s.stop()
+    os.rename(s.data, s.data + "-old")
+    tool(SERVER, "snapshot", "restore", w.dir + "/rescued", "-config", s.conf, "-keys", s.data + "-old/keys.json")
+    has("the rescued entries", s.start().cli("entry", "show"), "/before", "/after")
+    same("the rescued CA", (s.cli("bundle", "show"), problems(s)), (bundle, []))
 
 
 @test("jobs-data-lost-member")
@@ -152,14 +161,29 @@ def next_start(w):
 @test("jobs-reload", needs="root")
 def reload(w):
     """Under systemd, the server has only a copy of its file."""
-    runtime = w.dir + "/run"
-    s = w.server(env=dict(FAST, CREDENTIALS_DIRECTORY=w.dir, **as_service(runtime)), home="run").start()
+    runtime, original = w.dir + "/run", pathlib.Path(w.write("original.conf", ""))
+    plugin, binary = pinned_plugin(w, "NodeAttestor")
+    s = w.server(env=dict(FAST, CREDENTIALS_DIRECTORY=w.dir, TREFOIL_ORIGINAL_CONFIG=str(original),
+                          **as_service(runtime)), home="run", plugins=plugin.block).start()
     until("the control socket is open", lambda: accepts(runtime + "/control.sock"), 10)
-    env = dict(os.environ, MAINPID="1", RUNTIME_DIRECTORY=runtime)
-    run([SERVER, "reload", "-config", w.write("original.conf", "{{")], env=env)
-    shows(s, "reload_failed", "original.conf")
-    run([SERVER, "reload", "-config", s.conf], env=env)
-    clears(s, "reload_failed")
+    good, env = pathlib.Path(s.conf).read_text(), dict(os.environ, MAINPID="1", RUNTIME_DIRECTORY=runtime)
+
+    def as_systemd():
+        if os.path.exists(runtime + "/check.request"):
+            os.unlink(runtime + "/check.request")
+            run([SERVER, "reload", "-check", "-config", str(original)], env=env)
+
+    binary.write_text(binary.read_text() + "# a new version")
+    shows(s, "next_start", "checksums did not match")
+    original.write_text("{{")
+    shows(s, "reload_failed", "original.conf", as_systemd)
+    original.write_text(good)
+    clears(s, "reload_failed", as_systemd)
+    shows(s, "next_start", "checksums did not match")
+    original.write_text(re.sub("[0-9a-f]{64}", hashlib.sha256(binary.read_bytes()).hexdigest(), good) +
+                        'history { keep = "2h" }')
+    clears(s, None, as_systemd)
+    has("the check has applied nothing", run([SERVER, "reload", "-config", str(original)], env=env)[1], "history.keep")
 
 
 @test("jobs-publisher")
@@ -216,7 +240,9 @@ def plugins(w):
 def certificates(w):
     clock, port = Clock(w), free_port()
     s = exchange_server(w, Issuer(w).block(), env=dict(FAST, **clock.env), plugins=X509POP % w.pop_authority(),
-                        server='ca_ttl = "720h"', top=TELEMETRY % port).start()
+                        server='ca_ttl = "720h" jwt_issuer = "https://LOCALHOST:8443"', top=TELEMETRY % port)
+    edit(s, "bundle_endpoint {", "bundle_endpoint { oidc_discovery = true ")
+    s.start()
     same("problems", problems(s), [])
     has("the date", metrics(port), 'trefoil_certificate_not_after_seconds{code="certificate"')
     clock.set(45 * 3600)
@@ -233,13 +259,17 @@ def certificates(w):
     s.stop()
     s.start()
     shows(s, "certificate", "lacks serverAuth")
+    tool("openssl", "req", "-x509", "-key", key, "-out", certificate, "-subj", "/CN=localhost", "-days", "90")
+    shows(s, "certificate", "no subject alternative name")
+    web_pair(w, "localhost", san="DNS:other", days=("-days", "90"))
+    shows(s, "certificate", "lacks the name localhost")
     clears(s, "attestor_ca")
 
 
 @test("jobs-acme", needs="pebble")
 def acme(w):
     port = free_port()
-    pebble = Pebble(w, port, 3600)
+    pebble = Pebble(w, port, 15)
     site = Site(w, port, pebble.ca, pebble.url, accepted="false")
     s = site.server
     s.env.update(FAST)
@@ -249,6 +279,10 @@ def acme(w):
     site.accept()
     s.start().wait_log("Bundle endpoint certificate obtained", 60)
     clears(s, "acme_failing")
+    pebble.kill()
+    s.stop()  # a restart skips the pause between two orders
+    s.start()
+    check(shows(s, "acme_failing", "the current one is valid until")["deadline"], "a failed renewal has no deadline")
 
 
 @test("jobs-upstream", agent=True, slow=True)
@@ -294,7 +328,7 @@ def issuers(w):
 @test("jobs-outside-services")
 def outside_services(w):
     pods, partner, port, collector = Pods(w), Issuer(w), free_port(), free_port()
-    pods.close()
+    pods.forbidden = True
     s = w.server(env=dict(FAST, SSL_CERT_FILE=web_files(w)[0]), top=registrar(demo=pods.config) + """
         telemetry { Prometheus { host = "127.0.0.1" port = %d } Statsd = [{ address = "127.0.0.1:%d" }] }""" % (
         port, collector)).start()
@@ -305,7 +339,7 @@ def outside_services(w):
     is_advice(s, shows(s, "federation_failing", "partner.test"))
     has("the gauge of PodsAreNotSeen", metrics(port), "trefoil_registrar_seen_timestamp_seconds{")
     check("remote network connections" not in s.log(), "a warning about metrics on a loopback address")
-    pods.open()
+    pods.forbidden = False
     partner.web.serve("/bundle", {"keys": []})
     s.cli("federation", "refresh", "-id", "partner.test")
     with socket.socket(type=socket.SOCK_DGRAM) as sink:
@@ -336,3 +370,59 @@ def history(w):
     shows(s, "history_short", "cannot be undone")
     s.cli("settings", "set", "history.max_records=2000")
     clears(s, "history_short")
+
+
+@test("jobs-rotation")
+def rotation(w):
+    clock, plugin = Clock(w), Plugin(w, "UpstreamAuthority")
+    s = w.server(env=dict(clock.env, **{name: FAST[name] + ",rotate.check_ms=200" for name in FAST}),
+                 plugins=plugin.block).start()
+    plugin.go_wrong("unavailable MintX509CAAndSubscribe")
+    clock.set(25 * 3600)
+    shows(s, "rotation_failing", "own")
+    plugin.go_wrong("hang MintX509CAAndSubscribe")
+    shows(s, "maintenance_failing", "rotate the CA: the job has not finished")
+    plugin.go_wrong(None)
+    os.kill(plugin.pid, signal.SIGKILL)
+    clears(s, None)
+
+
+@test("jobs-plugin-config")
+def plugin_config(w):
+    path, plugin = w.write("own.conf", "a = 1"), Plugin(w)
+    s = w.server(plugins=re.sub("plugin_data {.*?}", 'plugin_data_file = "%s"' % path, plugin.block, flags=re.S))
+    s.start()
+    w.write("own.conf", "refuse = true")
+    s.child.send_signal(signal.SIGUSR1)
+    shows(s, "plugin_config", 'NodeAttestor "own"')
+    w.write("own.conf", "a = 1")
+    s.child.send_signal(signal.SIGUSR1)
+    clears(s, "plugin_config")
+
+
+@test("jobs-kubernetes")
+def kubernetes(w):
+    """The mock has neither token reviews nor Pod Certificates."""
+    pods, clock, (ca, (certificate, key)) = Pods(w), Clock(w), web_files(w)
+    config = json.loads(pathlib.Path(pods.config).read_text())
+    config["clusters"][0]["cluster"].update({"certificate-authority": ca, "server": "https://127.0.0.1:%d" % pods.port})
+    config["users"][0]["user"] = {"client-certificate": certificate, "client-key": key}
+    path = w.write("pods.kubeconfig", json.dumps(config))
+    s = w.server(env=dict(FAST, **clock.env), server='ca_ttl = "720h"', top=pod_certificates(path) + """
+        istio { dns_names = ["a"] clusters = { "mesh" = { namespaces = ["a"] kube_config_file = "%s" } } }""" % path)
+    s.start()
+    shows(s, "attestation_failing", "Istio cluster mesh", lambda: ask(w, s, "token", cluster="mesh"))
+    clock.set(45 * 3600)
+    for owner in "user", "CA":
+        shows(s, "certificate", "of the %s in %s: it expires" % (owner, path))
+    pods.kubeconfig("pods")
+    is_advice(s, shows(s, "pod_certificates", "is forbidden"))
+    clears(s, "certificate")
+
+
+@test("jobs-full-disk", needs="root")
+def full_disk(w):
+    small_disks(w, w.dir + "/node")
+    s = w.server(home="node").start()
+    blow_up(w.dir + "/node", 700_000)
+    check(shows(s, "disk_low", "only 1 MiB")["degrades"], "the server is healthy")

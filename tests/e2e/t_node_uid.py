@@ -6,6 +6,7 @@ import os
 
 from kube import CORE, Kube
 from lib import OUR_AGENT, ROOT, STOCK_AGENT, TD, check, create_entry, has, same, test, until
+from problems import clears, shows
 from small_kube import Pods, Tokens
 from t_istio import REFUSED, Mesh
 from t_psat import ALLOWED, attest, plugin, reach
@@ -98,7 +99,7 @@ def needs_proof(w):
     tokens, nodes = Tokens(w), Nodes(w)
     nodes.node("node-1")  # the watch has another UID than the agent
     s = w.server(top=registrar(demo=nodes.config), plugins=plugin(demo=ALLOWED + reach(tokens.config)),
-                 server="audit_log_enabled = true", env={"TREFOIL_SET": "registrar.look_ms=100"}).start()
+                 server="audit_log_enabled = true", env={"TREFOIL_SET": "registrar.look_ms=100,job.speed=25"}).start()
     agent = attest(w, s, tokens.token)[0]
     renewed = 200, {"metadata": {"uid": "new"}}
     for answer in (200, {"metadata": {"uid": "node-uid"}}), (404, {}), (403, {}), (200, {}):
@@ -106,7 +107,10 @@ def needs_proof(w):
         until("the registrar has checked twice", lambda: nodes.reads >= reads + 2, 20)
         same("the agents after %s" % (answer,), agents(s), {agent})
     has("the log", s.log(), "Registrar cannot evict the agent of a Kubernetes node that was registered again")
+    nodes.node_answer = 403, {}
+    shows(s, "kubernetes_failing", "the eviction")
     nodes.node_answer = renewed
+    clears(s, "kubernetes_failing")
     s.wait_log("Registrar evicted an agent", 20)
     same("the agents", agents(s), set())
 

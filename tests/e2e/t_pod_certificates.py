@@ -354,7 +354,7 @@ def versions(w):
     mock = Mock(w)
     server = w.server(top=block(mock.kubeconfig),
                       env={"TREFOIL_SET": FAST + ",pod_certificates.requests_max=2"}).start()
-    await_problem(server, "podcertificaterequests in Kubernetes cluster demo: the API server does not serve")
+    await_problem(server, "cluster demo: cannot use podcertificaterequests: the API server does not serve")
     unknown, public = new_key(w, "ED448"), new_key(w, *KEYS["ECDSAP256"])
     csr = openssl(w, "req", "-new", "-key", w.dir + "/key", "-subj", "/", "-outform", "DER")
 

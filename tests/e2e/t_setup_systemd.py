@@ -228,6 +228,9 @@ def check_runtime_directories(n1):
     has("a reload from another service", n1.run("RUNTIME_DIRECTORY=/run/other trefoil reload"), "Nothing has changed")
     n1.run("sed -i s/INFO/WARN/ /etc/trefoil/server.conf; kill -HUP " + main_pid(n1))
     until("SIGHUP applies the level", lambda: "Logger Level : warn" in n1.run("trefoil logger get"), 20)
+    n1.run("echo '{{' >> /etc/trefoil/server.conf")
+    until("the status shows the edit", lambda: "reload_failed" in n1.run("trefoil status -output json"), 40)
+    n1.run("sed -i '$d' /etc/trefoil/server.conf; trefoil reload -check")
 
 
 def check_variables(n1):

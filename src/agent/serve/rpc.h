@@ -45,6 +45,7 @@ struct rpc_socket {
 	struct account total;
 	struct grpc_server server;
 	struct listener *listener;
+	struct listener *first_listener; /* stays open, because a container may have mounted its file */
 	struct err lost; /* about its path. ALREADY_EXISTS: another process listens there. */
 	struct slab *slab;
 	struct schedule schedule;

@@ -5,6 +5,7 @@
 #include "agent/serve/handover.h"
 #include "base/blocking.h"
 #include "base/file.h"
+#include "base/job.h"
 #include "base/memory.h"
 #include "base/offload.h"
 #include "base/systemd.h"
@@ -100,8 +101,10 @@ static enum code repair_path(struct rpc_socket *socket, const struct listener *f
 	return rc;
 }
 
-static int64_t watch_interval_ms(const struct rpc_socket *socket)
+static int64_t watch_interval_ms(void *arg)
 {
+	const struct rpc_socket *socket = arg;
+
 	if (socket->agent->handover == NULL || socket == &socket->agent->sockets->status)
 		return WATCH_MS;
 	return handover_is_standby(socket) ? STANDBY_WATCH_MS : HANDOVER_WATCH_MS;
@@ -119,25 +122,37 @@ static void set_lost(struct rpc_socket *socket, const struct err *why)
 		log_error("Clients cannot reach the agent's socket; retrying", KV("error", why->text));
 }
 
-/* Owns the socket's listeners. The first one stays open, because a container may have mounted its file. */
-static void watch_path(void *arg)
+/* sockets_check_live reports a lost socket, so this job is a problem only if it hangs. */
+static enum code keep_path(void *arg, struct err *err __attribute__((unused)))
 {
 	struct rpc_socket *socket = arg;
-	struct listener *first = socket->listener;
+	struct err why = { 0 };
 
-	while (task_sleep(watch_interval_ms(socket)) == CODE_OK) {
-		struct err why = { 0 };
+	if (offload_call(check_path, socket->listener, NULL) != CODE_OK &&
+	    task_sleep(socket->agent->handover != NULL ? 0 : SUCCESSOR_MS) == CODE_OK)
+		repair_path(socket, socket->first_listener, &why);
+	set_lost(socket, &why);
+	if (handover_is_standby(socket))
+		handover_drain(socket);
+	return CODE_OK;
+}
 
-		if (offload_call(check_path, socket->listener, NULL) != CODE_OK &&
-		    task_sleep(socket->agent->handover != NULL ? 0 : SUCCESSOR_MS) == CODE_OK)
-			repair_path(socket, first, &why);
-		set_lost(socket, &why);
-		if (handover_is_standby(socket))
-			handover_drain(socket);
-	}
-	if (first != socket->listener)
-		listener_close(first);
+static void close_listeners(void *arg)
+{
+	struct rpc_socket *socket = arg;
+
+	if (socket->first_listener != socket->listener)
+		listener_close(socket->first_listener);
 	listener_close(TAKE(socket->listener));
+}
+
+/* The job owns the socket's listeners. */
+static void watch_path(struct rpc_socket *socket)
+{
+	socket->first_listener = socket->listener;
+	job_start(loop_self(), &(struct job_plan){ JOB_AGENT, listener_address(socket->listener), keep_path, socket,
+						   watch_interval_ms(socket), .waits_first = true,
+						   .done = close_listeners, .pause_ms = watch_interval_ms });
 }
 
 static enum code open_socket(struct rpc_socket *socket, const char *path, struct err *err)
@@ -147,7 +162,7 @@ static enum code open_socket(struct rpc_socket *socket, const char *path, struct
 	rpc_init(socket);
 	rc = bind_path(socket, path, err);
 	if (socket->listener != NULL)
-		task_spawn(loop_self(), "watch a socket", watch_path, socket);
+		watch_path(socket);
 	return rc;
 }
 

@@ -8,6 +8,7 @@
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/offload.h"
 #include "base/task.h"
 #include "kube/pod_remedy.h"
@@ -180,29 +181,51 @@ static void note_own_start(void *ctx)
 		agent_census_merge_start(st.st_mtime);
 }
 
-static void run(void *arg)
+struct census_job {
+	struct api_loop *api;
+	struct scan scan;
+	int64_t pause_ms; /* 0: before the first census */
+};
+
+/* A member that does not answer has a problem of its own. */
+static enum code census_step(void *arg, struct err *err __attribute__((unused)))
 {
-	struct api_loop *api = arg;
-	struct scan scan = { 0 };
-	int64_t pause_ms;
+	struct census_job *job = arg;
+	struct server *server = job->api->server;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct caller caller = { 0 };
+	struct call call = { server, job->api, .arena = arena, .caller = &caller, .deadline_ms = INT64_MAX };
+	bool has_leader;
 
-	offload_wait(note_own_start, api->server);
-	do {
-		OWN_STRUCT(arena) arena = arena_new();
-		struct caller caller = { 0 };
-		struct call call = { api->server, api, .arena = arena, .caller = &caller, .deadline_ms = INT64_MAX };
-		bool has_leader = availability_now(api->server->availability) == NODE_LED;
+	if (job->pause_ms == 0)
+		offload_wait(note_own_start, server);
+	has_leader = availability_now(server->availability) == NODE_LED;
+	take_census(&call, has_leader, &job->scan);
+	job->pause_ms = has_leader ? fault_number("agents.census_ms", PERIOD_MS) : NO_LEADER_MS;
+	return CODE_OK;
+}
 
-		take_census(&call, has_leader, &scan);
-		pause_ms = has_leader ? fault_number("agents.census_ms", PERIOD_MS) : NO_LEADER_MS;
-		pause_ms += (int64_t)(scan.n_connected + scan.absent.len / sizeof(struct absence)); /* 1 ms for each */
-	} while (task_sleep(pause_ms) == CODE_OK);
-	buf_done(&scan.absent);
+/* Each agent adds 1 ms. */
+static int64_t census_pause_ms(void *arg)
+{
+	const struct census_job *job = arg;
+
+	return job->pause_ms + (int64_t)(job->scan.n_connected + job->scan.absent.len / sizeof(struct absence));
+}
+
+static void census_done(void *arg)
+{
+	buf_done(&((struct census_job *)arg)->scan.absent);
+	free(arg);
 }
 
 void agent_census_start(struct api_loop *api)
 {
-	task_spawn(api->loop, "count the agents", run, api);
+	struct census_job *job = xcalloc(1, sizeof *job);
+
+	job->api = api;
+	job_start(api->loop, &(struct job_plan){ JOB_MAINTENANCE, "count the agents", census_step, job,
+						 .done = census_done, .pause_ms = census_pause_ms });
 }
 
 /* --- the result --- */

@@ -82,24 +82,6 @@ static void check_rotation(struct arena *arena, const Pb__Authorities *all, bool
 	cluster_add_problem(arena, status, &problem);
 }
 
-static void add_failing_rotations(struct call *call, Pb__ClusterStatus *status)
-{
-	struct replica_member *members;
-	size_t n = replica_members(call->server->replica, call->arena, &members);
-
-	for (size_t i = 0; i < n; i++) {
-		struct cluster_problem problem = { "rotation_failing", status->n_members > 0 ? members[i].name : NULL };
-
-		if (!members[i].up || !members[i].x509.rotation_fails)
-			continue;
-		problem.text = arena_printf(call->arena, "%s cannot rotate its CA or its JWT key",
-					    problem.member ?: "the server");
-		problem.remedy = "Fix the cause in its log line \"Unable to rotate\" before its CA expires. Avoid "
-				 "restarts until then: the server retries automatically, but may fail to start.";
-		cluster_add_problem(call->arena, status, &problem);
-	}
-}
-
 enum code cluster_add_cas(struct call *call, struct view *view, Pb__ClusterStatus *status)
 {
 	const struct upstream *upstream = call->server->config->upstream;
@@ -111,7 +93,6 @@ enum code cluster_add_cas(struct call *call, struct view *view, Pb__ClusterStatu
 	for (size_t i = 0; i < status->n_members; i++)
 		if (member_state_of(status->members[i]) != STATE_REMOVED)
 			add_node(call->arena, &all, status->members[i]->name, status);
-	add_failing_rotations(call, status);
 	check_rotation(call->arena, &all, upstream != NULL && upstream->is_server, status);
 	return CODE_OK;
 }

@@ -21,7 +21,6 @@
 #include "base/fault.h"
 #include "base/log_output.h"
 #include "base/log_queue.h"
-#include "pod_certificates/pod_certificates.h"
 #include "raft/capacity.h"
 #include "raft/health_text.h"
 #include "raft/membership/membership.h"
@@ -216,22 +215,6 @@ static enum code add_totals(struct call *call, struct view *view, Pb__ClusterSta
 	return view_agent_count(view, NULL, &out->totals->agents, call->err);
 }
 
-static void add_background_problems(struct call *call, Pb__ClusterStatus *out)
-{
-	const struct strings texts = pod_certificates_problems(call->server->pod_certificates, call->arena);
-	struct cluster_problem problem = {
-		.code = "pod_certificates",
-		.remedy = "Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
-			  "requirements and permissions.",
-	};
-
-	for (size_t i = 0; i < texts.n; i++) {
-		problem.text = texts.items[i];
-		cluster_add_problem(call->arena, out, &problem);
-	}
-	cluster_add_job_problems(call, out);
-}
-
 static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
 {
 	OWN_STRUCT(view) view = NULL;
@@ -246,7 +229,7 @@ static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
 	TRY(cluster_add_cas(call, view, out));
 	view_close(TAKE(view));
 	cluster_check_disk(call->arena, out, NULL, capacity_free_mb(call->server->replica));
-	add_background_problems(call, out);
+	cluster_add_job_problems(call, out);
 	return cluster_add_settings_problems(call, out);
 }
 
@@ -306,7 +289,7 @@ static enum code describe_cluster(struct call *call, struct replica_cluster clus
 	out->backups = backup_overview_collect(call->server, &cluster, call->arena);
 	cluster_add_backup_problems(call->arena, out);
 	TRY(cluster_add_upstream_problems(call, out));
-	add_background_problems(call, out);
+	cluster_add_job_problems(call, out);
 	cluster_conclude(call->arena, out, may_remove_any(cluster.membership));
 	return CODE_OK;
 }

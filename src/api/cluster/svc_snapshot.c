@@ -3,9 +3,11 @@
  * what it holds, also without a leader. The file is written beside the state first, so that the read transaction lasts
  * no longer than that takes, however slow the client is; its name goes as soon as it is open. */
 #include "api/handlers/svc.h"
+#include "base/blocking.h"
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/file_later.h"
+#include "base/job.h"
 #include "base/offload.h"
 #include "cluster.pb-c.h"
 #include "server/server.h"
@@ -14,6 +16,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 enum { PIECE = 256 << 10 };
@@ -48,6 +51,19 @@ static void take(void *ctx)
 	if (t->fd < 0)
 		t->code = err_errno(&t->err, CODE_INTERNAL, errno, "open", path);
 	unlink(path);
+}
+
+/* The state's files are deleted, so only this loop's open reader still has the state. The loop blocks meanwhile. */
+static void rescue(struct call *call, struct taking *t)
+{
+	BLOCKING_ALLOWED;
+
+	t->by.node_id = call->server->node;
+	t->by.node = "";
+	t->by.reader = call->api->reader;
+	t->fd = memfd_create("snapshot", MFD_CLOEXEC);
+	t->code = snapshot_take(NULL, arena_printf(t->arena, "/proc/self/fd/%d", t->fd), &t->by, go_on, t, t->arena,
+				&t->about, &t->err);
 }
 
 static void release(void *ctx)
@@ -133,6 +149,8 @@ enum code cluster_snapshot_save(struct call *call)
 	rc = offload(take, release, t);
 	if (rc != CODE_OK)
 		return err_set(call->err, CODE_UNAVAILABLE, "this node is stopping");
+	if (t->code != CODE_OK && !call->server->config->cluster.enabled && job_has_problem(JOB_DATA_FILES))
+		rescue(call, t);
 	rc = send_taken(call, t);
 	release(t);
 	return rc;

@@ -65,6 +65,8 @@ static enum code check_start(void *arg, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct handover handover = reloader_texts(conditions->reloader, arena);
 
+	if (job_has_problem(JOB_RELOAD))
+		return CODE_OK; /* one problem is enough */
 	handover.purpose = HANDOVER_NEXT_START;
 	handover.settings = handover.old_settings;
 	return settings_check(conditions->server->config, &handover, arena, &checked, err);

@@ -17,6 +17,7 @@
 
 enum control_command {
 	CONTROL_RELOAD = 'r', /* `fd` is the file and `text` its path, or else `text` says why it cannot be opened */
+	CONTROL_CHECK = 'c',  /* like CONTROL_RELOAD, but applies nothing */
 	CONTROL_LOCK = 'l',   /* restart_lock_take */
 	CONTROL_UNLOCK = 'u',
 };

@@ -226,12 +226,13 @@ static enum code store(const struct config *config, const struct handover *hando
 	return file_replace(stored_path(config, number, arena), buf_span(&bytes), NULL, err);
 }
 
-static enum code await_check(int number, int output, int *status, struct err *err)
+static enum code await_check(int number, bool is_next_start, int output, int *status, struct err *err)
 {
 	struct monitor_message message = { MONITOR_CHECK_SETTINGS, number, .fds = { output }, .n_fds = 1 };
 	bool has_ended;
 	int channel;
 
+	message.data[0] = is_next_start ? MONITOR_NEWEST_FILE : '\0';
 	TRY(monitor_call(&message, MONITOR_CALL_MS, &channel, err));
 	has_ended = message_receive(channel, CHECK_MS, &message) && message.type == MESSAGE_WAIT_STATUS;
 	close(channel);
@@ -254,7 +255,7 @@ static enum code run_by_monitor(const struct config *config, const struct handov
 	output = memfd_create("check", MFD_CLOEXEC);
 	if (output < 0)
 		return err_errno(err, CODE_UNAVAILABLE, errno, "cannot start the check of the settings", NULL);
-	rc = await_check(number, output, status, err);
+	rc = await_check(number, handover->purpose == HANDOVER_NEXT_START, output, status, err);
 	lseek(output, 0, SEEK_SET);
 	file_read_fd(output, FILE_READ_MAX, &text);
 	close(output);

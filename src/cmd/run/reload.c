@@ -4,6 +4,8 @@
  *
  *   SIGHUP -> reload.request -> trefoil-reload.path -> systemctl reload -> trefoil reload -> reloader_handle
  *
+ * After an edit of the original, check.request leads to `trefoil reload -check` in the same way.
+ *
  * A server whose configuration is not a credential reads its own file, for a signal and for a request alike. */
 #include "cmd/run/reload.h"
 
@@ -21,6 +23,7 @@
 #include "base/task.h"
 #include "config/reload.h"
 #include "monitor/monitor.h"
+#include "preflight/next_start.h"
 #include "server/admin_ids.h"
 #include "server/history_settings.h"
 
@@ -38,7 +41,7 @@
 #define HISTORY_KEEP "history.keep"
 #define HISTORY_MAX_RECORDS "history.max_records"
 
-enum { HANDOVER_MS = 20 * 1000 };
+enum { HANDOVER_MS = 20 * 1000, ORIGINAL_MS = 20 * 1000 };
 
 /* "history" is the key of an empty block. */
 static const char *const reloadable[] = {
@@ -50,6 +53,8 @@ struct reloader {
 	struct config_flags flags;
 	bool is_credential;
 	const char *request_path; /* NULL: the service has no runtime directory */
+	const char *original_path, *check_path; /* NULL: unknown */
+	struct timespec original_changed;
 	bool busy;                /* one reload at a time, so that an older file cannot overtake a newer one */
 	uint64_t n_begun;
 	struct condition changed;
@@ -61,6 +66,7 @@ struct reload {
 	const struct reloader *reloader;
 	const struct control_request *request; /* NULL: the server opens its own file */
 	const char *settings;                  /* not NULL: these with the last file, instead of a new file */
+	bool only_checks;
 	struct arena *arena;
 	struct config config;
 	struct config_notes notes, plugin_notes;
@@ -116,7 +122,7 @@ static enum code load_through_monitor(struct reload *reload, const char *path, s
 			       : err_errno(err, CODE_UNAVAILABLE, EMFILE, "open", path);
 	message_close(&message);
 	message.type = MONITOR_KEEP_CONFIG;
-	return rc != CODE_OK ? rc : monitor_call(&message, -1, NULL, err);
+	return rc != CODE_OK || reload->only_checks ? rc : monitor_call(&message, -1, NULL, err);
 }
 
 static enum code load(void *arg, struct err *err)
@@ -261,32 +267,38 @@ static enum code perform(struct reloader *reloader, struct reload *reload, struc
 		if (condition_wait(&reloader->changed, INT64_MAX) != CODE_OK)
 			return err_set(err, CODE_UNAVAILABLE, "the server is stopping");
 	reloader->busy = true;
-	reloader->n_begun += reload->settings == NULL;
+	reloader->n_begun += reload->settings == NULL && !reload->only_checks;
 	reload->reloader = reloader;
 	rc = offload_call(load, reload, err);
 	config_notes_log(&reload->notes);
 	config_notes_log(&reload->plugin_notes);
-	if (rc == CODE_OK) {
+	if (rc != CODE_OK)
+		reloader_name_unknown_keys(&reload->notes, reload->arena, err);
+	if (reload->only_checks) {
+		buf_puts(report, "The server can load the file; nothing was applied\n");
+	} else if (rc == CODE_OK) {
 		apply(reloader->server, reload, report);
 		keep_texts(reloader, &reload->config);
 	} else {
-		reloader_name_unknown_keys(&reload->notes, reload->arena, err);
 		config_reload_log_failure(err);
 	}
-	if (reloader->is_credential && reload->settings == NULL) /* JOB_NEXT_START cannot read the original file */
+	if (reloader->is_credential && reload->settings == NULL) {
 		job_report(JOB_RELOAD, NULL, rc, err->text);
+		next_start_repeat();
+	}
 	reloader->busy = false;
 	condition_wake(&reloader->changed);
 	return rc;
 }
 
-static enum code reload_now(struct reloader *reloader, const struct control_request *request, struct buf *report,
-			    struct err *err)
+enum code reloader_handle(struct reloader *reloader, const struct control_request *request, struct buf *report,
+			  struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct reload *reload = arena_zalloc(arena, sizeof *reload);
 
-	reload->request = request;
+	reload->request = reloader->is_credential ? request : NULL;
+	reload->only_checks = request != NULL && request->command == CONTROL_CHECK;
 	reload->arena = arena;
 	return perform(reloader, reload, report, err);
 }
@@ -317,12 +329,6 @@ struct handover reloader_texts(struct reloader *reloader, struct arena *arena)
 				   .old_settings = arena_strdup(arena, reloader->settings) };
 	pthread_mutex_unlock(&reloader->lock);
 	return texts;
-}
-
-enum code reloader_handle(struct reloader *reloader, const struct control_request *request, struct buf *report,
-			  struct err *err)
-{
-	return reload_now(reloader, reloader->is_credential ? request : NULL, report, err);
 }
 
 /* --- SIGHUP --- */
@@ -357,7 +363,7 @@ static void on_hangup(void *arg)
 	struct err err = { 0 };
 
 	if (!reloader->is_credential)
-		reload_now(reloader, NULL, &report, &err);
+		reloader_handle(reloader, NULL, &report, &err);
 	else if (request_handover(reloader, &err) != CODE_OK)
 		config_reload_log_failure(&err);
 }
@@ -365,6 +371,25 @@ static void on_hangup(void *arg)
 static void serve_hangups(void *reloader)
 {
 	hangup_serve(on_hangup, reloader);
+}
+
+/* The server cannot read the original file, but sees when it changes. */
+static enum code request_check_if_edited(void *arg, struct err *err)
+{
+	struct reloader *reloader = arg;
+	struct stat st = { .st_ctim.tv_sec = 1 };
+
+	stat(reloader->original_path, &st);
+	if (reloader->original_changed.tv_sec != 0 &&
+	    memcmp(&st.st_ctim, &reloader->original_changed, sizeof st.st_ctim) != 0)
+		TRY(file_mark(reloader->check_path, err));
+	reloader->original_changed = st.st_ctim;
+	return CODE_OK;
+}
+
+static enum code watch_original(void *reloader, struct err *err)
+{
+	return offload_call(request_check_if_edited, reloader, err);
 }
 
 bool reloader_is_credential(const char *path)
@@ -383,6 +408,8 @@ struct reloader *reloader_new(struct server *server, const struct config_flags *
 	reloader->flags = *flags;
 	reloader->is_credential = reloader_is_credential(server->config->path);
 	reloader->request_path = control_runtime_path("reload.request", arena);
+	reloader->check_path = control_runtime_path("check.request", arena);
+	reloader->original_path = getenv("TREFOIL_ORIGINAL_CONFIG");
 	condition_init(&reloader->changed);
 	pthread_mutex_init(&reloader->lock, NULL);
 	keep_texts(reloader, server->config);
@@ -392,6 +419,9 @@ struct reloader *reloader_new(struct server *server, const struct config_flags *
 void reloader_start(struct reloader *reloader)
 {
 	task_spawn(loop_self(), "reload on SIGHUP", serve_hangups, reloader);
+	if (reloader->is_credential && reloader->original_path != NULL && reloader->check_path != NULL)
+		job_start(loop_self(), &(struct job_plan){ JOB_MAINTENANCE, "watch the configuration file",
+							   watch_original, reloader, job_time_ms(ORIGINAL_MS) });
 }
 
 void reloader_free(struct reloader *reloader)

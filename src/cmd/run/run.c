@@ -423,6 +423,7 @@ static enum code handle_control(void *ctx, const struct control_request *request
 
 	switch (request->command) {
 	case CONTROL_RELOAD:
+	case CONTROL_CHECK:
 		return reloader_handle(run->reloader, request, reply, err);
 	case CONTROL_LOCK:
 		return restart_lock_take(&run->restart_lock, err);

@@ -98,7 +98,7 @@ static enum code check(struct comparison *c, const struct handover *handover, co
 	const struct key_manager_plugin *keys;
 
 	TRY(handover_load(handover, handover->old_settings, flags, arena, &c->old, &c->old_notes, err));
-	if (handover->purpose == HANDOVER_NEXT_START)
+	if (handover->purpose == HANDOVER_NEXT_START && !reloader_is_credential(flags->config))
 		TRY(load_current_file(c, *flags, handover->settings, err));
 	else
 		TRY(handover_load(handover, handover->settings, flags, arena, &c->new, &c->notes, err));

@@ -10,12 +10,13 @@
 struct reload_options {
 	struct cli_flags cli;
 	const char *config;
+	bool check;
 };
 
 static enum code reload(struct cli *cli, const void *arg, struct err *err)
 {
 	const struct reload_options *options = arg;
-	struct control_request request = { CONTROL_RELOAD, options->config, -1 };
+	struct control_request request = { options->check ? CONTROL_CHECK : CONTROL_RELOAD, options->config, -1 };
 	struct err why = { 0 };
 	const char *report = "";
 	enum code rc = CODE_OK;
@@ -38,6 +39,7 @@ static enum code reload(struct cli *cli, const void *arg, struct err *err)
 static const struct flag flags[] = {
 	FLAG_STRING(struct reload_options, config, "config", "/etc/" NAME "/server.conf",
 		    "Path of the file that the unit passes to the server as a credential"),
+	FLAG_BOOL(struct reload_options, check, "check", "Let the server check the file, and apply nothing"),
 	FLAG_END,
 };
 
