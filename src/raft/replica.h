@@ -249,7 +249,7 @@ enum replica_rpc {
 	REPLICA_PODS = 19,        /* the pods that request a SPIFFE ID and do not get it: registrar/tell.c */
 	REPLICA_CONTACTS = 20,    /* the agents that have called the member: api/cluster/svc_contacts.c */
 	REPLICA_DIAGNOSTICS = 21, /* the facts and files for `doctor`: api/cluster/svc_diagnostics.c */
-	REPLICA_RESTART = 22,     /* whether the member is about to restart: cmd/run/restart_lock.c */
+	REPLICA_RESTART = 22,     /* whether the member is about to restart: daemon/restart_lock.c */
 	REPLICA_SETTINGS = 23,    /* checks proposed shared settings: api/cluster/svc_settings.c */
 	REPLICA_RPC_END
 };

@@ -12,7 +12,7 @@
 
 #include <stdatomic.h>
 
-/* What all loops of a server share. Filled by cmd/run/run.c in order; nothing in it changes while loops run but
+/* What all loops of a server share. Filled by daemon/daemon.c in order; nothing in it changes while loops run but
  * what says so. */
 struct admin_ids_version;
 struct backups;

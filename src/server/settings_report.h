@@ -5,7 +5,7 @@
 #include "server/server.h"
 #include "settings.pb-c.h"
 
-/* Connects the API with the task that applies the shared settings (cmd/run/settings_task.h). Thread-safe. */
+/* Connects the API with the task that applies the shared settings (daemon/settings_task.h). Thread-safe. */
 
 struct settings_checker {
 	/* In a task: whether this node can run with the proposed settings. */

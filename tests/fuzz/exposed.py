@@ -52,7 +52,7 @@ LISTENERS = [
     ("agent/serve/pages http_listen", "http"),
     ("agent/serve/pages http_listen", "handshake http"),
     ("agent/serve/rpc listener_accept", "h2 frame agent_api agent_cgroup agent_dbus"),
-    ("cmd/run/control listener_accept", None),  # for administrators, in the service's runtime directory
+    ("daemon/control listener_accept", None),  # for administrators, in the service's runtime directory
     ("monitor/monitor accept4", "monitor_requests"),  # likewise; it reads one message, as for a request
     ("plugin_host/services listener_accept", None),  # for external plugins, which are trusted
 ]

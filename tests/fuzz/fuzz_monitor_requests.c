@@ -6,7 +6,7 @@
 
 #include "backup/catalog.h"
 #include "backup/delegate.h"
-#include "cmd/run/handover.h"
+#include "daemon/handover.h"
 #include "monitor/inside.h"
 
 #include <ftw.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.Settings and Cluster.SettingsChange. Nothing is proposed until every member has checked the new settings.
- * Each member then applies them automatically (cmd/run/settings_task.h). */
+ * Each member then applies them automatically (daemon/settings_task.h). */
 #include "api/call/features.h"
 #include "api/cluster/ask_members.h"
 #include "api/cluster/cluster_status.h"

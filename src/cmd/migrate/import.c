@@ -8,7 +8,7 @@
 #include "cmd/commands.h"
 #include "cmd/migrate/import_report.h"
 #include "cmd/migrate/move.h"
-#include "cmd/run/checks.h"
+#include "daemon/checks.h"
 #include "takeover/publish.h"
 
 #include <errno.h>

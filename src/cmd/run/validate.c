@@ -5,7 +5,7 @@
 #include "cli/cli.h"
 #include "cmd/run/run_flags.h"
 
-#include "cmd/run/checks.h"
+#include "daemon/checks.h"
 
 #include <errno.h>
 #include <string.h>

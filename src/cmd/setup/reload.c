@@ -2,7 +2,7 @@
 /* `reload`, which is also the unit's ExecReload: opens the configuration file as root, and passes it to the server. */
 #include "config/reload.h"
 #include "cmd/commands.h"
-#include "cmd/run/control.h"
+#include "daemon/control.h"
 #include "monitor/monitor.h"
 
 #include <unistd.h>

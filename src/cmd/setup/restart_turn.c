@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Nodes take turns through the restart lock (cmd/run/restart_lock.h). If a member lacks the lock, they restart in name
+/* Nodes take turns through the restart lock (daemon/restart_lock.h). If a member lacks the lock, they restart in name
  * order instead, with the same pauses as the script of release 0.2.0. */
 #include "cmd/setup/restart_turn.h"
 
@@ -9,7 +9,7 @@
 #include "cli/cli.h"
 #include "cli/client.h"
 #include "cli/interrupt.h"
-#include "cmd/run/control.h"
+#include "daemon/control.h"
 #include "setup/waiter.h"
 
 #include <string.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_HANDOVER_H
-#define CMD_RUN_HANDOVER_H
+#ifndef DAEMON_HANDOVER_H
+#define DAEMON_HANDOVER_H
 
 #include "config/config.h"
 

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_CONDITIONS_H
-#define CMD_RUN_CONDITIONS_H
+#ifndef DAEMON_CONDITIONS_H
+#define DAEMON_CONDITIONS_H
 
 #include "ca/key_manager.h"
-#include "cmd/run/reload.h"
+#include "daemon/reload.h"
 
 /* The jobs that check what the next start needs: the state, the keys, and the configured files. */
 struct conditions {

@@ -7,7 +7,7 @@
  * After an edit of the original, check.request leads to `trefoil reload -check` in the same way.
  *
  * A server whose configuration is not a credential reads its own file, for a signal and for a request alike. */
-#include "cmd/run/reload.h"
+#include "daemon/reload.h"
 
 #include "base/clock.h"
 #include "base/condition.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_ATTESTOR_CHECK_H
-#define CMD_RUN_ATTESTOR_CHECK_H
+#ifndef DAEMON_ATTESTOR_CHECK_H
+#define DAEMON_ATTESTOR_CHECK_H
 
 #include "preflight/preflight.h"
 #include "store/restore.h"

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_CHECKS_H
-#define CMD_RUN_CHECKS_H
+#ifndef DAEMON_CHECKS_H
+#define DAEMON_CHECKS_H
 
-#include "cmd/run/attestor_check.h"
+#include "daemon/attestor_check.h"
 
 /* The server's preflight, for a configuration that has passed config_plugins. Writes nothing. For PREFLIGHT_RUN the
  * attestors, publishers, composers and the upstream authority stay open, also after an error, and the caller closes

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* After a success, the child prints a line with the upstream roots, and then a line for each warning. */
-#include "cmd/run/settings_check.h"
+#include "daemon/settings_check.h"
 
 #include "authority/keys_memory.h"
 #include "authority/upstream.h"
@@ -9,10 +9,10 @@
 #include "base/memory.h"
 #include "base/offload.h"
 #include "ca/key_manager.h"
-#include "cmd/run/backup_checks.h"
-#include "cmd/run/checks.h"
-#include "cmd/run/reload.h"
 #include "config/settings.h"
+#include "daemon/backup_checks.h"
+#include "daemon/checks.h"
+#include "daemon/reload.h"
 #include "keys/approval.h"
 #include "keys/client.h"
 #include "keys/service.h"

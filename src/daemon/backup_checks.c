@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cmd/run/backup_checks.h"
+#include "daemon/backup_checks.h"
 
 #include "backup/bucket.h"
 #include "backup/take.h"

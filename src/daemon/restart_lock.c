@@ -2,7 +2,7 @@
 /* The lock is the reservation of raft/departure.h, which protects the quorum. A node that has it then asks each other
  * member for its own, so that only one member restarts at a time even if the quorum would allow more. Of two nodes that
  * do this at once, at least one sees the other's reservation, and cancels its own. */
-#include "cmd/run/restart_lock.h"
+#include "daemon/restart_lock.h"
 
 #include "base/clock.h"
 #include "base/fault.h"

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_SETTINGS_CHECK_H
-#define CMD_RUN_SETTINGS_CHECK_H
+#ifndef DAEMON_SETTINGS_CHECK_H
+#define DAEMON_SETTINGS_CHECK_H
 
-#include "cmd/run/handover.h"
+#include "daemon/handover.h"
 #include "preflight/preflight.h"
 #include "settings.pb-c.h"
 

@@ -5,7 +5,7 @@
  *
  * A directory that has data but no marker is never written to, so a restore, an import and a restart are safe. The
  * write is one command with a fixed request ID, so a repetition after a crash changes nothing. */
-#include "cmd/run/initial_entries.h"
+#include "daemon/initial_entries.h"
 
 #include "api/handlers/naming_check.h"
 #include "base/clock.h"

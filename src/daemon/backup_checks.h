@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_BACKUP_CHECKS_H
-#define CMD_RUN_BACKUP_CHECKS_H
+#ifndef DAEMON_BACKUP_CHECKS_H
+#define DAEMON_BACKUP_CHECKS_H
 
 #include "config/backup.h"
 #include "preflight/preflight.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_INITIAL_ENTRIES_H
-#define CMD_RUN_INITIAL_ENTRIES_H
+#ifndef DAEMON_INITIAL_ENTRIES_H
+#define DAEMON_INITIAL_ENTRIES_H
 
 #include "preflight/preflight.h"
 #include "server/server.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_SETTINGS_TASK_H
-#define CMD_RUN_SETTINGS_TASK_H
+#ifndef DAEMON_SETTINGS_TASK_H
+#define DAEMON_SETTINGS_TASK_H
 
 #include "base/task.h"
-#include "cmd/run/reload.h"
+#include "daemon/reload.h"
 
 /* Keeps this node on the cluster's shared settings (docs/design/settings.md). The calls are listed in their order. */
 struct settings_task;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_CONTROL_H
-#define CMD_RUN_CONTROL_H
+#ifndef DAEMON_CONTROL_H
+#define DAEMON_CONTROL_H
 
 #include "base/arena.h"
 #include "base/buf.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The texts can hold secrets, so they travel in a file that exists only in memory. An environment variable names its
  * descriptor. Each field is a marker, '+' or '-' for NULL, and a text that ends with NUL. */
-#include "cmd/run/handover.h"
+#include "daemon/handover.h"
 
 #include "base/fault.h"
 #include "base/file.h"

@@ -6,7 +6,7 @@
  *
  * The data directory gets only settings with which this node has run, or with which it is about to join. So after a
  * crash or a failed start, the node comes back with settings that work. */
-#include "cmd/run/settings_task.h"
+#include "daemon/settings_task.h"
 
 #include "authority/upstream.h"
 #include "availability/availability.h"
@@ -14,7 +14,7 @@
 #include "base/fault.h"
 #include "base/file.h"
 #include "base/reason.h"
-#include "cmd/run/settings_check.h"
+#include "daemon/settings_check.h"
 #include "keys/client.h"
 #include "proto/pb.h"
 #include "raft/departure.h"

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `validate` accepts a missing state and missing keys, because a first start has neither. So jobs check those. */
-#include "cmd/run/conditions.h"
+#include "daemon/conditions.h"
 
 #include "base/job.h"
 #include "base/offload.h"
-#include "cmd/run/settings_check.h"
+#include "daemon/settings_check.h"
 #include "preflight/next_start.h"
 
 #include <errno.h>

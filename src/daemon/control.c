@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A request is small and sent with one sendmsg, so one recvmsg receives all of it. */
-#include "cmd/run/control.h"
+#include "daemon/control.h"
 
 #include "base/fault.h"
 #include "base/file.h"

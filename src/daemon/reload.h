@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_RELOAD_H
-#define CMD_RUN_RELOAD_H
+#ifndef DAEMON_RELOAD_H
+#define DAEMON_RELOAD_H
 
-#include "cmd/run/control.h"
-#include "cmd/run/handover.h"
+#include "daemon/control.h"
+#include "daemon/handover.h"
 #include "server/server.h"
 
 /* Reloads both `admin_ids` lists, the log level and the history block. Unless a function says otherwise, it runs

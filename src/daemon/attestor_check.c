@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An agent's selectors record what it last attested with: its cluster and service account, or the CAs of its
  * certificate. They are compared with what the configuration accepts today. */
-#include "cmd/run/attestor_check.h"
+#include "daemon/attestor_check.h"
 
 #include "api/attest/attest.h"
 #include "api/attest/attest_k8s_psat.h"

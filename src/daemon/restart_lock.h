@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_RUN_RESTART_LOCK_H
-#define CMD_RUN_RESTART_LOCK_H
+#ifndef DAEMON_RESTART_LOCK_H
+#define DAEMON_RESTART_LOCK_H
 
 #include "server/server.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The steps of the server's preflight. Add a step for each new setting that names a file, an address or a program. */
-#include "cmd/run/checks.h"
+#include "daemon/checks.h"
 
 #include "api/attest/attest.h"
 #include "api/attest/oidc.h"
@@ -9,12 +9,12 @@
 #include "base/reason.h"
 #include "ca/chain.h"
 #include "ca/key_manager.h"
-#include "cmd/run/backup_checks.h"
-#include "cmd/run/initial_entries.h"
 #include "config/istio.h"
 #include "config/kubernetes.h"
 #include "config/pod_certificates.h"
 #include "config/registrar.h"
+#include "daemon/backup_checks.h"
+#include "daemon/initial_entries.h"
 #include "federation/poll.h"
 #include "kube_bootstrap/pod.h"
 #include "net/tls.h"
