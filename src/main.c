@@ -450,10 +450,10 @@ static const struct command commands[] = {
 			 "trefoil.conf(5), or `markdown` for the command reference in Markdown.",
 	  .examples = "manual configuration | man -l -" },
 	{ "reload", "Applies the settings that need no restart", &cmd_reload, .ours = true,
-	  .description =
-		  "Makes the service on this machine read its configuration file again, and prints what has "
-		  "changed. Only `admin_ids`, `log_level` and the `history` block take effect without a restart. "
-		  "Run it as root; `systemctl reload trefoil` runs this command.",
+	  .description = "Makes the service on this machine read its configuration file again, and prints what has "
+			 "changed. Only `admin_ids`, `log_level`, the issuers and the `history` "
+			 "block take effect without a restart. "
+			 "Run it as root; `systemctl reload trefoil` runs this command.",
 	  .examples = "reload" },
 	{ "reset", "Stops the node on this machine and sets its data aside", &cmd_reset, .ours = true,
 	  .description = "Stops and disables the service, and moves its data and a generated configuration into a "
@@ -500,9 +500,10 @@ static const struct command commands[] = {
 			 "nodes get them. Lists those that cannot be shared. No file is changed.",
 	  .examples = "settings import -dry-run" },
 	{ "settings set", "Changes shared settings on all members", &cmd_settings_set, .ours = true,
-	  .description = "Checks the new settings on every member, stores them, and waits until all members use them. "
-			 "If necessary, the members restart one at a time. A setting in a hand-written configuration "
-			 "file has the last word.",
+	  .description =
+		  "Checks the new settings on the running members, stores them, and waits until all members use them. "
+		  "If necessary, the members restart one at a time. A setting in a hand-written configuration "
+		  "file has the last word.",
 	  .examples = "settings set server.ca_ttl=48h server.agent_ttl=8h\n"
 		      "# A list\n"
 		      "settings set server.ca_subject.organization=Example,Operations" },

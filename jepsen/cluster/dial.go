@@ -27,11 +27,24 @@ func (c *Cluster) Dial(ctx context.Context, to *Node) (net.Conn, error) {
 }
 
 // inHub calls open in the switch's network: a socket belongs to the namespace of the thread that creates it.
-func (c *Cluster) inHub(open func() error) error {
+func (c *Cluster) inHub(open func() error) error { return inSpace(c.hub(), open) }
+
+// TakePort keeps a port of the node's machine in use until the cluster is closed.
+func (c *Cluster) TakePort(n *Node, port string) error {
+	return inSpace(n.space, func() error {
+		listener, err := net.Listen("tcp", ":"+port)
+		if err == nil {
+			c.AtEnd(func() { listener.Close() })
+		}
+		return err
+	})
+}
+
+func inSpace(space string, open func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
-		err := enter(c.hub())
+		err := enter(space)
 		if err == nil {
 			err = open()
 		}

@@ -47,6 +47,8 @@ type operations struct {
 	writes   atomic.Int64
 	writable atomic.Pointer[[]string] // the members that get the background writes
 
+	settingsPending atomic.Bool // a rollout may be running, or halted
+
 	// Only the goroutine that runs the rounds changes the fields below, and never while commands run.
 	history *history.History
 	dice    *rand.Rand
@@ -83,7 +85,10 @@ func (o *operations) Prepare(c *cluster.Cluster) error {
 		c.AtEnd(func() { at.conn.Close() })
 		o.clients[n.Name] = at
 	}
-	var err error
+	err := errors.Join(c.TakePort(o.machines[1], takenPort), c.TakePort(o.machines[3], takenPort))
+	if err != nil {
+		return err
+	}
 	if o.consumer, err = newConsumer(c, o.machines); err != nil {
 		return err
 	}
@@ -423,6 +428,8 @@ func (o *operations) nextRepair(last bool) task {
 		return o.cli(at, reserves[0], "cluster", "promote", reserves[0])
 	case lacking:
 		return joinAs(o, at)
+	case o.settingsPending.Load():
+		return o.repairSettings(at)
 	case last && len(signers) > 0:
 		return o.cli(at, signers[0], "cluster", "remove", signers[0])
 	case last && slices.ContainsFunc(o.view.Problems, isRotating):

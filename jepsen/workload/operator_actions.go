@@ -42,6 +42,9 @@ var actions = []action{
 	func(o *operations, at string) task { return joinAs(o, at, "-spare") },
 	func(o *operations, at string) task { return o.cli(at, "", "cluster", "rotate-key") },
 	rotateCA,
+	changeSettings,
+	changeSettings,
+	changeSettings,
 	func(o *operations, at string) task {
 		kind := pick(o.dice, []string{"transfer", "step-down"})
 		return o.interrupted(at, 10*time.Second,

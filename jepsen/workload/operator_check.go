@@ -14,6 +14,8 @@ package workload
 //     leader.
 //   - A workload always has a valid X509-SVID. It gets a new one after each fault, and during each fault other than a
 //     partition.
+//   - Invalid settings are refused, and no setting makes a node exit. After each round, the bad settings can be taken
+//     back, and all members apply the good ones.
 //   - After each round, all members are up. At the end, no node reports a problem other than slowness or packet loss.
 //
 // The rules wait 45 s or more for each condition, so they also hold on a busy machine.
@@ -188,7 +190,9 @@ func checkOperations(ops []history.Op) []string {
 	return wrong
 }
 
-func checkStep(s step) []string { return slices.Concat(checkWrites(s), checkRoles(s), checkAnswers(s)) }
+func checkStep(s step) []string {
+	return slices.Concat(checkWrites(s), checkRoles(s), checkAnswers(s), checkSettings(s))
+}
 
 func checkWrites(s step) []string {
 	if len(s.Silent) == 0 || s.mayLoseQuorum() {

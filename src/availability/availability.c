@@ -14,6 +14,7 @@
 #include "base/offload.h"
 #include "base/task.h"
 #include "raft/log/record_file.h"
+#include "server/settings_report.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -127,6 +128,8 @@ static void judge(struct availability_machine *m, const struct availability_fact
 		become(m, NODE_OUT, "the leader has not yet confirmed that it is up to date");
 	else if (stale)
 		become(m, NODE_OUT, "it lags behind the leader");
+	else if (facts->awaits_settings && facts->hears_leader && m->state == NODE_OUT)
+		become(m, NODE_OUT, "it applies the shared settings first");
 	else if (facts->hears_leader)
 		become(m, NODE_LED, NULL);
 	else if (is_cut_off(m, facts))
@@ -347,6 +350,7 @@ static void set_port(struct availability *self, bool open)
 
 static void look(struct availability *self)
 {
+	const struct settings_checker *settings = self->server->settings_checker;
 	struct availability_machine before, now;
 	struct availability_facts facts;
 	struct replica_view view;
@@ -363,6 +367,8 @@ static void look(struct availability *self)
 		.can_sign = self->can_sign(self->server),
 		.others_led_ms = leader_poll_confirmed_ms(self->leader_poll),
 	};
+	if (settings != NULL && facts.hears_leader && availability_now(self) == NODE_OUT)
+		facts.awaits_settings = settings->is_pending(settings->ctx);
 	if (!facts.hears_leader && !self->stopped)
 		leader_poll_request(self->leader_poll);
 	if (!facts.hears_leader && replica_others_confirmed_ms(self->server->replica) > facts.others_led_ms)

@@ -26,6 +26,7 @@ struct availability_facts { /* what the node sees of itself at one moment */
 	bool removed; /* no member any more */
 	bool installing; /* takes a copy of the state */
 	bool stalled;    /* its disk hangs, and another member is healthy */
+	bool awaits_settings; /* it has yet to apply shared settings that it has missed */
 	bool can_sign;  /* has authorities that agents can know */
 
 	/* mono_ms: when a leader last confirmed another member as current, by the words of that one; 0: it is not known */

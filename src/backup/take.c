@@ -78,7 +78,7 @@ static enum code take_snapshot(struct capture *c, const struct server *server, s
 {
 	const struct snapshot_taker taker = { .software = VERSION,
 					      .taken_at = replica_now_ms(server->replica) / 1000,
-					      .config = server->config };
+					      .config = server_loaded(server) };
 	struct snapshot_guard guard = { c };
 	struct snapshot_about about;
 	const char *path;

@@ -6,7 +6,7 @@
 /* clang-format off */
 const struct job_kind_info job_kinds[JOB_KINDS] = {
 	[JOB_NEXT_START] = {
-		"next_start", JOB_CONDITION, "the next start would fail",
+		"next_start", JOB_CONDITION, "the next start would fail, or lack a feature",
 		"Correct the file before you restart. The check repeats when a configured file "
 		"changes.",
 	},
@@ -47,6 +47,10 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 	[JOB_RELOAD] = {
 		"reload_failed", JOB_CONDITION, "the configuration file cannot be loaded, so the next start may fail",
 		"Correct the file, and run `" NAME " reload`.",
+	},
+	[JOB_FEATURE] = {
+		"feature_off", JOB_CONDITION, "the node runs without",
+		"Remove the cause on that node. The feature then starts without a restart.",
 	},
 	[JOB_SIGNING] = {
 		"signing_failing", JOB_RETRIED, "a test signature has failed",

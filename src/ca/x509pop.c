@@ -9,6 +9,7 @@
 #include "base/id.h"
 #include "base/json_writer.h"
 #include "base/rand.h"
+#include "base/reason.h"
 #include "ca/chain.h"
 #include "ca/crypto.h"
 #include "ca/name.h"
@@ -184,8 +185,11 @@ static enum code load_roots(struct x509pop *pop, const struct x509pop_options *o
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "one of ca_bundle_path or ca_bundle_paths must be configured");
 	for (size_t i = 0; i < n; i++)
-		if (certs_load(paths[i], &pop->roots, err) != CODE_OK)
-			return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load trust bundle \"%s\"", paths[i]);
+		if (certs_load(paths[i], &pop->roots, err) != CODE_OK) {
+			err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load trust bundle \"%s\"", paths[i]);
+			err->reason = REASON_FILE_ACCESS;
+			return err->code;
+		}
 	certs_report(&pop->roots, CERTS_ROOTS, JOB_ATTESTOR_CA, "x509pop");
 	return CODE_OK;
 }

@@ -153,7 +153,8 @@ struct config {
 	bool is_generated;            /* `init` or `join` wrote that file, and it is unchanged */
 	const char *settings;         /* the shared settings (config/settings.h); "": none */
 	const struct hcl_value *shared_tree; /* those of them that apply */
-	struct strings overridden;           /* the shared keys and blocks for which the file has another value */
+	const char *applied_settings;        /* the same as a text */
+	const struct blocks *attestor_issuers; /* of the built-in NodeAttestor oidc, or NULL */
 	const char *bind_address; /* without brackets */
 	int bind_port;
 	const char *socket_path; /* absolute */
@@ -276,6 +277,9 @@ void config_locate_unknown_keys(void);
  * is named, nothing else: what keys_path and ca_bundle_path name is read, and x509pop's options are judged, by those
  * who use them. `notes` begins anew. */
 enum code config_plugins(struct config *config, struct arena *arena, struct config_notes *notes, struct err *err);
+/* The same for only one plugin, if it is declared. */
+enum code config_one_plugin(struct config *config, const char *type, const char *name, struct arena *arena,
+			    struct err *err);
 
 bool config_has_plugin(const struct config_plugin *plugin); /* else it has no effect */
 

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/id.h"
+#include "base/string_list.h"
+#include "base/sum.h"
 #include "base/url.h"
 #include "config/config_raw.h"
 #include "config/oidc.h"
@@ -193,4 +195,36 @@ enum code check_exchange(struct check *c, struct err *err)
 		return INVALID(err, "exchange needs server.federation.bundle_endpoint with the profile https_web");
 	c->out->exchange = arena_memdup(c->arena, &block, sizeof block);
 	return CODE_OK;
+}
+
+static uint64_t sum_lists(uint64_t seed, const struct claim_list *list)
+{
+	uint64_t total = 0;
+
+	for (; list != NULL; list = list->next)
+		for (size_t i = 0; i < list->values.n; i++)
+			total += sum_add(sum_add(seed, list->claim, strlen(list->claim) + 1), list->values.items[i],
+					 strlen(list->values.items[i]));
+	return total;
+}
+
+const char *issuers_summary(const struct blocks *issuers, struct arena *arena)
+{
+	struct strings all = { 0 };
+
+	for (size_t i = 0; issuers != NULL && i < issuers->n; i++) {
+		const struct config_issuer *issuer = (const struct config_issuer *)issuers->items + i;
+		const char *text = arena_printf(arena, "%s %s %s", issuer->url, issuer->path ?: "", issuer->audience);
+		uint64_t sum = sum_add((uint64_t)issuer->max_age_s, text, strlen(text)) +
+			       sum_lists(1, issuer->require) + sum_lists(2, issuer->claims);
+
+		ARENA_PUSH(arena, all.items, all.n,
+			   arena_printf(arena, "%s (rules %08x)", issuer->name, (unsigned)sum));
+	}
+	return strings_join(arena, all.items, strings_sort_unique(all.items, all.n), ", ");
+}
+
+const struct blocks *exchange_issuers(const struct config *config)
+{
+	return config->exchange != NULL ? &config->exchange->issuers : NULL;
 }

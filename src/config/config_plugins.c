@@ -447,3 +447,15 @@ enum code config_plugins(struct config *config, struct arena *arena, struct conf
 	TRY(check_counts(config, err));
 	return check_findings(&c, err);
 }
+
+enum code config_one_plugin(struct config *config, const char *type, const char *name, struct arena *arena,
+			    struct err *err)
+{
+	struct check c = { .arena = arena, .out = config, .notes = &(struct config_notes){ 0 } };
+
+	decoder_init(&c.decoder, arena);
+	for (size_t i = 0; i < config->n_plugins; i++)
+		if (strcmp(config->plugins[i].type, type) == 0 && strcmp(config->plugins[i].name, name) == 0)
+			TRY(configure(&c, &config->plugins[i], err));
+	return CODE_OK;
+}

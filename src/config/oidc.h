@@ -43,4 +43,8 @@ extern const struct section section_issuer, section_exchange; /* the first is fo
 enum code check_issuers(struct check *c, struct blocks *issuers, struct err *err);
 enum code check_exchange(struct check *c, struct err *err);
 
+/* The names and a checksum of the rules, in no order and without the paths of files. `issuers` may be NULL. */
+const char *issuers_summary(const struct blocks *issuers, struct arena *arena);
+const struct blocks *exchange_issuers(const struct config *config); /* or NULL */
+
 #endif

@@ -7,9 +7,11 @@
 #include "config/generated.h"
 #include "config/password.h"
 
+#include <fnmatch.h>
 #include <string.h>
 #include <strings.h>
 
+#define UPSTREAM "plugins.UpstreamAuthority"
 #define REFUSE(err, ...) err_set((err), CODE_INVALID_ARGUMENT, __VA_ARGS__)
 
 /* --- values --- */
@@ -47,8 +49,8 @@ static enum code format_scalar(const struct setting_key *key, const struct hcl_v
 	return CODE_OK;
 }
 
-static enum code format_value(const struct setting_key *key, const struct hcl_value *value, struct arena *arena,
-			      const char **out, struct err *err)
+enum code setting_format_value(const struct setting_key *key, const struct hcl_value *value, struct arena *arena,
+			       const char **out, struct err *err)
 {
 	OWN_BUF list = { 0 };
 
@@ -56,6 +58,11 @@ static enum code format_value(const struct setting_key *key, const struct hcl_va
 		*out = "{}";
 		if (value->kind == HCL_OBJECT && value->items == NULL)
 			return CODE_OK;
+		if (strchr(key->names.items[key->names.n - 1], '.') != NULL) /* the label has taken a mistyped key */
+			return REFUSE(
+				err,
+				"%s is not a key of the configuration; to add an empty block with this name, write {}",
+				key->text);
 		return REFUSE(err, "%s is a block; set the keys in it, or write {} for an empty block", key->text);
 	}
 	if (key->type != OPTION_STRINGS)
@@ -82,6 +89,8 @@ static struct hcl_value *split_list(const char *text, struct arena *arena)
 
 	for (char *word = strtok_r(arena_strdup(arena, text), ",", &rest); word != NULL;
 	     word = strtok_r(NULL, ",", &rest)) {
+		for (size_t len = strlen(word); len > 0 && word[len - 1] == ' ';)
+			word[--len] = '\0';
 		*end = new_value(HCL_STRING, word + strspn(word, " "), arena);
 		end = &(*end)->next;
 	}
@@ -90,31 +99,35 @@ static struct hcl_value *split_list(const char *text, struct arena *arena)
 
 /* --- the list --- */
 
-static enum code insert(struct settings *settings, struct shared_setting setting, struct err *err)
+/* The index of the first key that is not less than `key`. */
+static size_t position_of(const struct settings *settings, const char *key)
 {
-	size_t at = settings->n;
+	size_t low = 0, high = settings->n;
 
-	while (at > 0 && strcmp(settings->items[at - 1].key, setting.key) > 0)
-		at--;
-	if (at > 0 && strcmp(settings->items[at - 1].key, setting.key) == 0) {
-		settings->items[at - 1] = setting;
-		return CODE_OK;
-	}
-	if (settings->n >= SETTINGS_KEYS_MAX)
-		return REFUSE(err, "the shared settings are limited to %d keys", SETTINGS_KEYS_MAX);
-	settings->items = arena_grow(settings->arena, settings->items, settings->n, sizeof *settings->items);
-	memmove(&settings->items[at + 1], &settings->items[at], (settings->n++ - at) * sizeof *settings->items);
-	settings->items[at] = setting;
-	return CODE_OK;
+	while (low < high)
+		if (strcmp(settings->items[(low + high) / 2].key, key) < 0)
+			low = (low + high) / 2 + 1;
+		else
+			high = (low + high) / 2;
+	return low;
 }
 
-enum code settings_put(struct settings *settings, const struct setting_key *key, const struct hcl_value *value,
-		       struct err *err)
+const struct shared_setting *settings_find(const struct settings *settings, const char *key)
 {
-	struct shared_setting setting = { key->text };
+	size_t at = position_of(settings, key);
 
-	TRY(format_value(key, value, settings->arena, &setting.value, err));
-	return insert(settings, setting, err);
+	return at < settings->n && strcmp(settings->items[at].key, key) == 0 ? &settings->items[at] : NULL;
+}
+
+void settings_insert(struct settings *settings, struct shared_setting setting)
+{
+	size_t at = position_of(settings, setting.key);
+
+	if (settings_find(settings, setting.key) == NULL) {
+		settings->items = arena_grow(settings->arena, settings->items, settings->n, sizeof *settings->items);
+		memmove(&settings->items[at + 1], &settings->items[at], (settings->n++ - at) * sizeof *settings->items);
+	}
+	settings->items[at] = setting;
 }
 
 enum code settings_set(struct settings *settings, const char *key, const char *value, struct err *err)
@@ -129,42 +142,47 @@ enum code settings_set(struct settings *settings, const char *key, const char *v
 	} else if (resolved.type == OPTION_STRINGS) {
 		parsed = split_list(value, settings->arena);
 	}
-	return settings_put(settings, &resolved, parsed, err);
+	TRY(setting_format_value(&resolved, parsed, settings->arena, &value, err));
+	if (settings->n >= SETTINGS_KEYS_MAX && settings_find(settings, resolved.text) == NULL)
+		return REFUSE(err, "the shared settings are limited to %d keys", SETTINGS_KEYS_MAX);
+	settings_insert(settings, (struct shared_setting){ resolved.text, value, .names = resolved.names });
+	return CODE_OK;
+}
+
+static bool is_within(const struct settings *settings, size_t i, struct strings block)
+{
+	struct shared_setting *item = &settings->items[i];
+
+	if (item->names.n == 0)
+		item->names = setting_key_of_text(item->key, settings->arena).names;
+	return setting_names_within(item->names, block);
 }
 
 size_t settings_unset(struct settings *settings, const char *key)
 {
+	const struct strings block = setting_key_of_text(key, settings->arena).names;
 	size_t before = settings->n;
 
 	settings->n = 0;
 	for (size_t i = 0; i < before; i++)
-		if (!setting_key_is_within(settings->items[i].key, key))
+		if (!is_within(settings, i, block))
 			settings->items[settings->n++] = settings->items[i];
 	return before - settings->n;
 }
 
-enum code settings_remove(struct settings *settings, const char *key, struct err *err)
+const struct shared_setting *settings_below(const struct settings *settings, const char *key)
 {
-	struct setting_key resolved;
+	const struct strings block = setting_key_of_text(key, settings->arena).names;
 
-	return settings_unset(settings, key) > 0 ? CODE_OK : setting_key_resolve(key, settings->arena, &resolved, err);
-}
-
-void settings_unset_block(struct settings *settings, const char *key)
-{
-	struct setting_key resolved;
-
-	setting_key_resolve(key, settings->arena, &resolved, NULL);
-	if (resolved.unit != NULL)
-		settings_unset(settings, resolved.unit);
+	for (size_t i = 0; i < settings->n; i++)
+		if (is_within(settings, i, block))
+			return &settings->items[i];
+	return NULL;
 }
 
 bool settings_have(const struct settings *settings, const char *key)
 {
-	for (size_t i = 0; i < settings->n; i++)
-		if (setting_key_is_within(settings->items[i].key, key))
-			return true;
-	return false;
+	return settings_below(settings, key) != NULL;
 }
 
 /* --- the text --- */
@@ -229,6 +247,40 @@ size_t settings_compare(const char *before, const char *after, struct arena *are
 	return n;
 }
 
+bool settings_differ_in(const char *before, const char *after, const char *key)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct strings block = setting_key_of_text(key, arena).names;
+	struct setting_change *changes;
+
+	for (size_t i = 0, n = settings_compare(before, after, arena, &changes); i < n; i++)
+		if (setting_names_within(setting_key_of_text(changes[i].key, arena).names, block))
+			return true;
+	return false;
+}
+
+struct strings settings_files(const char *text, bool required, struct arena *arena)
+{
+	const struct settings all = settings_split(text, arena);
+	struct strings files = { 0 };
+
+	for (size_t i = 0; i < all.n; i++) {
+		const struct setting_key key = setting_key_of_text(all.items[i].key, arena);
+		const char *pattern = key.type == OPTION_STRING ? "*_@(path|file)" : "*.plugin_data.ca_bundle_paths";
+		struct hcl_value *value = NULL;
+
+		if (fnmatch(pattern, key.text, FNM_EXTMATCH) != 0 ||
+		    (fnmatch(UPSTREAM ".*", key.text, 0) == 0) != required ||
+		    setting_parse_value(all.items[i].value, arena, &value, NULL) != CODE_OK)
+			continue;
+		for (value = value->kind == HCL_LIST ? value->first : value; value != NULL; value = value->next)
+			if (value->kind == HCL_STRING && value->text[0] != '\0')
+				ARENA_PUSH(arena, files.items, files.n, value->text);
+	}
+	files.n = strings_sort_unique(files.items, files.n);
+	return files;
+}
+
 /* --- common blocks --- */
 
 static enum code set_in(struct settings *settings, const char *block, const char *key, const char *text,
@@ -242,9 +294,9 @@ static enum code set_in(struct settings *settings, const char *block, const char
 
 enum code settings_use_upstream(struct settings *settings, const char *directory, struct err *err)
 {
-	static const char block[] = "plugins.UpstreamAuthority.disk.plugin_data";
+	static const char block[] = UPSTREAM ".disk.plugin_data";
 
-	settings_unset_block(settings, block);
+	settings_unset(settings, UPSTREAM);
 	TRY(set_in(settings, block, "cert_file_path", path_join(settings->arena, directory, "ca.crt"), err));
 	TRY(set_in(settings, block, "key_file_path", path_join(settings->arena, directory, "ca.key"), err));
 	return set_in(settings, block, "bundle_file_path", path_join(settings->arena, directory, "root.crt"), err);
@@ -253,7 +305,7 @@ enum code settings_use_upstream(struct settings *settings, const char *directory
 enum code settings_use_backup(struct settings *settings, const struct backup_setting *backup, struct err *err)
 {
 	struct arena *arena = settings->arena;
-	const char *block = arena_printf(arena, "backup.%s", backup->name);
+	const char *block = setting_labelled("backup", backup->name, arena);
 	char *prefix;
 
 	settings_unset(settings, block);

@@ -12,7 +12,10 @@
  * The log, snapshots, peer messages and DATA_DIR/settings all have the same text, with one sorted line for each key:
  *
  *   "backup.local.recipients" = ["age1..."]
- *   "server.ca_ttl" = "48h" */
+ *   "server.ca_ttl" = "48h"
+ *
+ * A key is a list of names, which its text joins with dots. If that text would be ambiguous, or would have other
+ * characters than release 0.4.0 accepts, the labels in it are quoted: exchange.issuer.ci.require."a.org/id". */
 
 #define SETTINGS_FILE "settings"                           /* in data_dir: the settings with which the node starts */
 #define SETTINGS_UPSTREAM_DIR "/var/lib/" NAME "-upstream" /* the server process cannot read the files in it */
@@ -25,6 +28,8 @@ enum { SETTINGS_MAX = 512 << 10 /* bytes of the text */, SETTINGS_KEYS_MAX = 409
 struct shared_setting {
 	const char *key;   /* "server.ca_ttl" */
 	const char *value; /* as HCL: a string, a list of strings, or {} for an empty block */
+	int line;          /* in the configuration file; 0: the setting is not from there */
+	struct strings names; /* a cache of the key's names */
 };
 
 /* Sorted by key. Begin with { arena }. */
@@ -51,11 +56,25 @@ size_t settings_compare(const char *before, const char *after, struct arena *are
 enum code settings_set(struct settings *settings, const char *key, const char *value, struct err *err);
 /* Removes `key` and all keys below it, and returns their number. */
 size_t settings_unset(struct settings *settings, const char *key);
-/* The same for a user's key. A key that is not set is an error only if it cannot be shared. */
-enum code settings_remove(struct settings *settings, const char *key, struct err *err);
-void settings_unset_block(struct settings *settings, const char *key); /* the whole plugin or backup block of `key` */
-bool settings_have(const struct settings *settings, const char *key);  /* `key`, or a key below it */
-bool setting_key_is_within(const char *key, const char *block);        /* equal to `block`, or below it */
+bool settings_have(const struct settings *settings, const char *key);            /* `key`, or a key below it */
+bool settings_differ_in(const char *before, const char *after, const char *key); /* likewise, for two texts */
+
+enum code setting_check_key(const char *key, struct err *err);  /* whether the key or block can be shared */
+const char *setting_unit(const char *key, struct arena *arena); /* such as the whole backup block; or else `key` */
+const char *setting_labelled(const char *block, const char *label, struct arena *arena); /* the key of that label */
+bool setting_needs_quotes(const char *key); /* release 0.4.0 cannot read this stored key */
+
+enum setting_trait {
+	SETTING_RELOADS = 1,  /* a reload applies it */
+	SETTING_EXCHANGE = 2, /* likewise, if the server has started with a token exchange */
+	SETTING_ATTESTOR = 4, /* likewise, if the server has started with the NodeAttestor oidc */
+	SETTING_LIVE = SETTING_RELOADS | SETTING_EXCHANGE | SETTING_ATTESTOR,
+	SETTING_ACCESS = 8, /* it decides who gets an identity, trust or rights */
+};
+unsigned setting_traits(const char *key);
+
+/* The files that the settings name. `required`: those without which a node cannot sign, or else the others. */
+struct strings settings_files(const char *text, bool required, struct arena *arena);
 
 /* Replaces the UpstreamAuthority with the files that `upstreamauthority init` writes for a node. `directory` is
  * absolute. */
@@ -69,8 +88,8 @@ struct backup_setting {
 };
 enum code settings_use_backup(struct settings *settings, const struct backup_setting *backup, struct err *err);
 
-/* Adds the shareable settings of a configuration file, which replace those of the same block. Returns the keys and
- * plugins that belong to the shared settings, but cannot be shared. */
-struct strings settings_import(struct settings *settings, const struct config *config);
+/* Adds the shareable settings of a configuration file, which replace those of the same block. A block with a secret or
+ * a program is left out. Only `for_restore`, a backup block loses just its credentials. Returns what was left out. */
+struct strings settings_import(struct settings *settings, const struct config *config, bool for_restore);
 
 #endif

@@ -134,13 +134,7 @@ enum code checks_backups(struct preflight *preflight, struct err *err)
 
 static bool differs(const struct config_backup *block, const char *before, const char *after, struct arena *arena)
 {
-	struct setting_change *changes;
-	size_t n = settings_compare(before, after, arena, &changes);
-
-	for (size_t i = 0; i < n; i++)
-		if (setting_key_is_within(changes[i].key, arena_printf(arena, "backup.%s", block->name)))
-			return true;
-	return false;
+	return settings_differ_in(before, after, setting_labelled("backup", block->name, arena));
 }
 
 static bool is_shared(const struct config_backup *block, const struct config *config, struct arena *arena)
@@ -150,7 +144,7 @@ static bool is_shared(const struct config_backup *block, const struct config *co
 
 struct bucket_probe {
 	const struct config_backup_s3 *s3;
-	const char *folder; /* NULL: only look for credentials */
+	const char *folder;
 	int64_t deadline_ms;
 	struct fetcher *fetcher;
 	struct arena *arena;
@@ -187,8 +181,6 @@ static void probe_bucket(void *arg)
 				arena_strdup(probe->arena, probe->err->text));
 		return;
 	}
-	if (probe->folder == NULL)
-		return;
 	bucket = bucket_new(probe->s3, probe->fetcher);
 	probe->code = try_bucket(bucket, probe, probe->err);
 	bucket_free(bucket);
@@ -216,9 +208,9 @@ enum code checks_shared_buckets(const struct config *config, const char *old_set
 		const struct config_backup *block = &config->backups[i];
 		struct bucket_probe probe = { block->s3, .deadline_ms = deadline_ms, .arena = arena, .err = err };
 
-		if (differs(block, old_settings, config->settings, arena))
-			probe.folder = arena_printf(arena, "%s/", config->trust_domain);
-		if (block->s3 != NULL && is_shared(block, config, arena) && run_bucket_probe(&probe) != CODE_OK)
+		probe.folder = arena_printf(arena, "%s/", config->trust_domain);
+		if (block->s3 != NULL && is_shared(block, config, arena) &&
+		    differs(block, old_settings, config->settings, arena) && run_bucket_probe(&probe) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "backup \"%s\"", block->name);
 	}
 	return CODE_OK;

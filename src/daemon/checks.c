@@ -13,6 +13,7 @@
 #include "config/kubernetes.h"
 #include "config/pod_certificates.h"
 #include "config/registrar.h"
+#include "config/settings.h"
 #include "daemon/backup_checks.h"
 #include "daemon/initial_entries.h"
 #include "federation/poll.h"
@@ -129,7 +130,15 @@ enum code checks_endpoint(struct preflight *preflight, struct err *err)
 
 	if (!endpoint->enabled || endpoint->profile != ENDPOINT_HTTPS_WEB || endpoint->acme)
 		return CODE_OK;
-	return preflight_key_pair(preflight, "bundle endpoint", endpoint->cert_file_path, endpoint->key_file_path, err);
+	return preflight_feature(preflight, ENDPOINT_KEY,
+				 preflight_key_pair(preflight, "bundle endpoint", endpoint->cert_file_path,
+						    endpoint->key_file_path, err),
+				 err);
+}
+
+static enum code check_metrics_files(struct preflight *preflight, struct err *err)
+{
+	return preflight_feature(preflight, "telemetry", preflight_metrics_files(preflight, err), err);
 }
 
 static enum code check_bootstrap_bundles(struct preflight *preflight, struct err *err __attribute__((unused)))
@@ -229,8 +238,15 @@ static enum code check_attestor(struct preflight *preflight, struct attestor *at
 
 static enum code check_attestors(struct preflight *preflight, struct err *err)
 {
-	for (struct attestor *attestor = preflight->config->attestors; attestor != NULL; attestor = attestor->next)
-		TRY(preflight_excuse(preflight, check_attestor(preflight, attestor, err), err));
+	for (struct attestor *attestor = preflight->config->attestors; attestor != NULL; attestor = attestor->next) {
+		enum code rc = check_attestor(preflight, attestor, err);
+
+		if (rc != CODE_OK && !attestor->external && err->reason != REASON_FILE_ACCESS)
+			return rc; /* a mistake in the configuration itself */
+		TRY(preflight_feature(preflight,
+				      setting_labelled("plugins.NodeAttestor", attestor->type, preflight->arena), rc,
+				      err));
+	}
 	return CODE_OK;
 }
 
@@ -248,6 +264,19 @@ static void warn_of_missing_publishers(struct preflight *preflight)
 	}
 }
 
+static enum code check_publisher_program(struct preflight *preflight, const struct publish_place *place,
+					 struct err *err)
+{
+	const char *key = arena_printf(preflight->arena, "plugins.%s.%s", place->program->type, place->plugin);
+	enum code rc = preflight->mode == PREFLIGHT_RUN
+			       ? external_open_optional(preflight->config, place->program, place->running, err)
+			       : external_validate(preflight->config, place->program, err);
+
+	if (preflight->mode == PREFLIGHT_RUN && *place->running == NULL)
+		return rc; /* no plugin can run */
+	return preflight_feature(preflight, key, rc, err);
+}
+
 static enum code check_publishers(struct preflight *preflight, struct err *err)
 {
 	const struct config *config = preflight->config;
@@ -259,10 +288,12 @@ static enum code check_publishers(struct preflight *preflight, struct err *err)
 			preflight_warn(preflight, PREFLIGHT_OUTAGE,
 				       "This node will be unable to publish the bundle if it becomes the leader",
 				       "BundlePublisher", place->plugin, why.text);
+		if (place->program != NULL)
+			TRY(check_publisher_program(preflight, place, err));
 	}
 	if (preflight_is_migration(preflight))
 		warn_of_missing_publishers(preflight);
-	return preflight->mode == PREFLIGHT_RUN ? publish_open(config, err) : publish_validate(config, err);
+	return CODE_OK;
 }
 
 static enum code check_composers(struct preflight *preflight, struct err *err)
@@ -289,14 +320,25 @@ static enum code check_upstream(struct preflight *preflight, struct err *err)
 	return rc;
 }
 
+static enum code check_issuers_of(struct preflight *preflight, const char *block, const struct blocks *issuers,
+				  struct err *err)
+{
+	OWN_STRUCT(oidc) oidc = oidc_new(issuers, "");
+
+	for (size_t i = 0; issuers != NULL && i < issuers->n; i++) {
+		const char *name = ((const struct config_issuer *)issuers->items)[i].name;
+
+		TRY(preflight_feature(preflight, setting_labelled(block, name, preflight->arena),
+				      oidc_read_files(oidc, i, err), err));
+	}
+	return CODE_OK;
+}
+
 static enum code check_issuer_files(struct preflight *preflight, struct err *err)
 {
-	struct oidc *oidc = NULL;
-
-	if (preflight->config->exchange != NULL)
-		TRY(oidc_open(&preflight->config->exchange->issuers, "exchange", &oidc, err));
-	oidc_close(oidc);
-	return CODE_OK;
+	TRY(check_issuers_of(preflight, "exchange.issuer", exchange_issuers(preflight->config), err));
+	return check_issuers_of(preflight, "plugins.NodeAttestor.oidc.plugin_data.issuer",
+				preflight->config->attestor_issuers, err);
 }
 
 static const struct preflight_step steps[] = {
@@ -312,7 +354,7 @@ static const struct preflight_step steps[] = {
 	{ preflight_ports, .predicts = true },
 	{ check_single_pod },
 	{ check_key_exchange },
-	{ preflight_metrics_files },
+	{ check_metrics_files },
 	{ check_kubernetes },
 	{ check_attestors },
 	{ check_publishers },

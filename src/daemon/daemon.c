@@ -217,8 +217,10 @@ static void log_key_exchange(void)
  */
 static enum code check(struct run *run)
 {
-	struct preflight preflight = { PREFLIGHT_RUN, &run->config, run->arena };
+	struct preflight preflight = { PREFLIGHT_RUN, &run->config, run->arena, .skips_features = true,
+				       .old_settings = run->handover.old_settings };
 	struct rlimit core;
+	enum code rc;
 
 	config_notes_log(&run->plugin_notes);
 	TRY(run->code); /* of the steps before the first thread */
@@ -237,10 +239,10 @@ static enum code check(struct run *run)
 	TRY(initial_entries_read(&run->config, may_create_state(run), run->arena, &run->initial_entries, &run->err));
 	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
 	if (run->config.exchange != NULL)
-		TRY(oidc_open(&run->config.exchange->issuers, "exchange", &run->server.exchange, &run->err));
-	if (run->config.bundle_endpoint.enabled)
-		TRY(endpoint_bind(&run->server, &run->endpoint, &run->err));
-	return serve_bind(&run->server, run->loop, &run->serve, &run->err);
+		run->server.exchange = oidc_new(&run->config.exchange->issuers, "exchange");
+	TRY(serve_bind(&run->server, run->loop, &run->serve, &run->err));
+	rc = run->config.bundle_endpoint.enabled ? endpoint_bind(&run->server, &run->endpoint, &run->err) : CODE_OK;
+	return run->endpoint != NULL ? preflight_feature(&preflight, ENDPOINT_KEY, rc, &run->err) : rc;
 }
 
 static enum code build(struct run *run)
@@ -364,7 +366,7 @@ static bool set_port(void *ctx, bool open)
 static void leave(struct run *run)
 {
 	const struct config_cluster *cluster = &run->config.cluster;
-	int64_t end_ms = clock_mono_ms() + cluster->drain_s * 1000;
+	int64_t end_ms = clock_mono_ms() + (run->said_ready || run->was_signaled ? cluster->drain_s * 1000 : 0);
 	struct replica_view view;
 	struct err err = { 0 };
 
@@ -446,15 +448,28 @@ static enum code serve_until_stopped(struct run *run)
 	return CODE_OK;
 }
 
+/* New settings can make a start wait forever, as for an upstream server. */
+static void limit_trial(void *arg)
+{
+	struct run *run = arg;
+
+	if (task_sleep(fault_number("settings.trial_ms", SETTINGS_TRIAL_MS)) == CODE_OK && run->starting != NULL)
+		task_cancel(run->starting);
+}
+
 /* The life of the server as one task of the main loop. */
 static void live(void *arg)
 {
 	struct run *run = arg;
 
 	run->starting = task_self();
+	if (run->handover.old_settings != NULL)
+		task_spawn(run->loop, "limit the start", limit_trial, run);
 	if (run->code == CODE_OK)
 		run->code = serve_until_stopped(run);
 	run->starting = NULL;
+	if (run->code != CODE_OK && task_cancelled())
+		err_set(&run->err, CODE_DEADLINE_EXCEEDED, "the start did not finish in time; see the log");
 	if (run->code != CODE_OK && run->was_signaled)
 		run->code = CODE_OK; /* it was told to stop before it had started */
 	atomic_store(&run->server.stopping, true);

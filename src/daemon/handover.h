@@ -17,6 +17,7 @@ enum handover_purpose {
 	HANDOVER_START,
 	HANDOVER_CHECK,    /* only check that the node can run with the settings */
 	HANDOVER_PROPOSAL, /* like HANDOVER_CHECK, before an administrator's change: new backup blocks must work too */
+	HANDOVER_JOIN,     /* like HANDOVER_CHECK, but no optional feature has to work */
 	HANDOVER_NEXT_START, /* like HANDOVER_CHECK, with the configuration file as it is now */
 };
 

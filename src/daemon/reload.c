@@ -9,6 +9,8 @@
  * A server whose configuration is not a credential reads its own file, for a signal and for a request alike. */
 #include "daemon/reload.h"
 
+#include "api/attest/attest.h"
+#include "api/attest/oidc.h"
 #include "base/clock.h"
 #include "base/condition.h"
 #include "base/duration_text.h"
@@ -22,6 +24,7 @@
 #include "base/string_list.h"
 #include "base/task.h"
 #include "config/reload.h"
+#include "config/settings_effect.h"
 #include "monitor/monitor.h"
 #include "preflight/next_start.h"
 #include "server/admin_ids.h"
@@ -29,7 +32,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -43,11 +45,6 @@
 
 enum { HANDOVER_MS = 20 * 1000, ORIGINAL_MS = 20 * 1000 };
 
-/* "history" is the key of an empty block. */
-static const char *const reloadable[] = {
-	SERVER_IDS, CLUSTER_IDS, LOG_LEVEL, HISTORY_KEEP, HISTORY_MAX_RECORDS, "history", NULL,
-};
-
 struct reloader {
 	struct server *server;
 	struct config_flags flags;
@@ -58,15 +55,15 @@ struct reloader {
 	bool busy;                /* one reload at a time, so that an older file cannot overtake a newer one */
 	uint64_t n_begun;
 	struct condition changed;
-	pthread_mutex_t lock;  /* for other threads that read the next two */
-	char *file, *settings; /* the texts that were last loaded */
+	struct arena *arena, **kept; /* the latter have each result of server_loaded */
+	size_t n_kept;
 };
 
 struct reload {
 	const struct reloader *reloader;
 	const struct control_request *request; /* NULL: the server opens its own file */
 	const char *settings;                  /* not NULL: these with the last file, instead of a new file */
-	bool only_checks;
+	bool only_checks, is_kept;
 	struct arena *arena;
 	struct config config;
 	struct config_notes notes, plugin_notes;
@@ -88,12 +85,15 @@ static enum code parse(struct reload *reload, const char *path, struct io_reader
 {
 	const struct config *running = reload->reloader->server->config;
 	struct config_flags flags = reload->reloader->flags;
+	struct strings changed;
 
-	flags.config = path;
+	flags.config = arena_strdup(reload->arena, path);
 	flags.source = &source;
 	flags.expand_env &= reload->settings == NULL && !monitor_runs(); /* otherwise that is done already */
-	flags.settings = reload->settings ?: reload->reloader->settings;
+	flags.settings = reload->settings ?: server_loaded(reload->reloader->server)->settings;
 	TRY(config_load(&flags, reload->arena, &reload->config, &reload->notes, err));
+	if (reload->settings != NULL) /* a broken file of another plugin must not keep an issuer */
+		return config_one_plugin(&reload->config, "NodeAttestor", "oidc", reload->arena, err);
 	TRY(config_plugins(&reload->config, reload->arena, &reload->plugin_notes, err));
 	if (strcmp(reload->config.trust_domain, running->trust_domain) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -105,7 +105,11 @@ static enum code parse(struct reload *reload, const char *path, struct io_reader
 			"data_dir is '%s' in %s, but this server uses '%s'; to change it, stop the server and move "
 			"the directory",
 			reload->config.data_dir, path, running->data_dir);
-	reload->pending = config_changed_keys(running->tree, reload->config.tree, reloadable, reload->arena);
+	changed = config_changed_keys(running->tree, reload->config.tree, (const char *[]){ LOG_LEVEL, NULL },
+				      reload->arena);
+	for (size_t i = 0; i < changed.n; i++)
+		if ((setting_traits(changed.items[i]) & settings_live_traits(running)) == 0)
+			ARENA_PUSH(reload->arena, reload->pending.items, reload->pending.n, changed.items[i]);
 	return CODE_OK;
 }
 
@@ -130,7 +134,8 @@ static enum code load(void *arg, struct err *err)
 	struct reload *reload = arg;
 	const struct control_request *request = reload->request;
 	struct io_file file = { .name = reload->reloader->server->config->path };
-	struct span last = { (const uint8_t *)reload->reloader->file, strlen(reload->reloader->file) };
+	const char *text = server_loaded(reload->reloader->server)->text;
+	struct span last = { (const uint8_t *)text, strlen(text) };
 	enum code rc;
 
 	if (reload->settings != NULL)
@@ -188,7 +193,7 @@ static void report_list(struct reload *reload, const struct list_change *change,
 
 	if (!is_change(change))
 		return;
-	reload->applied.items[reload->applied.n++] = change->key;
+	ARENA_PUSH(reload->arena, reload->applied.items, reload->applied.n, change->key);
 	log_record(RECORD_ADMIN_IDS, (const struct log_pair[]){ KV("key", change->key),
 								KV_LIST("added", added),
 								KV_LIST("removed", removed),
@@ -207,33 +212,69 @@ static void apply_history(struct server *server, struct reload *reload, struct b
 
 	history_settings_set(server, new);
 	if (new.keep_s != old.keep_s) {
-		reload->applied.items[reload->applied.n++] = HISTORY_KEEP;
+		ARENA_PUSH(reload->arena, reload->applied.items, reload->applied.n, HISTORY_KEEP);
 		buf_printf(report, HISTORY_KEEP ": changed to %s\n", duration_exact(GO_SECOND * new.keep_s, arena));
 	}
 	if (new.max_records != old.max_records) {
-		reload->applied.items[reload->applied.n++] = HISTORY_MAX_RECORDS;
+		ARENA_PUSH(reload->arena, reload->applied.items, reload->applied.n, HISTORY_MAX_RECORDS);
 		buf_printf(report, HISTORY_MAX_RECORDS ": changed to %" PRIu64 "\n", new.max_records);
 	}
 }
 
-static void apply(struct server *server, struct reload *reload, struct buf *report)
+/* `oidc` is NULL if the server has started without that block. Returns whether a rule has changed. */
+static bool report_issuers(struct reload *reload, const char *key, const struct oidc *oidc, const struct blocks *before,
+			   const struct blocks *after, struct buf *report)
 {
+	const char *summary = issuers_summary(after, reload->arena);
+
+	if (oidc == NULL || strcmp(issuers_summary(before, reload->arena), summary) == 0)
+		return false;
+	ARENA_PUSH(reload->arena, reload->applied.items, reload->applied.n, key);
+	buf_printf(report, "%s: the issuers are now: %s\n", key, summary[0] != '\0' ? summary : "none");
+	return true;
+}
+
+/* Other threads use a loaded configuration without a lock, so it is kept until the exit. Only a change adds one. */
+static void make_current(struct reloader *reloader, struct reload *reload, struct buf *report)
+{
+	struct server *server = reloader->server;
+	const struct config *old = server_loaded(server), *new = &reload->config;
+	const struct attestor *attestor = attest_find_builtin(server->config, "oidc");
+	struct oidc *of_agents = attestor != NULL ? attestor->self : NULL;
+
+	report_issuers(reload, "exchange", server->exchange, exchange_issuers(old), exchange_issuers(new), report);
+	if (!report_issuers(reload, "plugins.NodeAttestor.oidc", of_agents, old->attestor_issuers,
+			    new->attestor_issuers, report) &&
+	    strcmp(old->text, new->text) == 0 && strcmp(old->settings, new->settings) == 0)
+		return;
+	if (server->exchange != NULL)
+		oidc_update(server->exchange, exchange_issuers(new));
+	if (of_agents != NULL)
+		oidc_update(of_agents, new->attestor_issuers);
+	ARENA_PUSH(reloader->arena, reloader->kept, reloader->n_kept, reload->arena);
+	reload->is_kept = true;
+	server->loaded = new;
+}
+
+static void apply(struct reloader *reloader, struct reload *reload, struct buf *report)
+{
+	struct server *server = reloader->server;
 	const struct config *config = &reload->config;
 	const struct admin_ids old = admin_ids_get(server), new = { config->admin_ids, config->cluster.admin_ids };
 	const struct list_change of_server = compare_lists(SERVER_IDS, old.server, new.server, reload->arena);
 	const struct list_change of_cluster = compare_lists(CLUSTER_IDS, old.cluster, new.cluster, reload->arena);
 
-	reload->applied.items = arena_alloc(reload->arena, sizeof reloadable);
 	if (is_change(&of_server) || is_change(&of_cluster))
 		admin_ids_set(server, new);
 	buf_printf(report, "Reloaded %s\n", config->path);
 	report_list(reload, &of_server, report);
 	report_list(reload, &of_cluster, report);
 	if (config_reload_log_level(atomic_exchange(&server->launch_level, config->log.level), config->log.level)) {
-		reload->applied.items[reload->applied.n++] = LOG_LEVEL;
+		ARENA_PUSH(reload->arena, reload->applied.items, reload->applied.n, LOG_LEVEL);
 		buf_printf(report, LOG_LEVEL ": changed to %s\n", log_level_name(config->log.level));
 	}
 	apply_history(server, reload, report);
+	make_current(reloader, reload, report);
 	for (size_t i = 0; i < reload->pending.n; i++)
 		buf_printf(report, "%s: changed, but needs a restart\n", reload->pending.items[i]);
 	if (reload->applied.n + reload->pending.n == 0)
@@ -249,16 +290,6 @@ void reloader_name_unknown_keys(const struct config_notes *notes, struct arena *
 				err_set(err, err->code, "%s: %s", arena_strdup(arena, err->text), pair->text);
 }
 
-static void keep_texts(struct reloader *reloader, const struct config *config)
-{
-	pthread_mutex_lock(&reloader->lock);
-	free(reloader->file);
-	free(reloader->settings);
-	reloader->file = xstrdup(config->text);
-	reloader->settings = xstrdup(config->settings);
-	pthread_mutex_unlock(&reloader->lock);
-}
-
 static enum code perform(struct reloader *reloader, struct reload *reload, struct buf *report, struct err *err)
 {
 	enum code rc;
@@ -268,7 +299,6 @@ static enum code perform(struct reloader *reloader, struct reload *reload, struc
 			return err_set(err, CODE_UNAVAILABLE, "the server is stopping");
 	reloader->busy = true;
 	reloader->n_begun += reload->settings == NULL && !reload->only_checks;
-	reload->reloader = reloader;
 	rc = offload_call(load, reload, err);
 	config_notes_log(&reload->notes);
 	config_notes_log(&reload->plugin_notes);
@@ -277,8 +307,7 @@ static enum code perform(struct reloader *reloader, struct reload *reload, struc
 	if (reload->only_checks) {
 		buf_puts(report, "The server can load the file; nothing was applied\n");
 	} else if (rc == CODE_OK) {
-		apply(reloader->server, reload, report);
-		keep_texts(reloader, &reload->config);
+		apply(reloader, reload, report);
 	} else {
 		config_reload_log_failure(err);
 	}
@@ -291,44 +320,67 @@ static enum code perform(struct reloader *reloader, struct reload *reload, struc
 	return rc;
 }
 
+static enum code perform_in_arena(struct reloader *reloader, const struct control_request *request,
+				  const char *settings, struct buf *report, struct err *err)
+{
+	struct arena *arena = arena_new();
+	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+	enum code rc;
+
+	reload->reloader = reloader;
+	reload->request = reloader->is_credential ? request : NULL;
+	reload->only_checks = request != NULL && request->command == CONTROL_CHECK;
+	reload->settings = settings;
+	reload->arena = arena;
+	rc = perform(reloader, reload, report, err);
+	if (!reload->is_kept)
+		arena_free(arena);
+	return rc;
+}
+
 enum code reloader_handle(struct reloader *reloader, const struct control_request *request, struct buf *report,
 			  struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	struct reload *reload = arena_zalloc(arena, sizeof *reload);
-
-	reload->request = reloader->is_credential ? request : NULL;
-	reload->only_checks = request != NULL && request->command == CONTROL_CHECK;
-	reload->arena = arena;
-	return perform(reloader, reload, report, err);
+	return perform_in_arena(reloader, request, NULL, report, err);
 }
 
-struct strings reloader_restart_keys(const struct config *before, const struct config *after, struct arena *arena)
+enum code reloader_use_settings(struct reloader *reloader, const char *settings, struct err *err)
 {
-	return config_changed_keys(before->shared_tree, after->shared_tree, reloadable, arena);
-}
-
-enum code reloader_use_settings(struct reloader *reloader, const char *settings, struct arena *arena,
-				const struct config **out, struct err *err)
-{
-	struct reload *reload = arena_zalloc(arena, sizeof *reload);
 	OWN_BUF report = { 0 };
 
-	reload->settings = settings;
-	reload->arena = arena;
-	*out = &reload->config;
-	return perform(reloader, reload, &report, err);
+	if (strcmp(settings, server_loaded(reloader->server)->settings) == 0)
+		return CODE_OK;
+	return perform_in_arena(reloader, NULL, settings, &report, err);
 }
 
-struct handover reloader_texts(struct reloader *reloader, struct arena *arena)
+enum code reloader_try_settings(const struct reloader *reloader, const char *settings, bool *needs_restart,
+				struct err *err)
 {
-	struct handover texts;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+	const struct server *server = reloader->server;
 
-	pthread_mutex_lock(&reloader->lock);
-	texts = (struct handover){ .file = arena_strdup(arena, reloader->file),
-				   .old_settings = arena_strdup(arena, reloader->settings) };
-	pthread_mutex_unlock(&reloader->lock);
-	return texts;
+	*needs_restart = false;
+	if (strcmp(settings, server_loaded(server)->settings) == 0)
+		return CODE_OK;
+	reload->reloader = reloader;
+	reload->settings = settings;
+	reload->arena = arena;
+	TRY(offload_call(load, reload, err));
+	*needs_restart = settings_need_restart(server->config, server_loaded(server)->settings, &reload->config);
+	return CODE_OK;
+}
+
+struct handover reloader_texts(const struct reloader *reloader)
+{
+	const struct config *loaded = server_loaded(reloader->server);
+
+	return (struct handover){ .file = loaded->text, .old_settings = loaded->settings };
+}
+
+const char *reloader_path(const struct reloader *reloader)
+{
+	return (reloader->is_credential ? reloader->original_path : NULL) ?: reloader->server->config->path;
 }
 
 /* --- SIGHUP --- */
@@ -405,14 +457,13 @@ struct reloader *reloader_new(struct server *server, const struct config_flags *
 	struct reloader *reloader = arena_zalloc(arena, sizeof *reloader);
 
 	reloader->server = server;
+	reloader->arena = arena;
 	reloader->flags = *flags;
 	reloader->is_credential = reloader_is_credential(server->config->path);
 	reloader->request_path = control_runtime_path("reload.request", arena);
 	reloader->check_path = control_runtime_path("check.request", arena);
 	reloader->original_path = getenv("TREFOIL_ORIGINAL_CONFIG");
 	condition_init(&reloader->changed);
-	pthread_mutex_init(&reloader->lock, NULL);
-	keep_texts(reloader, server->config);
 	return reloader;
 }
 
@@ -426,9 +477,6 @@ void reloader_start(struct reloader *reloader)
 
 void reloader_free(struct reloader *reloader)
 {
-	if (reloader == NULL)
-		return;
-	free(reloader->file);
-	free(reloader->settings);
-	pthread_mutex_destroy(&reloader->lock);
+	for (size_t i = 0; reloader != NULL && i < reloader->n_kept; i++)
+		arena_free(reloader->kept[i]);
 }

@@ -6,8 +6,8 @@
 #include "daemon/handover.h"
 #include "server/server.h"
 
-/* Reloads both `admin_ids` lists, the log level and the history block. Unless a function says otherwise, it runs
- * on the main loop. */
+/* Reloads both `admin_ids` lists, the issuers, the log level and the history block. Unless a function says
+ * otherwise, it runs on the main loop. */
 struct reloader;
 
 /* `flags` are those of the start, and still override the file. The result lives in `arena`. */
@@ -19,14 +19,15 @@ void reloader_free(struct reloader *reloader);  /* NULL is fine */
 enum code reloader_handle(struct reloader *reloader, const struct control_request *request, struct buf *report,
 			  struct err *err);
 
-/* In a task: reloads the last file with other shared settings. *out is the result, in `arena`. */
-enum code reloader_use_settings(struct reloader *reloader, const char *settings, struct arena *arena,
-				const struct config **out, struct err *err);
-/* The shared settings that differ, and that a reload cannot apply. */
-struct strings reloader_restart_keys(const struct config *before, const struct config *after, struct arena *arena);
+/* In a task: reloads the last file with other shared settings. */
+enum code reloader_use_settings(struct reloader *reloader, const char *settings, struct err *err);
+/* In a task of any loop: the same, but applies nothing. */
+enum code reloader_try_settings(const struct reloader *reloader, const char *settings, bool *needs_restart,
+				struct err *err);
 
 /* From any thread: sets `file` and `old_settings` to the texts that were last loaded. */
-struct handover reloader_texts(struct reloader *reloader, struct arena *arena);
+struct handover reloader_texts(const struct reloader *reloader);
+const char *reloader_path(const struct reloader *reloader); /* of the file that the operator edits */
 
 /* Whether the configuration is a systemd credential, so that only `reload` can open the original. */
 bool reloader_is_credential(const char *path);

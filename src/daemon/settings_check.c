@@ -8,7 +8,6 @@
 #include "base/fault.h"
 #include "base/memory.h"
 #include "base/offload.h"
-#include "ca/key_manager.h"
 #include "config/settings.h"
 #include "daemon/backup_checks.h"
 #include "daemon/checks.h"
@@ -95,7 +94,6 @@ static enum code check(struct comparison *c, const struct handover *handover, co
 		       struct err *err)
 {
 	struct arena *arena = c->preflight.arena;
-	const struct key_manager_plugin *keys;
 
 	TRY(handover_load(handover, handover->old_settings, flags, arena, &c->old, &c->old_notes, err));
 	if (handover->purpose == HANDOVER_NEXT_START && !reloader_is_credential(flags->config))
@@ -103,19 +101,12 @@ static enum code check(struct comparison *c, const struct handover *handover, co
 	else
 		TRY(handover_load(handover, handover->settings, flags, arena, &c->new, &c->notes, err));
 	TRY(config_plugins(&c->new, arena, &(struct config_notes){ 0 }, err));
-	keys = c->new.key_manager;
-	if (c->is_proposal && !keys->external && strcmp(keys->name, "memory") == 0 &&
-	    reloader_restart_keys(&c->old, &c->new, arena).n > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "the change needs a restart, in which KeyManager \"memory\" would lose its keys; use "
-			       "KeyManager \"disk\"");
 	TRY(confine(c, err));
 	TRY(settings_check_upstream(&c->preflight, err));
 	if (c->is_proposal)
 		TRY(checks_shared_directories(&c->preflight, c->old.settings, err));
 	TRY(checks_run(&c->preflight, NULL, err));
-	return checks_shared_buckets(&c->new, c->is_proposal ? c->old.settings : c->new.settings, c->deadline_ms, arena,
-				     err);
+	return c->is_proposal ? checks_shared_buckets(&c->new, c->old.settings, c->deadline_ms, arena, err) : CODE_OK;
 }
 
 static bool has_note(const struct config_notes *notes, const char *msg)
@@ -144,6 +135,8 @@ int settings_check_main(const struct handover *handover, const struct config_fla
 	memory_protect_secrets(false);
 	c->is_proposal = handover->purpose == HANDOVER_PROPOSAL;
 	c->preflight = (struct preflight){ PREFLIGHT_SERVICE, &c->new, arena };
+	c->preflight.skips_features = handover->purpose != HANDOVER_NEXT_START;
+	c->preflight.old_settings = handover->purpose != HANDOVER_JOIN ? handover->old_settings : NULL;
 	if (check(c, handover, flags, &err) != CODE_OK) {
 		dprintf(result, "%s\n", err.text);
 		key_process_stop();

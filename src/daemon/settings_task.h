@@ -8,6 +8,8 @@
 /* Keeps this node on the cluster's shared settings (docs/design/settings.md). The calls are listed in their order. */
 struct settings_task;
 
+enum { SETTINGS_TRIAL_MS = 120 * 1000 }; /* a node that is not ready by then returns to its previous settings */
+
 /* `received` is what this program was handed. The task completes `stop` when the node must restart. */
 struct settings_task *settings_task_new(struct server *server, struct reloader *reloader,
 					const struct handover *received, struct wait *stop, struct arena *arena);

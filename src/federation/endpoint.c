@@ -57,7 +57,7 @@ struct endpoint {
 	struct message stop, port;
 	atomic_bool want_open, port_posted;
 	int number; /* of the port */
-	bool started, stopped;
+	bool started, stopped, lacks_webcert;
 	char address[256];
 	struct document {
 		uint64_t version; /* of `body`; 0: there is none */
@@ -366,7 +366,6 @@ static void serve_h2(void *ctx, struct conn_pool *pool, struct conn *conn, const
 		abort();
 }
 
-static void settle_port(struct endpoint *e);
 
 static void sweep(uv_timer_t *timer)
 {
@@ -375,8 +374,6 @@ static void sweep(uv_timer_t *timer)
 
 	while (!list_empty(&e->h2) && LIST_ITEM(e->h2.next, struct session, link)->since_ms < before_ms)
 		h2_abort(LIST_ITEM(e->h2.next, struct session, link)->h2);
-	if (e->server->config->cluster.enabled)
-		settle_port(e); /* it may not have been possible before */
 }
 
 /* --- life --- */
@@ -394,7 +391,7 @@ static enum code sync_webcert(void *arg, struct err *err)
 	struct endpoint *e = arg;
 	const struct config_bundle_endpoint *config = &e->server->config->bundle_endpoint;
 
-	if (clock_mono_ms() < e->webcert_due_ms && !job_has_problem(JOB_CERTIFICATE))
+	if (e->lacks_webcert || (clock_mono_ms() < e->webcert_due_ms && !job_has_problem(JOB_CERTIFICATE)))
 		return CODE_OK;
 	e->webcert_due_ms = 0;
 	TRY(webcert_sync(e->webcert, err));
@@ -417,6 +414,7 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 	const struct config_bundle_endpoint *config = &server->config->bundle_endpoint;
 	struct tls_options tls = { .alpn = TLS_ALPN_H2, .also_http11 = true };
 	OWN_STRUCT(endpoint) e = xcalloc(1, sizeof *e);
+	enum code rc = CODE_OK;
 
 	e->server = server;
 	e->shown.slot = server->keyring;
@@ -432,21 +430,26 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 		tls.acme = webacme_challenge;
 		tls.ctx = e->webacme;
 	} else if (config->profile == ENDPOINT_HTTPS_WEB) {
-		TRY(webcert_open("bundle endpoint", config->oidc_host, config->cert_file_path, config->key_file_path,
-				 &e->webcert, err));
+		rc = webcert_open("bundle endpoint", config->oidc_host, config->cert_file_path, config->key_file_path,
+				  &e->webcert, err);
 		tls.identity = webcert_shown;
 		tls.ctx = e->webcert;
 	}
 	tls.only_pq = server->config->require_pq_kem;
 	tls.policy = &server->config->tls;
 	TRY(tls_context_new(&tls, &e->tls, err));
-	TRY(listener_tcp(e->loop, config->address == NULL ? "" : config->address, config->port, &e->listener, err));
-	snprintf(e->address, sizeof e->address, "%s", listener_address(e->listener));
-	e->number = listener_port(e->listener);
-	if (server->config->cluster.enabled)
+	e->lacks_webcert = rc != CODE_OK;
+	e->want_open = !server->config->cluster.enabled;
+	e->number = config->port;
+	rc = rc ?: listener_tcp(e->loop, config->address ?: "", config->port, &e->listener, err);
+	if (rc == CODE_OK) {
+		snprintf(e->address, sizeof e->address, "%s", listener_address(e->listener));
+		e->number = listener_port(e->listener);
+	}
+	if (!e->want_open)
 		listener_close(TAKE(e->listener));
 	*out = TAKE(e);
-	return CODE_OK;
+	return rc;
 }
 
 static void serve_port(struct endpoint *e)
@@ -460,21 +463,28 @@ static void serve_port(struct endpoint *e)
 }
 
 /* On the loop: the port becomes what is wanted. */
-static void settle_port(struct endpoint *e)
+static enum code settle_port(struct endpoint *e, struct err *err)
 {
-	const struct config_bundle_endpoint *config = &e->server->config->bundle_endpoint;
-	bool open = atomic_load(&e->want_open);
-	struct err err = { 0 };
+	bool open = atomic_load(&e->want_open) && !e->lacks_webcert;
 
-	if (open == (e->http != NULL))
-		return;
-	if (!open)
+	if (!open && e->http != NULL)
 		http_close(TAKE(e->http));
-	else if (listener_tcp(e->loop, config->address == NULL ? "" : config->address, e->number, &e->listener, &err) == CODE_OK)
-		serve_port(e);
-	else
-		log_error("Failed to open the bundle endpoint port; retrying", KV("subsystem_name", "endpoints"),
-			  KV("error", err.text));
+	if (!open || e->http != NULL)
+		return CODE_OK;
+	TRY(listener_tcp(e->loop, e->server->config->bundle_endpoint.address ?: "", e->number, &e->listener, err));
+	serve_port(e);
+	return CODE_OK;
+}
+
+/* Without a certificate the port stays closed, so that a load balancer chooses another node. */
+static enum code keep_open(void *arg, struct err *err)
+{
+	struct endpoint *e = arg;
+
+	if (e->lacks_webcert)
+		TRY(webcert_sync(e->webcert, err));
+	e->lacks_webcert = false;
+	return settle_port(e, err);
 }
 
 static void deliver_port(struct message *message)
@@ -482,7 +492,7 @@ static void deliver_port(struct message *message)
 	struct endpoint *e = (struct endpoint *)((char *)message - offsetof(struct endpoint, port));
 
 	atomic_store(&e->port_posted, false);
-	settle_port(e);
+	settle_port(e, &(struct err){ 0 }); /* keep_open reports a failure */
 }
 
 void endpoint_set_port(struct endpoint *e, bool open)
@@ -516,10 +526,13 @@ enum code endpoint_start(struct endpoint *e, struct key_manager *keys, const str
 	uv_timer_start(&e->sweep, sweep, SWEEP_MS, SWEEP_MS);
 	if (e->webacme != NULL)
 		TRY(webacme_start(e->webacme, e->loop, keys, is_open, e, err));
+	job_start(e->loop, &(struct job_plan){ JOB_FEATURE, "the bundle endpoint", keep_open, e, WEBCERT_MS });
 	if (e->webcert != NULL)
 		watch_webcert(e);
 	e->started = true;
 	loop_start(e->loop);
+	if (e->address[0] == '\0')
+		return CODE_OK;
 	log_info("Serving bundle endpoint", KV("addr", e->address),
 		 KV("refresh_hint",
 		    go_format_duration(e->server->config->bundle_endpoint.refresh_hint_s * 1000000000, hint)),

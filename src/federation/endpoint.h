@@ -13,7 +13,7 @@ struct endpoint;
 struct endpoint_service;
 
 /* Takes the port and reads the files of https_web, before anything is written. Errors name the file or the key of the
- * configuration. */
+ * configuration. *out is set even then, and endpoint_start keeps retrying. */
 enum code endpoint_bind(struct server *server, struct endpoint **out, struct err *err);
 
 /* Serves from here on. The state must be there. `keys`: for a certificate by ACME; stays until endpoint_free.

@@ -190,6 +190,7 @@ void frame_head(uint8_t head[FRAME_HEAD], size_t size)
 
 /* --- a status --- */
 
+/* HTTP/2 forbids a space at either end of a value. */
 const char *frame_percent_encode(const char *text, struct arena *arena)
 {
 	size_t len = strlen(text);
@@ -202,7 +203,7 @@ const char *frame_percent_encode(const char *text, struct arena *arena)
 		if (size == 0) {
 			buf_puts(&out, "%EF%BF%BD");
 			size = 1;
-		} else if (rune >= ' ' && rune <= '~' && rune != '%') {
+		} else if (rune >= ' ' && rune <= '~' && rune != '%' && (rune != ' ' || (len > 1 && out.len > 0))) {
 			buf_put(&out, (uint8_t)rune);
 		} else {
 			for (size_t i = 0; i < size; i++)

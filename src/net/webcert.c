@@ -153,18 +153,14 @@ enum code webcert_open(const char *of, const char *host, const char *cert_path, 
 		       struct webcert **out, struct err *err)
 {
 	struct webcert *w = xcalloc(1, sizeof *w);
-	enum code rc;
 
+	*out = w;
 	w->of = of;
 	w->host = host;
 	w->cert_path = xstrdup(cert_path);
 	w->key_path = xstrdup(key_path);
-	rc = webcert_sync(w, err);
-	if (rc != CODE_OK) {
-		webcert_free(w);
-		return err_wrap(err, rc, "failed to load the %s's serving certificate", of);
-	}
-	*out = w;
+	if (webcert_sync(w, err) != CODE_OK)
+		return err_wrap(err, err->code, "failed to load the %s's serving certificate", of);
 	return CODE_OK;
 }
 
@@ -180,5 +176,5 @@ void webcert_free(struct webcert *w)
 
 struct identity *webcert_identity(struct webcert *w)
 {
-	return identity_ref(w->identity);
+	return w->identity != NULL ? identity_ref(w->identity) : NULL;
 }

@@ -11,7 +11,7 @@
 struct webcert;
 
 /* `of`: whose it is, "bundle endpoint". `host` is the name that clients use, or NULL. Neither is copied.
- * INVALID_ARGUMENT: names the file and what is wrong with it. */
+ * INVALID_ARGUMENT: names the file and what is wrong with it. *out is set even then, for webcert_sync. */
 enum code webcert_open(const char *of, const char *host, const char *cert_path, const char *key_path,
 		       struct webcert **out, struct err *err);
 void webcert_free(struct webcert *webcert); /* NULL is fine */
@@ -21,7 +21,7 @@ void webcert_free(struct webcert *webcert); /* NULL is fine */
 enum code webcert_sync(struct webcert *webcert, struct err *err);
 #define WEBCERT_FAILED "Failed to reload a serving certificate; keeping the previous one"
 
-struct identity *webcert_identity(struct webcert *webcert); /* a reference */
+struct identity *webcert_identity(struct webcert *webcert); /* a reference; NULL: none was loaded */
 
 enum code webcert_read(const char *cert_path, const char *key_path, struct identity **out, struct err *err); /* such a pair, once */
 

@@ -19,6 +19,9 @@ struct external;
 /* Starts the program of a block of plugins {} with plugin_cmd, and waits until it is configured. Blocks: outside of any loop. The text
  * of an error is SPIRE's: "failed to load plugin ...", "failed to configure plugin ...". */
 enum code external_open(const struct config *config, const struct config_plugin *declared, struct external **out, struct err *err);
+/* The same, but a plugin that fails to start is restarted like one that has exited. *out is then set too. */
+enum code external_open_optional(const struct config *config, const struct config_plugin *declared,
+				 struct external **out, struct err *err);
 /* Tells it to end, and waits; no call may be under way. Blocks as well. NULL is fine. */
 void external_close(struct external *plugin);
 

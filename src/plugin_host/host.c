@@ -382,7 +382,7 @@ static enum code begin(struct external *plugin, struct external **out, struct er
 	list_push(&plugins, &plugin->link);
 	pthread_mutex_unlock(&lock);
 	do_on(plugin->host->loop, begin_life, plugin);
-	if (plugin->seen.phase != PHASE_OVER) {
+	if (plugin->is_optional || plugin->seen.phase != PHASE_OVER) {
 		*out = plugin;
 		return CODE_OK;
 	}
@@ -403,6 +403,17 @@ void external_close(struct external *plugin)
 enum code external_open(const struct config *config, const struct config_plugin *declared, struct external **out, struct err *err)
 {
 	return begin(external_new(config, declared), out, err);
+}
+
+enum code external_open_optional(const struct config *config, const struct config_plugin *declared,
+				 struct external **out, struct err *err)
+{
+	struct external *plugin = external_new(config, declared);
+
+	plugin->is_optional = true;
+	TRY(begin(plugin, out, err));
+	*err = plugin->first_error;
+	return err->code;
 }
 
 enum code external_validate(const struct config *config, const struct config_plugin *declared, struct err *err)

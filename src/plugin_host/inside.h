@@ -54,6 +54,8 @@ struct external {
 	/* life.c */
 	struct wait event; /* something of what follows has changed */
 	bool validates; /* it is asked by `validate`, and never called */
+	bool is_optional;       /* it is restarted even if its first start fails */
+	struct err first_error; /* of that start */
 	bool told_to_end, told_to_reload;
 	bool configures; /* it is being asked something that may take long */
 	char sum[65];    /* of the text that it is configured with */

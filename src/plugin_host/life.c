@@ -229,8 +229,12 @@ void life_run(void *arg)
 			output_explain(plugin, &why);
 		if (rc != CODE_OK && !first && !plugin->told_to_end)
 			log_error("Failed to restart plugin", ABOUT(plugin), KV("error", why.text));
-		if (plugin->told_to_end || (first && rc != CODE_OK))
+		if (plugin->told_to_end || (first && rc != CODE_OK && !plugin->is_optional))
 			break;
+		if (first && rc != CODE_OK) {
+			plugin->first_error = why;
+			wait_done(&plugin->settled);
+		}
 		if (rc == CODE_OK && why.code == CODE_OK) {
 			log_error("plugin process exited", ABOUT(plugin), KV("path", plugin->declared->cmd), KV("error", how));
 			err_set(&why, CODE_UNAVAILABLE, "the plugin exited (%s) and is being restarted", how);

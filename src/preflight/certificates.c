@@ -9,12 +9,13 @@ enum code preflight_key_pair(struct preflight *preflight, const char *purpose, c
 			     struct err *err)
 {
 	struct webcert *webcert;
+	enum code rc;
 
 	if (preflight_is_hidden(preflight, cert) || preflight_is_hidden(preflight, key))
 		return CODE_OK;
-	TRY(webcert_open(purpose, NULL, cert, key, &webcert, err));
+	rc = webcert_open(purpose, NULL, cert, key, &webcert, err);
 	webcert_free(webcert);
-	return CODE_OK;
+	return rc;
 }
 
 enum code preflight_metrics_files(struct preflight *preflight, struct err *err)

@@ -126,7 +126,7 @@ static enum code check_ports(struct preflight *preflight, bool must_be_free, str
 	if (config->agent == NULL)
 		ports[n++] = (struct port){ "server.bind_port", config->bind_address, config->bind_port, false };
 	if (endpoint->enabled)
-		ports[n++] = (struct port){ "server.federation.bundle_endpoint.port", endpoint->address, endpoint->port, false };
+		ports[n++] = (struct port){ ENDPOINT_KEY ".port", endpoint->address, endpoint->port, false };
 	if (config->cluster.enabled)
 		ports[n++] = (struct port){ "cluster.bind_port", config->cluster.bind_address, config->cluster.bind_port, false };
 	if (config->prometheus_enabled)
@@ -141,6 +141,8 @@ static enum code check_ports(struct preflight *preflight, bool must_be_free, str
 			rc = err_set(&why, CODE_UNAVAILABLE,
 				     "%s: port %d is in use; stop the process that listens there, which may be SPIRE",
 				     ports[i].key, ports[i].number);
+		if (strcmp(ports[i].key, ENDPOINT_KEY ".port") == 0)
+			rc = preflight_feature(preflight, ENDPOINT_KEY, rc, &why);
 		if (rc == CODE_OK)
 			continue;
 		if (!ports[i].dispensable)

@@ -3,6 +3,7 @@
 #include "preflight/preflight.h"
 
 #include "base/foreign_text.h"
+#include "config/settings.h"
 
 #include <errno.h>
 #include <fnmatch.h>
@@ -39,6 +40,19 @@ void preflight_warn(struct preflight *preflight, enum preflight_impact impact, c
 	(*end)->text = arena_strdup(preflight->arena, buf_text(&text));
 	(*end)->cause = cause == NULL ? NULL : (*end)->text + text.len - strlen(cause);
 	log_warn(msg, KV(key != NULL ? key : "", name), KV("error", cause));
+}
+
+enum code preflight_feature(struct preflight *preflight, const char *key, enum code rc, const struct err *err)
+{
+	if (preflight_excuse(preflight, rc, err) == CODE_OK)
+		return CODE_OK;
+	if (!preflight->skips_features ||
+	    (preflight->old_settings != NULL &&
+	     settings_differ_in(preflight->old_settings, preflight->config->settings, key)))
+		return rc;
+	preflight_warn(preflight, PREFLIGHT_OUTAGE, "A feature stays off until its files and services work", "feature",
+		       key, err->text);
+	return CODE_OK;
 }
 
 /* --- hidden files --- */

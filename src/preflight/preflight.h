@@ -33,6 +33,8 @@ struct preflight {
 	const struct config *config;
 	struct arena *arena;
 	struct preflight_warning *warnings; /* in the order in which they were found */
+	bool skips_features;                /* see preflight_feature */
+	const char *old_settings; /* a feature whose shared settings differ from these must work; may be NULL */
 };
 
 struct preflight_step {
@@ -42,6 +44,12 @@ struct preflight_step {
 
 /* Runs the steps, which end with an empty one, until a step fails. Passes each result through preflight_excuse. */
 enum code preflight_run(struct preflight *preflight, const struct preflight_step *steps, struct err *err);
+
+/* For the result of an optional feature, whose block is `key`. With `skips_features`, an error is only a warning: the
+ * server starts without the feature, which refuses its requests, reports the problem, and keeps retrying. */
+enum code preflight_feature(struct preflight *preflight, const char *key, enum code rc, const struct err *err);
+
+#define ENDPOINT_KEY "server.federation.bundle_endpoint"
 
 /* Logs and records a warning. `key` and `name` identify its subject. They and `cause` may be NULL. */
 void preflight_warn(struct preflight *preflight, enum preflight_impact impact, const char *msg, const char *key,

@@ -186,27 +186,11 @@ void publish_run(struct server *server, struct loop *loop, struct reader *reader
 
 /* --- external plugins --- */
 
-enum code publish_open(const struct config *config, struct err *err)
-{
-	for (const struct publish_place *place = config->places; place != NULL; place = place->next)
-		if (place->program != NULL)
-			TRY(external_open(config, place->program, place->running, err));
-	return CODE_OK;
-}
-
 void publish_close(const struct config *config)
 {
 	for (const struct publish_place *place = config->places; place != NULL; place = place->next)
 		if (place->program != NULL)
 			external_close(TAKE(*place->running));
-}
-
-enum code publish_validate(const struct config *config, struct err *err)
-{
-	for (const struct publish_place *place = config->places; place != NULL; place = place->next)
-		if (place->program != NULL)
-			TRY(external_validate(config, place->program, err));
-	return CODE_OK;
 }
 
 /* --- the keys --- */

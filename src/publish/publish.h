@@ -20,10 +20,8 @@ enum publish_format { PUBLISH_SPIFFE, PUBLISH_JWKS, PUBLISH_PEM, PUBLISH_MESSAGE
 enum code publish_document(const Pb__Bundle *bundle, enum publish_format format, int64_t refresh_hint_s,
 			   struct buf *out, struct err *err);
 
-/* Starts the external ones among the plugins, and ends them. Both block: outside of any loop; for `validate`: asks them. */
-enum code publish_open(const struct config *config, struct err *err);
+/* Stops the external plugins, which the preflight has started. Blocks. */
 void publish_close(const struct config *config);
-enum code publish_validate(const struct config *config, struct err *err);
 
 /* --- a plugin: publish_*.c, notify_*.c, one file each. Its check (config/plugin.h) adds the places that its keys name. --- */
 

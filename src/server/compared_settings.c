@@ -3,6 +3,7 @@
 
 #include "base/gotext.h"
 #include "base/string_list.h"
+#include "config/oidc.h"
 #include "server/admin_ids.h"
 #include "server/history_settings.h"
 
@@ -32,6 +33,17 @@ static struct strings plugins_of_type(const struct config *config, const char *t
 		if (config->plugins[i].enabled && strcmp(config->plugins[i].type, type) == 0 &&
 		    strcmp(config->plugins[i].name, "join_token") != 0)
 			names.items[names.n++] = config->plugins[i].name;
+	return names;
+}
+
+/* A reload can remove all issuers of the attestor oidc. */
+static struct strings attestors(const struct config *config, const struct config *loaded, struct arena *arena)
+{
+	struct strings names = plugins_of_type(config, "NodeAttestor", arena);
+
+	for (size_t i = 0; i < names.n && config->attestor_issuers != NULL && loaded->attestor_issuers == NULL; i++)
+		if (strcmp(names.items[i], "oidc") == 0)
+			names.items[i] = names.items[--names.n];
 	return names;
 }
 
@@ -72,7 +84,7 @@ static const char *federated_domains(const struct config *config, struct arena *
 struct settings compared_settings(const struct server *server, struct arena *arena)
 {
 	static const char *const naming[] = { [NAMING_OFF] = "", [NAMING_WARN] = "warn", [NAMING_ENFORCE] = "enforce" };
-	const struct config *config = server->config;
+	const struct config *config = server->config, *loaded = server_loaded(server);
 	const struct admin_ids admins = admin_ids_get(server);
 	const struct config_history history = history_settings_get(server);
 	const struct shared_setting rows[] = {
@@ -94,9 +106,12 @@ struct settings compared_settings(const struct server *server, struct arena *are
 		{ "history.max_records", arena_printf(arena, "%llu", (unsigned long long)history.max_records) },
 		{ "naming.mode", naming[config->naming.mode] },
 		{ "plugins.CredentialComposer", composers(config, arena) },
-		{ "plugins.NodeAttestor", set_text(arena, plugins_of_type(config, "NodeAttestor", arena)) },
+		{ "plugins.NodeAttestor", set_text(arena, attestors(config, loaded, arena)) },
 		{ "plugins.UpstreamAuthority", set_text(arena, plugins_of_type(config, "UpstreamAuthority", arena)) },
 		{ "registrar", config->registrar != NULL ? "set" : "" },
+		{ "exchange", issuers_summary(config->exchange != NULL ? exchange_issuers(loaded) : NULL, arena) },
+		{ "plugins.NodeAttestor.oidc",
+		  issuers_summary(config->attestor_issuers != NULL ? loaded->attestor_issuers : NULL, arena) },
 	};
 
 	return (struct settings){ arena, arena_memdup(arena, rows, sizeof rows), sizeof rows / sizeof *rows };

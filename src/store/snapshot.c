@@ -101,7 +101,7 @@ static enum code add_settings(struct db *db, const struct config *config, struct
 	head->has_settings = true;
 	if (config == NULL || config->tree == NULL || settings_parse(&settings, head->shared_settings, NULL) != CODE_OK)
 		return CODE_OK;
-	unshared = settings_import(&settings, config);
+	unshared = settings_import(&settings, config, true);
 	head->node_settings = settings_text(&settings);
 	head->unshared = unshared.items;
 	head->n_unshared = unshared.n;

@@ -426,3 +426,21 @@ def full_disk(w):
     s = w.server(home="node").start()
     blow_up(w.dir + "/node", 700_000)
     check(shows(s, "disk_low", "only 1 MiB")["degrades"], "the server is healthy")
+
+
+@test("jobs-features")
+def features(w):
+    """The server starts without its external attestor and publisher, and without the endpoint's port."""
+    attestor, publisher = Plugin(w), Plugin(w, "BundlePublisher", "out")
+    s = exchange_server(w, Issuer(w).block(), env=FAST, plugins=attestor.block + "\n" + publisher.block)
+    for plugin in attestor, publisher:
+        plugin.go_wrong("die", "start")
+    with socket.create_server(("127.0.0.1", s.web_port)):
+        s.start().serves()
+        is_advice(s, shows(s, "feature_off", "in use"))
+    shows(s, "plugin_down", 'NodeAttestor "own"')
+    shows(s, "plugin_down", 'BundlePublisher "out"')
+    for plugin in attestor, publisher:
+        plugin.go_wrong(None, "start")
+    clears(s, None)
+    same("afterwards", (attest(w, s, "one")[1], x509(s, "token")[0]), (0, 401))

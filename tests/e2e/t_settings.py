@@ -118,6 +118,8 @@ def refusals(w):
     for setting, message in [
         ("server.ca_ttl=2 days", "could not parse default CA ttl"),
         ("server.ca_tll=48h", "is not a key of the configuration"),
+        ("backup.local.kep=48", "is not a key of the configuration"),
+        ('server.proxy_protocol_trusted_cidrs=["10.0.0.9/32 "]', "10.0.0.9/32"),
         ("server.data_dir=/tmp", "is not a shared setting"),
         ("server.plugin_dir=/tmp", "is not a shared setting"),
         ("server.ca_ttl=", "has no value"),
@@ -254,10 +256,12 @@ def backups(w):
     same("the key, and restarts of the signer", (pathlib.Path(key).read_text(), restarts(signer)), (written, 0))
 
     n3, token = Node(w, "n3", env=QUIET), n1.token()
-    same("exit status without credentials", n3.spawn("-join", token).exit_code(), 1)
-    has("the refusal", n3.log(), "has not joined", "/etc/trefoil/server.env")
-    s3.status = 503  # an outage of the destination blocks neither a join nor another change
-    n3 = Node(w, "n3", env=s3.credentials_env()).start("-join", token)
+    n3.start("-join", token).serves()
+    until("the status reports the missing credentials", lambda: "no AWS credentials" in n1.cli("status"), 20)
+    n3.stop()
+    s3.status = 503  # an outage of the destination blocks neither a start nor another change
+    n3.env = s3.credentials_env()
+    n3.start()
     n1.cli("settings", "set", "history.keep=48h")
     s3.heal()
     n3.cli("snapshot", "backup")
@@ -269,17 +273,9 @@ def backups(w):
 
 @test("settings-beside-faults", slow=True, limit=240)
 def faults(w):
-    """No change starts beside a frozen member. A rollout keeps the quorum after a crash, and needs no client."""
+    """A rollout keeps the quorum after a crash, and needs no client."""
     cluster = Cluster(w, drain="1s")
     n1, n2, n3 = cluster.nodes
-    os.kill(n3.pid, signal.SIGSTOP)
-    try:
-        until("n3 is unreachable", lambda: n1.member("n3")["state"] == "unreachable", 30)
-        has("a frozen member", refused(n1, "settings", "set", "server.ca_ttl=48h"), "n3 has not checked")
-    finally:
-        os.kill(n3.pid, signal.SIGCONT)
-    until("n3 is up", lambda: n1.member("n3")["state"] == "up", 30)
-
     command = Process(w, "set", [SERVER, "settings", "set", "-socketPath", n1.sock, "server.ca_ttl=48h"]).spawn()
     has("n1", n1.log(), RESTART)
     command.kill()

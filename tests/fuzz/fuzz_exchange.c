@@ -73,7 +73,9 @@ static void open_server(void)
 	h->server->limiters = limiters_new(false, false);
 	add_rule("/main", "ref:main");
 	add_rule("/ci/protected", "protected:true");
-	CHECK_CODE(oidc_open(&config.exchange->issuers, "exchange", &h->server->exchange, &err), CODE_OK);
+	h->server->exchange = oidc_new(&config.exchange->issuers, "exchange");
+	for (size_t i = 0; i < config.exchange->issuers.n; i++)
+		CHECK_CODE(oidc_read_files(h->server->exchange, i, &err), CODE_OK);
 	CHECK_CODE(endpoint_bind(h->server, &endpoint, &err), CODE_OK);
 	CHECK_CODE(endpoint_start(endpoint, NULL, &exchange_service, &err), CODE_OK);
 	atexit(close_server);

@@ -229,9 +229,11 @@ TEST(what_cannot_be_served_is_refused_by_name)
 	fclose(file);
 	CHECK_CODE(endpoint_bind(f.h->server, &f.endpoint, &err), CODE_INVALID_ARGUMENT);
 	CHECK(strstr(err.text, f.key) != NULL);
+	endpoint_free(f.endpoint);
 	unlink(f.cert);
 	CHECK_CODE(endpoint_bind(f.h->server, &f.endpoint, &err), CODE_INVALID_ARGUMENT);
 	CHECK(strstr(err.text, f.cert) != NULL);
+	endpoint_free(f.endpoint);
 	harness_close(f.h);
 }
 

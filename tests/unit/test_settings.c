@@ -2,7 +2,7 @@
 /* The shared settings: their keys and text, how they combine with a file, and their place in the state. */
 #include "config/backup.h"
 #include "config/generated.h"
-#include "config/settings.h"
+#include "config/settings_effect.h"
 #include "lib/load_config.h"
 #include "lib/state.h"
 #include "store/shared_settings.h"
@@ -50,9 +50,22 @@ static const char *joined(struct strings list)
 	return strings_join(made, list.items, list.n, " ");
 }
 
+/* Each one as KEY:LINE, with ! if it affects an access. */
+static const char *differences(const char *wanted, const char *key)
+{
+	struct setting_difference *found;
+	const char *text = "";
+
+	for (size_t i = 0,
+		    n = settings_differences(&config, &config, wanted, (struct strings){ &key, 1 }, made, &found);
+	     i < n; i++)
+		text = printed("%s%s:%d%s ", text, found[i].key, found[i].line, found[i].affects_access ? "!" : "");
+	return text;
+}
+
 TEST(equal_settings_have_equal_texts)
 {
-	const char *text = SETTINGS("server.CA_TTL=48h", "cluster.admin_ids=a, b", "server.jwt_issuer=${x} \"\n\\");
+	const char *text = SETTINGS("server.CA_TTL=48h", "cluster.admin_ids=a , b ", "server.jwt_issuer=${x} \"\n\\");
 	struct settings again = empty();
 
 	CHECK_STR(text, "\"cluster.admin_ids\" = [\"a\", \"b\"]\n\"server.ca_ttl\" = \"48h\"\n"
@@ -89,6 +102,8 @@ TEST(refused_settings)
 		{ "backup.a.s3.endpoint", "https://user:password@host", "stores no secrets" },
 		{ "server.jwt_issuer", "-----BEGIN EC PRIVATE KEY-----", "stores no secrets" },
 		{ "backup.a", "x", "is a block" },
+		{ "backup.local.kep", "48", "is not a key" },
+		{ "backup.\"a.keep", "1", "is no key" },
 		{ "backup.a.keep", "many", "whole number" },
 		{ "server.ca_ttl", "{}", "takes one value" },
 		{ "server.admin_ids", "[[\"a\"]]", "a list of strings" },
@@ -159,14 +174,16 @@ TEST(a_file_has_the_last_word_on_each_unit)
 	CHECK(config.ca_ttl_s == 12 * 3600L && config.admin_ids.n == 0 && config.n_backups == 2);
 	CHECK_STR(config.backups[0].directory, "/own");
 	CHECK_NUM(config.backups[0].keep, 24);
-	CHECK_STR(joined(config.overridden), "backup.a server.ca_ttl server.admin_ids");
+	CHECK_STR(differences(text, "backup"), "backup.a.directory:1 backup.a.keep:1 ");
+	CHECK_STR(differences(text, "server"), "server.admin_ids:1 server.ca_ttl:1 ");
+	CHECK_STR(differences("", "backup.b.encrypt"), "backup.b.encrypt:0 ");
 	load_both("{\"server\": {\"trust_domain\": \"a\", \"data_dir\": \"/d\", \"ca_ttl\": null},"
 		  "\"plugins\": {\"KeyManager\": {\"memory\": {}}}}",
 		  text);
-	CHECK(config.ca_ttl_s == 48 * 3600L && config.overridden.n == 0);
+	CHECK(config.ca_ttl_s == 48 * 3600L && differences(text, "server")[0] == '\0');
 
 	load_both(config_stamp(made, "trefoil init", generated), text);
-	CHECK(config.agent_ttl_s == 2 * 3600L && config.overridden.n == 0);
+	CHECK(config.agent_ttl_s == 2 * 3600L && differences(text, "server")[0] == '\0');
 	load_both(printed("%s # edited", config_stamp(made, "trefoil init", generated)), text);
 	CHECK_NUM(config.agent_ttl_s, 4 * 3600L);
 }
@@ -195,7 +212,12 @@ TEST(an_import_leaves_out_secrets_and_programs)
 				     "\"c\" } }") " backup \"a\" { encrypt = false s3 { region = \"r\" bucket = \"b\" "
 						  "access_key_id = \"i\" secret_access_key = \"s\" } }"),
 		   CODE_OK);
-	unshared = settings_import(&settings, &config);
+	unshared = settings_import(&settings, &config, false);
+	CHECK_STR(settings_text(&settings), "");
+	CHECK_STR(joined(unshared), "backup.a plugins.UpstreamAuthority.disk");
+	CHECK_STR(differences("", "backup.a.s3.region"), "backup.a:1 ");
+	CHECK_STR(differences("", "plugins.NodeAttestor"), "");
+	unshared = settings_import(&settings, &config, true);
 	CHECK_STR(settings_text(&settings),
 		  SETTINGS("backup.a.encrypt=false", "backup.a.s3.bucket=b", "backup.a.s3.region=r"));
 	CHECK_STR(joined(unshared),
@@ -224,4 +246,33 @@ TEST(the_state_and_its_snapshots_have_the_settings)
 	CHECK_STR(about.head->shared_settings, set.text);
 	CHECK_STR(about.head->node_settings, SETTINGS("server.ca_ttl=12h", "server.agent_ttl=2h"));
 	state_end(&s);
+}
+
+#define ISSUER "exchange.issuer."
+
+TEST(a_name_is_no_prefix_of_another)
+{
+	const char *others = SETTINGS(ISSUER "gitlab.com.url=a", ISSUER "GitLab.url=a", ISSUER "\"gitlab.url\".url=a",
+				      ISSUER "ci.require.env.tier=a", ISSUER "ci.require.a.org/id=a");
+	struct settings settings = settings_split(others, made);
+
+	CHECK_CODE(settings_parse(&settings, SETTINGS(ISSUER "gitlab.url=a", ISSUER "ci.require.env=a"), &err),
+		   CODE_OK);
+	CHECK_NUM(settings_unset(&settings, "EXCHANGE.issuer.gitlab"), 1);
+	CHECK_NUM(settings_unset(&settings, ISSUER "ci.require.env"), 1);
+	CHECK_STR(settings_text(&settings), others);
+	CHECK(strstr(others, "\"" ISSUER "gitlab.com.url\" = ") != NULL); /* as release 0.4.0 has stored it */
+	CHECK(strstr(others, "\"" ISSUER "ci.require.\"a.org/id\"\" = ") != NULL);
+	CHECK_STR(SETTINGS(ISSUER "\"gitlab.com\".url=a"), SETTINGS(ISSUER "gitlab.com.url=a"));
+}
+
+TEST(narrowed_settings_keep_only_unchanged_issuers)
+{
+	const char *base = SETTINGS(ISSUER "a.url=1", ISSUER "b.url=1", ISSUER "c.url=1", "server.ca_ttl=1h",
+				    "server.admin_ids=x,y");
+	const char *wanted = SETTINGS(ISSUER "a.url=1", ISSUER "b.url=1", ISSUER "b.require.x=1", ISSUER "d.url=1",
+				      "server.admin_ids=x");
+
+	CHECK_STR(settings_narrow(base, wanted, made),
+		  SETTINGS(ISSUER "a.url=1", "server.ca_ttl=1h", "server.admin_ids=x"));
 }

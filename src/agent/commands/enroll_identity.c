@@ -120,7 +120,9 @@ static enum code verify_servers(const struct enrollment *e, struct err *err)
 		setup_say(&e->setup, "Verified a server of trust domain %s (addresses: %s)", e->token.trust_domain,
 			  address_list(e));
 	else if (rc == CODE_DEADLINE_EXCEEDED)
-		err_set(err, rc, "%s; check that a server is running and that no firewall blocks %s, and " ENROLL_AGAIN,
+		err_set(err, rc,
+			"%s; check that a server is running and that no firewall blocks %s, and " ENROLL_AGAIN
+			". Behind NAT, get a token with `" NAME " agent token -address HOST:PORT`",
 			arena_strdup(e->setup.arena, err->text), address_list(e));
 	if (rc != CODE_OK && e->config_text == NULL)
 		err_wrap(err, rc, "with server_address from %s", e->config_path);

@@ -2,9 +2,14 @@
 /* What all NodeAttestors share: they are opened once, before anything is written, and serve until the end. */
 #include "api/attest/attest.h"
 
+#include "base/job.h"
+#include "base/offload.h"
 #include "net/fetch.h"
 
+#include <stdlib.h>
 #include <string.h>
+
+enum { REOPEN_MS = 20 * 1000 };
 
 void attest_add(struct check *c, const struct attestor *attestor)
 {
@@ -27,15 +32,19 @@ const struct attestor *attest_find_builtin(const struct config *config, const ch
 enum code attest_open(const struct config *config, struct attestor *attestor, struct err *err)
 {
 	struct err why = { 0 };
+	enum code rc = attestor->open(config, attestor->keys, &attestor->self, &why);
 
-	if (attestor->open(config, attestor->keys, &attestor->self, &why) == CODE_OK)
+	attestor->is_off = rc != CODE_OK && attestor->self == NULL; /* an external plugin retries by itself */
+	if (rc == CODE_OK)
 		return CODE_OK;
 	if (attestor->external) {
 		*err = why;
 		return why.code;
 	}
-	return err_set(err, why.code, "failed to configure plugin \"%s\": rpc error: code = %s desc = %s", attestor->type,
-		       code_name(why.code), why.text);
+	err_set(err, why.code, "failed to configure plugin \"%s\": rpc error: code = %s desc = %s", attestor->type,
+		code_name(why.code), why.text);
+	err->reason = why.reason;
+	return why.code;
 }
 
 void attest_close(struct attestor *attestor)
@@ -44,11 +53,44 @@ void attest_close(struct attestor *attestor)
 	attestor->self = NULL;
 }
 
+struct reopening {
+	const struct config *config;
+	struct attestor *attestor;
+};
+
+static enum code open_again(void *arg, struct err *err)
+{
+	const struct reopening *job = arg;
+
+	return attest_open(job->config, job->attestor, err);
+}
+
+static enum code reopen(void *arg, struct err *err)
+{
+	const struct attestor *attestor = ((const struct reopening *)arg)->attestor;
+
+	if (!attestor->is_off)
+		return CODE_OK;
+	TRY(offload_call(open_again, arg, err));
+	if (attestor->run != NULL)
+		attestor->run(attestor->self, loop_self());
+	return CODE_OK;
+}
+
 void attest_run(const struct config *config, struct loop *loop)
 {
-	for (const struct attestor *attestor = config->attestors; attestor != NULL; attestor = attestor->next)
-		if (attestor->run != NULL)
+	OWN_STRUCT(arena) arena = arena_new();
+
+	for (struct attestor *attestor = config->attestors; attestor != NULL; attestor = attestor->next) {
+		const char *subject = arena_printf(arena, "NodeAttestor \"%s\"", attestor->type);
+		const struct reopening job = { config, attestor };
+
+		if (attestor->is_off)
+			job_start(loop, &(struct job_plan){ JOB_FEATURE, subject, reopen, xmemdup(&job, sizeof job),
+							    job_time_ms(REOPEN_MS), .done = free });
+		else if (attestor->run != NULL)
 			attestor->run(attestor->self, loop);
+	}
 }
 
 struct fetcher *attest_fetcher(struct call *call)

@@ -35,6 +35,7 @@ struct attestor {
 	/* Starts tasks on that loop, which go on until it stops; `close` comes later. NULL: it has none. */
 	void (*run)(void *self, struct loop *loop);
 	void *self; /* what `open` has made; used by all loops at once */
+	atomic_bool is_off; /* `open` has failed, and attest_run repeats it */
 	struct attestor *next;
 };
 void attest_add(struct check *c, const struct attestor *attestor); /* copied */
@@ -44,7 +45,7 @@ const struct attestor *attest_find_builtin(const struct config *config, const ch
 /* For `run`, and for `validate`, which closes it at once. The text of an error is SPIRE's: "failed to configure plugin ...". */
 enum code attest_open(const struct config *config, struct attestor *attestor, struct err *err);
 void attest_close(struct attestor *attestor); /* fine if it is not open */
-void attest_run(const struct config *config, struct loop *loop); /* all that are open, while the server serves */
+void attest_run(const struct config *config, struct loop *loop); /* while the server serves */
 
 /* Sends a challenge and waits for the agent's answer to it. */
 enum code attest_ask(struct call *call, struct span challenge, struct span *response);

@@ -13,7 +13,7 @@ enum { ANSWER_MS = 2 * 60 * 1000 }; /* without a limit, a hung plugin would neve
 
 static enum code open_plugin(const struct config *config, const void *keys, void **self, struct err *err)
 {
-	return external_open(config, keys, (struct external **)self, err);
+	return external_open_optional(config, keys, (struct external **)self, err);
 }
 
 static void close_plugin(void *self)

@@ -21,9 +21,10 @@ static const struct option options[] = {
 };
 
 static enum code open_issuers(const struct config *config __attribute__((unused)), const void *issuers, void **self,
-			      struct err *err)
+			      struct err *err __attribute__((unused)))
 {
-	return oidc_open(issuers, "attestor", (struct oidc **)self, err);
+	*self = oidc_new(issuers, "attestor");
+	return CODE_OK;
 }
 
 static void refresh_keys(void *self, struct loop *loop)
@@ -110,6 +111,7 @@ static enum code check_keys(struct check *c, void *data, struct err *err)
 		attestor.files.items[attestor.files.n++] = issuer->ca_file;
 		attestor.files.items[attestor.files.n++] = issuer->jwks_file;
 	}
+	c->out->attestor_issuers = issuers;
 	attest_add(c, &attestor);
 	return CODE_OK;
 }

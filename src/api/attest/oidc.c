@@ -7,6 +7,7 @@
 #include "proto/pb.h"
 
 #include <openssl/sha.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,36 +15,90 @@
 
 enum { TOKEN_MAX = 32 << 10, CLOCK_SKEW_S = 60, TEMPLATE_PATH_MAX = 1024 };
 
-struct oidc {
+/* A set never changes, and is freed only at the end, so callers need no lock. */
+struct issuer_set {
 	const struct config_issuer *issuers;
 	size_t n;
 	struct oidc_keys *keys[];
 };
 
-enum code oidc_open(const struct blocks *issuers, const char *use, struct oidc **out, struct err *err)
-{
-	struct oidc *oidc = xcalloc(1, sizeof *oidc + issuers->n * sizeof(struct oidc_keys *));
+struct oidc {
+	_Atomic(const struct issuer_set *) current;
+	const char *use;
+	struct loop *loop;
+	struct arena *arena;
+	struct oidc_keys **all_keys;
+	size_t n_all_keys;
+};
 
-	for (oidc->issuers = issuers->items; oidc->n < issuers->n; oidc->n++)
-		if (oidc_keys_open(&oidc->issuers[oidc->n], use, &oidc->keys[oidc->n], err) != CODE_OK) {
-			oidc_close(oidc);
-			return CODE_INVALID_ARGUMENT;
-		}
-	*out = oidc;
-	return CODE_OK;
+/* New rules keep the cached keys, which matters while the issuer is down. */
+static struct oidc_keys *find_keys(const struct issuer_set *set, const struct config_issuer *issuer)
+{
+	for (size_t i = 0; set != NULL && i < set->n; i++) {
+		const struct config_issuer *other = &set->issuers[i];
+
+		if (strcmp(other->name, issuer->name) == 0 && strcmp(other->url, issuer->url) == 0 &&
+		    strcmp(other->ca_file ?: "", issuer->ca_file ?: "") == 0 &&
+		    strcmp(other->jwks_file ?: "", issuer->jwks_file ?: "") == 0)
+			return set->keys[i];
+	}
+	return NULL;
+}
+
+void oidc_update(struct oidc *oidc, const struct blocks *issuers)
+{
+	const struct issuer_set *old = oidc->current;
+	size_t n = issuers != NULL ? issuers->n : 0;
+	struct issuer_set *set = arena_zalloc(oidc->arena, sizeof *set + n * sizeof(struct oidc_keys *));
+
+	for (; set->n < n; set->n++) {
+		set->issuers = issuers->items;
+		set->keys[set->n] = find_keys(old, &set->issuers[set->n]);
+		if (set->keys[set->n] != NULL)
+			continue;
+		set->keys[set->n] = oidc_keys_new(&set->issuers[set->n], oidc->use);
+		ARENA_PUSH(oidc->arena, oidc->all_keys, oidc->n_all_keys, set->keys[set->n]);
+		if (oidc->loop != NULL)
+			oidc_keys_run(set->keys[set->n], oidc->loop);
+	}
+	oidc->current = set;
+	for (size_t i = 0; old != NULL && i < old->n; i++)
+		if (find_keys(set, &old->issuers[i]) == NULL)
+			oidc_keys_stop(old->keys[i]);
+}
+
+struct oidc *oidc_new(const struct blocks *issuers, const char *use)
+{
+	struct arena *arena = arena_new();
+	struct oidc *oidc = arena_zalloc(arena, sizeof *oidc);
+
+	oidc->arena = arena;
+	oidc->use = use;
+	oidc_update(oidc, issuers);
+	return oidc;
+}
+
+enum code oidc_read_files(struct oidc *oidc, size_t issuer, struct err *err)
+{
+	return oidc_keys_read_files(atomic_load(&oidc->current)->keys[issuer], err);
 }
 
 void oidc_run(struct oidc *oidc, struct loop *loop)
 {
-	for (size_t i = 0; oidc != NULL && i < oidc->n; i++)
-		oidc_keys_run(oidc->keys[i], loop);
+	if (oidc == NULL)
+		return;
+	oidc->loop = loop;
+	for (size_t i = 0; i < atomic_load(&oidc->current)->n; i++)
+		oidc_keys_run(atomic_load(&oidc->current)->keys[i], loop);
 }
 
 void oidc_close(struct oidc *oidc)
 {
-	for (size_t i = 0; oidc != NULL && i < oidc->n; i++)
-		oidc_keys_close(oidc->keys[i]);
-	free(oidc);
+	if (oidc == NULL)
+		return;
+	for (size_t i = 0; i < oidc->n_all_keys; i++)
+		oidc_keys_close(oidc->all_keys[i]);
+	arena_free(oidc->arena);
 }
 
 /* --- claims --- */
@@ -144,15 +199,15 @@ static bool has_audience(const struct json *claims, const char *audience)
 	return is_text(json_get(claims, "aud"), audience);
 }
 
-static enum code choose_issuer(const struct oidc *oidc, const struct json *claims, struct arena *arena, size_t *out,
-			       struct err *err)
+static enum code choose_issuer(const struct issuer_set *set, const struct json *claims, struct arena *arena,
+			       size_t *out, struct err *err)
 {
 	const struct config_issuer *named = NULL;
 
-	for (*out = 0; *out < oidc->n; ++*out) {
-		if (!is_text(json_get(claims, "iss"), oidc->issuers[*out].url))
+	for (*out = 0; *out < set->n; ++*out) {
+		if (!is_text(json_get(claims, "iss"), set->issuers[*out].url))
 			continue;
-		named = &oidc->issuers[*out];
+		named = &set->issuers[*out];
 		if (has_audience(claims, named->audience))
 			return CODE_OK;
 	}
@@ -203,6 +258,7 @@ static enum code check_times(const struct oidc_token *token, int64_t now_s, stru
 enum code oidc_verify(const struct oidc *oidc, const char *token, int64_t now_s, struct arena *arena,
 		      struct oidc_token *out, struct err *err)
 {
+	const struct issuer_set *set;
 	const struct json *claims;
 	struct jws jws;
 	size_t at;
@@ -213,9 +269,12 @@ enum code oidc_verify(const struct oidc *oidc, const char *token, int64_t now_s,
 	if (jws_read_as(token, "at+jwt", arena, &jws, err) != CODE_OK ||
 	    jws_claims(&jws, arena, &claims, err) != CODE_OK)
 		return err->code = CODE_UNAUTHENTICATED;
-	TRY(choose_issuer(oidc, claims, arena, &at, err));
-	TRY(oidc_keys_verify(oidc->keys[at], &jws, err));
-	*out = (struct oidc_token){ &oidc->issuers[at], claims };
+	do { /* the issuer can be removed during the wait for its keys */
+		set = oidc->current;
+		TRY(choose_issuer(set, claims, arena, &at, err));
+		TRY(oidc_keys_verify(set->keys[at], &jws, err));
+	} while (set != oidc->current);
+	*out = (struct oidc_token){ &set->issuers[at], claims };
 	add_selectors(out, arena);
 	TRY(check_required(out, arena, err));
 	out->is_ours = true;

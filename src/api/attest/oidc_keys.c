@@ -49,6 +49,7 @@ struct oidc_keys {
 	const char *use;
 	struct buf subject; /* of its jobs */
 	struct fetcher *fetcher;
+	struct task *task;
 	struct condition wanted;
 	struct message wake;
 	int64_t warned_ms;
@@ -201,6 +202,7 @@ static void keep_refreshing(void *arg)
 		else
 			condition_wait(&keys->wanted, due_ms);
 	}
+	keys->task = NULL;
 }
 
 static void wake(struct message *message)
@@ -213,9 +215,9 @@ static void wake(struct message *message)
 	condition_wake(&keys->wanted);
 }
 
-enum code oidc_keys_open(const struct config_issuer *issuer, const char *use, struct oidc_keys **out, struct err *err)
+struct oidc_keys *oidc_keys_new(const struct config_issuer *issuer, const char *use)
 {
-	struct oidc_keys *keys = *out = xmalloc(sizeof *keys);
+	struct oidc_keys *keys = xmalloc(sizeof *keys);
 
 	*keys = (struct oidc_keys){ issuer, use, .wake.deliver = wake, .set.arena = arena_new(),
 				    .expires_ms = clock_boot_ms() + KEEP_MS };
@@ -223,10 +225,14 @@ enum code oidc_keys_open(const struct config_issuer *issuer, const char *use, st
 	condition_init(&keys->wanted);
 	buf_printf(&keys->subject, "\"%s\"%s", issuer->name,
 		   strcmp(use, "exchange") == 0 ? "" : " of the NodeAttestor");
+	return keys;
+}
+
+enum code oidc_keys_read_files(struct oidc_keys *keys, struct err *err)
+{
 	if (read_keys(keys, &keys->set, err) == CODE_OK || err->code == CODE_NOT_FOUND) /* a refresh reports that */
 		return CODE_OK;
-	oidc_keys_close(TAKE(*out));
-	return err_wrap(err, CODE_INVALID_ARGUMENT, "issuer \"%s\"", issuer->name);
+	return err_wrap(err, CODE_INVALID_ARGUMENT, "issuer \"%s\"", keys->issuer->name);
 }
 
 void oidc_keys_run(struct oidc_keys *keys, struct loop *loop)
@@ -236,7 +242,18 @@ void oidc_keys_run(struct oidc_keys *keys, struct loop *loop)
 	keys->loop = loop;
 	keys->due_ms = clock_mono_ms();
 	pthread_mutex_unlock(&keys->lock);
-	task_spawn(loop, "refresh an issuer's keys", keep_refreshing, keys);
+	keys->task = task_spawn(loop, "refresh an issuer's keys", keep_refreshing, keys);
+}
+
+void oidc_keys_stop(struct oidc_keys *keys)
+{
+	if (keys->task != NULL)
+		task_cancel(keys->task);
+	set_failing(keys, false);
+	job_forget(JOB_ISSUER_KEYS, buf_text(&keys->subject));
+	job_forget(JOB_ISSUER_TOKENS, buf_text(&keys->subject));
+	if (keys->issuer->ca_file != NULL)
+		job_forget(JOB_CERTIFICATE, keys->issuer->ca_file);
 }
 
 void oidc_keys_close(struct oidc_keys *keys)

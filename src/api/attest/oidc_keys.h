@@ -9,9 +9,11 @@
 /* The cached signing keys of one issuer. One task refreshes them, and the tasks of all loops use them. */
 struct oidc_keys;
 
-/* Checks the issuer's files, and calls nobody. `use` is a label for the log and the metric. */
-enum code oidc_keys_open(const struct config_issuer *issuer, const char *use, struct oidc_keys **out, struct err *err);
+/* `use` is a label for the log and the metric. */
+struct oidc_keys *oidc_keys_new(const struct config_issuer *issuer, const char *use);
+enum code oidc_keys_read_files(struct oidc_keys *keys, struct err *err); /* instead of the next two */
 void oidc_keys_run(struct oidc_keys *keys, struct loop *loop); /* which must outlive all callers */
+void oidc_keys_stop(struct oidc_keys *keys);                   /* on that loop */
 void oidc_keys_close(struct oidc_keys *keys);                  /* after that loop is freed */
 
 /* Waits a moment if a refresh may bring the key. UNAUTHENTICATED, UNAVAILABLE or CANCELLED. */

@@ -33,10 +33,11 @@ static void add_progress(const struct survey *survey, const char *name, const Pb
 		problem.degrades = progress->failed;
 		problem.text =
 			arena_printf(arena, "%s has not applied the shared settings: %s", name, progress->reason);
-		problem.remedy = progress->failed
-					 ? "Fix the cause, and repeat the last `" NAME " settings` command; `" NAME
-					   " history` shows it. Or change the settings back."
-					 : "Wait. The members restart one at a time, when the quorum allows it.";
+		problem.remedy = "Wait. The members restart one at a time, when the quorum allows it.";
+		if (progress->failed || progress->blocked)
+			problem.remedy = "Start any member that is down, or change the settings back; `" NAME
+					 " history` shows them. Only after you have fixed the cause of a "
+					 "failed restart, repeat the last `" NAME " settings` command.";
 	} else if (progress->n_overridden > 0) {
 		problem.code = "settings_overridden";
 		problem.text =
@@ -125,7 +126,7 @@ enum code cluster_add_settings_problems(struct call *call, Pb__ClusterStatus *st
 		const Pb__MemberSettings *progress =
 			settings_progress(peer.member, peer.report, text ?: "", call->arena);
 
-		if (peer.report == NULL || (!members[i].self && members[i].state == STATE_UNREACHABLE))
+		if (peer.report == NULL || (!settings_member_is_up(&members[i]) && !progress->failed))
 			continue;
 		add_progress(&survey, status->n_members > 0 ? members[i].name : "the server", progress);
 		if (!progress->applied)

@@ -85,7 +85,7 @@ static struct taking *taking_new(const struct server *server)
 	t->fd = -1;
 	t->arena = arena_new();
 	t->by.software = VERSION;
-	t->by.config = server->config;
+	t->by.config = server_loaded(server);
 	t->by.taken_at = clock_wall_s();
 	return t;
 }

@@ -17,13 +17,13 @@ static const char *error_text(struct call *call)
 
 enum code exchange_explain(struct call *call, const void *request, void *reply)
 {
-	const struct config_exchange *config = call->server->config->exchange;
+	const struct config_exchange *config = server_loaded(call->server)->exchange;
 	const Pb__ExplainTokenRequest *in = request;
 	Pb__TokenExplanation *out = reply;
 	struct exchange_grant grant;
 	struct oidc_token token;
 
-	if (config == NULL) {
+	if (config == NULL || call->server->exchange == NULL) {
 		out->token_error = "this server has no exchange block";
 		return CODE_OK;
 	}

@@ -129,7 +129,11 @@ static enum code run_attestor(struct call *call, const Pb__AttestationData *data
 	if (strcmp(data->type, "join_token") == 0)
 		return attest_token(call, payload, out);
 	for (const struct attestor *attestor = call->server->config->attestors; attestor != NULL; attestor = attestor->next)
-		if (strcmp(data->type, attestor->type) == 0)
+		if (strcmp(data->type, attestor->type) == 0 && attestor->is_off)
+			return err_set(call->err, CODE_UNAVAILABLE,
+				       "node attestor \"%s\" is off on this server; `" NAME " status` has the cause",
+				       data->type);
+		else if (strcmp(data->type, attestor->type) == 0)
 			return report_result(attestor, attestor->attest(attestor, call, payload, out), call->err);
 	return err_set(call->err, CODE_FAILED_PRECONDITION,
 		       "error getting node attestor: could not find node attestor type \"%s\"", data->type);

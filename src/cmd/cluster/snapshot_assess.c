@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "cli/terminal.h"
+#include "config/settings.h"
 
 #include <string.h>
 
@@ -279,6 +280,17 @@ static const char *sum_text(const struct assessment *a)
 	return hex;
 }
 
+static struct strings needed_files(const struct assessment *a, bool required)
+{
+	return settings_files(a->file->about.head->node_settings, required, a->arena);
+}
+
+static void print_files(struct strings files, const char *purpose, FILE *out)
+{
+	for (size_t i = 0; i < files.n; i++)
+		fprintf(out, "Needs file       : %s (%s)\n", printable(files.items[i]), purpose);
+}
+
 void assessment_print(const struct assessment *a, FILE *out)
 {
 	fprintf(out, "File SHA-256     : %s\n", sum_text(a));
@@ -287,6 +299,10 @@ void assessment_print(const struct assessment *a, FILE *out)
 	if (a->ca != CA_NONE)
 		fprintf(out, "CA expiry        : %s%s\n", time_text(a, a->validity.expires_s),
 			a->validity.upstream ? " (the upstream root CA)" : "");
+	print_files(needed_files(a, true), "required", out);
+	print_files(needed_files(a, false), "without it, a feature stays off", out);
+	for (size_t i = 0; i < a->file->about.head->n_unshared; i++)
+		fprintf(out, "Needs setting    : %s (no backup has it)\n", printable(a->file->about.head->unshared[i]));
 }
 
 void assessment_print_online(const struct assessment *a, FILE *out)
@@ -313,12 +329,16 @@ const char *assessment_json(const struct assessment *a)
 					      [CA_USABLE] = "usable",
 					      [CA_OUTDATED] = "outdated",
 					      [CA_EXPIRED] = "expired" };
+	const struct strings required = needed_files(a, true), optional = needed_files(a, false);
+	const Pb__SnapshotHead *head = a->file->about.head;
 	bool has_ca = a->ca != CA_NONE;
 
-	return json_text(a->arena, J_STR("sha256", sum_text(a)), J_STR("keys", keys[a->keys]),
-			 J_STR("key_manager", a->key_manager != NULL ? a->key_manager : ""),
-			 J_STR("validity", states[a->ca]),
-			 J_STR("usable_until", has_ca ? time_text(a, a->validity.usable_until_s) : ""),
-			 J_STR("expires_at", has_ca ? time_text(a, a->validity.expires_s) : ""),
-			 J_BOOL("upstream", a->validity.upstream));
+	return json_text(
+		a->arena, J_STR("sha256", sum_text(a)), J_STR("keys", keys[a->keys]),
+		J_STR("key_manager", a->key_manager != NULL ? a->key_manager : ""), J_STR("validity", states[a->ca]),
+		J_STR("usable_until", has_ca ? time_text(a, a->validity.usable_until_s) : ""),
+		J_STR("expires_at", has_ca ? time_text(a, a->validity.expires_s) : ""),
+		J_BOOL("upstream", a->validity.upstream), J_STRINGS("required_files", required.items, required.n),
+		J_STRINGS("optional_files", optional.items, optional.n),
+		J_STRINGS("unshared_settings", head->unshared, head->n_unshared));
 }

@@ -21,6 +21,14 @@ static bool names_only_claims(const Pb__Entry *entry)
 	return true;
 }
 
+static bool has_asterisk(const Pb__Entry *entry)
+{
+	for (size_t i = 0; i < entry->n_selectors; i++)
+		if (strchr(entry->selectors[i]->value, '*') != NULL)
+			return true;
+	return false;
+}
+
 enum code chain_check_issuer(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
 	const Pb__ExplainTokenRequest request = PB__EXPLAIN_TOKEN_REQUEST__INIT;
@@ -45,10 +53,23 @@ enum code chain_check_issuer(struct chain *chain, const Pb__Entry *entry, struct
 		SAY(chain, LINK_BROKEN, "no token can get an ID with admin or downstream rights");
 		LABEL(chain, "too many rights");
 		ADVISE(chain, "Remove those rights, and make the ID a member of a role");
+	} else if (has_asterisk(entry)) {
+		SAY(chain, LINK_NOTE, "selectors have no wildcards, so * matches only that character");
+		LABEL(chain, "no wildcards");
+		ADVISE(chain, "Create an entry for each value, or select another claim");
 	} else {
 		SAY(chain, LINK_OK, "the token exchange accepts the tokens of issuer \"%s\"", issuer.typed);
 	}
 	return CODE_OK;
+}
+
+/* Whether the token has a selector of the same claim, with any value. */
+static bool has_claim(const Pb__TokenExplanation *token, const char *selector)
+{
+	for (size_t i = 0; i < token->n_selectors; i++)
+		if (strncmp(token->selectors[i]->value, selector, strcspn(selector, ":") + 1) == 0)
+			return true;
+	return false;
 }
 
 /* The nearest entry has the most matching selectors, less the missing ones. */
@@ -83,6 +104,9 @@ static void note_nearest(struct chain *chain, const Pb__TokenExplanation *token,
 	if (missing != NULL)
 		SAY(chain, LINK_NOTE, "entry %s for %s is the nearest, but the token lacks %s", nearest->id,
 		    nearest->spiffe_id->path, missing);
+	for (size_t i = 0; missing != NULL && i < nearest->n_selectors; i++)
+		if (!has_claim(token, nearest->selectors[i]->value))
+			ADVISE(chain, "Select a claim that has one value; lists and objects give no selectors");
 }
 
 enum code chain_follow_token(struct chain *chain, const struct explain_question *question, struct explanation *out,

@@ -2,13 +2,8 @@
 /* The members apply a stored change without this command, so it may be interrupted at any time. */
 #include "cmd/settings/change.h"
 
-#include "base/string_list.h"
-#include "cli/client.h"
 #include "cli/terminal.h"
 #include "proto/pb.h"
-#include "setup/waiter.h"
-
-enum { EXIT_NOT_APPLIED = 2 };
 
 void change_add(Pb__SettingsChangeRequest *request, const char *key, const char *value, struct arena *arena)
 {
@@ -38,10 +33,12 @@ static enum code call(struct cli *cli, struct rpc rpc, struct err *err)
 	return rc == CODE_OK ? rc : err_set(err, rc, "%s", arena_strdup(cli->arena, cli_reason(err)));
 }
 
-enum code change_fetch(struct cli *cli, Pb__Settings **out, struct err *err)
+enum code change_fetch(struct cli *cli, struct strings keys, Pb__Settings **out, struct err *err)
 {
-	const Pb__SettingsRequest request = PB__SETTINGS_REQUEST__INIT;
+	Pb__SettingsRequest request = PB__SETTINGS_REQUEST__INIT;
 
+	request.keys = keys.items;
+	request.n_keys = keys.n;
 	return call(cli, RPC(Settings, &request, out), err);
 }
 
@@ -51,66 +48,6 @@ enum code change_check(struct cli *cli, Pb__SettingsChangeRequest request, struc
 
 	request.dry_run = true;
 	return call(cli, RPC(SettingsChange, &request, &changed), err);
-}
-
-static const char *name_of(const Pb__Settings *settings, const Pb__MemberSettings *member)
-{
-	return settings->n_members == 1 ? "the server" : printable(member->name);
-}
-
-void change_warn_of_members(const Pb__Settings *settings, struct arena *arena)
-{
-	for (size_t i = 0; i < settings->n_members; i++) {
-		const Pb__MemberSettings *member = settings->members[i];
-
-		if (!member->applied)
-			terminal_say("Warning: %s has not applied these settings: %s", name_of(settings, member),
-				     printable(plain_error(member->reason)));
-		if (member->n_overridden > 0)
-			terminal_say("Warning: the configuration file of %s has the last word on %s",
-				     name_of(settings, member),
-				     printable(strings_join(arena, member->overridden, member->n_overridden, ", ")));
-	}
-}
-
-/* The first member that is still at work, or else the first that has failed. */
-static const Pb__MemberSettings *first_pending(const Pb__Settings *settings)
-{
-	const Pb__MemberSettings *failed = NULL;
-
-	for (size_t i = 0; i < settings->n_members; i++) {
-		if (!settings->members[i]->applied && !settings->members[i]->failed)
-			return settings->members[i];
-		if (failed == NULL && settings->members[i]->failed)
-			failed = settings->members[i];
-	}
-	return failed;
-}
-
-/* The node that answers restarts too. */
-static enum code await_members(struct cli *cli, Pb__Settings **out, struct err *err)
-{
-	WAITER(waiter, "the members to apply the settings", cli->flags->timeout_ns / 1000000);
-
-	for (;;) {
-		const Pb__MemberSettings *member;
-		const char *detail = "the server does not answer, probably because it is restarting";
-		enum code rc = change_fetch(cli, out, err);
-
-		if (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
-			return rc;
-		if (rc != CODE_OK) {
-			client_close(TAKE(cli->client));
-		} else if ((member = first_pending(*out)) == NULL) {
-			return CODE_OK;
-		} else {
-			detail = arena_printf(cli->arena, "%s: %s", name_of(*out, member),
-					      printable(plain_error(member->reason)));
-			if (member->failed)
-				return err_set(err, CODE_ABORTED, "%s", detail);
-		}
-		TRY(waiter_pause(&waiter, detail, err));
-	}
 }
 
 static void print_changes(const Pb__SettingsChanged *changed)
@@ -126,7 +63,10 @@ static void print_changes(const Pb__SettingsChanged *changed)
 		else
 			printf("- %s = %s\n", printable(change->key), printable(change->before));
 	}
-	if (changed->n_changes == 0)
+	for (size_t i = 0; i < changed->n_unmatched; i++)
+		printf("No shared setting matches %s; `" NAME " settings show` lists them.\n",
+		       printable(changed->unmatched[i]));
+	if (changed->n_changes + changed->n_unmatched == 0)
 		printf("The cluster already has these settings.\n");
 }
 
@@ -134,7 +74,6 @@ enum code change_run(struct cli *cli, const struct change_options *options, Pb__
 		     const char *next, struct err *err)
 {
 	Pb__SettingsChanged *changed;
-	Pb__Settings *settings;
 
 	request.dry_run = options->dry_run;
 	if (call(cli, RPC(SettingsChange, &request, &changed), err) != CODE_OK) {
@@ -156,16 +95,5 @@ enum code change_run(struct cli *cli, const struct change_options *options, Pb__
 		return CODE_OK;
 	}
 	fflush(stdout);
-	if (await_members(cli, &settings, err) != CODE_OK) {
-		cli->exit_code = EXIT_NOT_APPLIED;
-		return err_set(err, err->code,
-			       "the settings are stored, but not every member has applied them: %s\nFix the cause and "
-			       "run this command again, or change the settings back",
-			       arena_strdup(cli->arena, err->text));
-	}
-	change_warn_of_members(settings, cli->arena);
-	if (!cli_json(cli))
-		printf("Applied on %zu %s.\n%s", settings->n_members, cli_plural(settings->n_members, "node", "nodes"),
-		       next ?: "");
-	return CODE_OK;
+	return change_report_effect(cli, &request, changed, next, err);
 }

@@ -8,6 +8,8 @@
 
 /* What all commands that change the shared settings share. */
 
+enum { EXIT_NOT_APPLIED = 2 };
+
 struct change_options {
 	struct cli_flags cli;
 	bool dry_run;
@@ -31,7 +33,11 @@ enum code change_check(struct cli *cli, Pb__SettingsChangeRequest request, struc
 enum code change_run(struct cli *cli, const struct change_options *options, Pb__SettingsChangeRequest request,
 		     const char *next, struct err *err);
 
-enum code change_fetch(struct cli *cli, Pb__Settings **out, struct err *err);
+enum code change_fetch(struct cli *cli, struct strings keys, Pb__Settings **out, struct err *err);
+
+/* effect.c */
+enum code change_report_effect(struct cli *cli, const Pb__SettingsChangeRequest *request,
+			       const Pb__SettingsChanged *changed, const char *next, struct err *err);
 void change_warn_of_members(const Pb__Settings *settings, struct arena *arena); /* that do not use the settings */
 
 #endif

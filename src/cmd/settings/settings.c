@@ -13,7 +13,7 @@ static enum code run_show(struct cli *cli, const void *options __attribute__((un
 {
 	Pb__Settings *settings;
 
-	TRY(change_fetch(cli, &settings, err));
+	TRY(change_fetch(cli, (struct strings){ 0 }, &settings, err));
 	if (cli_json(cli))
 		return cli_print_json(settings, err);
 	for (size_t i = 0; i < settings->n_settings; i++)
@@ -29,12 +29,26 @@ const struct cli_command cmd_settings_show = { { "settings show", show_flags },
 					       sizeof(struct change_options),
 					       run_show };
 
+/* Splits KEY=VALUE, and returns the value or NULL. A quoted name in the key can have an equals sign. */
+static const char *cut_value(char *text)
+{
+	for (bool is_quoted = false; *text != '=' || is_quoted;
+	     text += is_quoted && text[0] == '\\' && text[1] ? 2 : 1) {
+		if (*text == '\0')
+			return NULL;
+		is_quoted ^= *text == '"';
+	}
+	*text = '\0';
+	return text + 1;
+}
+
 static enum code run_set(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__SettingsChangeRequest request = PB__SETTINGS_CHANGE_REQUEST__INIT;
 
 	for (int i = 0; i < cli->rest.argc; i++) {
-		char *value = arena_strdup(cli->arena, cli->rest.argv[i]), *key = strsep(&value, "=");
+		char *key = arena_strdup(cli->arena, cli->rest.argv[i]);
+		const char *value = cut_value(key);
 
 		if (value == NULL)
 			break;
@@ -89,7 +103,7 @@ static enum code run_import(struct cli *cli, const void *arg, struct err *err)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "%s has no settings of your own; run this command on a node whose file you have edited",
 			       options->config);
-	unshared = settings_import(&settings, config);
+	unshared = settings_import(&settings, config, false);
 	for (size_t i = 0; i < unshared.n; i++)
 		terminal_say("Warning: %s cannot be shared, so each new node needs it in its own files",
 			     printable(unshared.items[i]));

@@ -440,6 +440,7 @@ static enum code run_preflight(struct node_plan *plan, struct config_notes *note
 	struct unit_state state = { 0 };
 	enum code rc;
 
+	preflight.skips_features = plan->restores || plan->token != NULL || plan->membership.stage != MEMBERSHIP_NONE;
 	config_notes_log(notes);
 	rc = config_plugins(&plan->config, plan->setup.arena, notes, err);
 	config_notes_log(notes);
