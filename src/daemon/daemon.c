@@ -242,6 +242,8 @@ static enum code check(struct run *run)
 		run->server.exchange = oidc_new(&run->config.exchange->issuers, "exchange");
 	TRY(serve_bind(&run->server, run->loop, &run->serve, &run->err));
 	rc = run->config.bundle_endpoint.enabled ? endpoint_bind(&run->server, &run->endpoint, &run->err) : CODE_OK;
+	if (run->config.bundle_endpoint.port == run->config.bind_port) /* a retry could take the closed API port */
+		return rc;
 	return run->endpoint != NULL ? preflight_feature(&preflight, ENDPOINT_KEY, rc, &run->err) : rc;
 }
 

@@ -96,7 +96,8 @@ static enum code check_port(const struct port *port, const struct port *before, 
 	if (!is_every(port->address)) {
 		status = resolve(port->address, NULL, &all);
 		if (status != 0)
-			return err_set(err, CODE_INVALID_ARGUMENT, "%s: lookup %s: %s", port->key, port->address, resolve_error(status));
+			return err_set(err, CODE_INVALID_ARGUMENT, "%s: lookup %s: %s", port->key, port->address,
+				       resolve_error(status));
 		for (size_t i = 0; i < all->n; i++) {
 			const struct port *taken = who_takes(before, n, port->number, &all->list[i]);
 			int failure = taken != NULL ? 0 : try_address(all->list[i], 0);
@@ -128,11 +129,14 @@ static enum code check_ports(struct preflight *preflight, bool must_be_free, str
 	if (endpoint->enabled)
 		ports[n++] = (struct port){ ENDPOINT_KEY ".port", endpoint->address, endpoint->port, false };
 	if (config->cluster.enabled)
-		ports[n++] = (struct port){ "cluster.bind_port", config->cluster.bind_address, config->cluster.bind_port, false };
+		ports[n++] = (struct port){ "cluster.bind_port", config->cluster.bind_address,
+					    config->cluster.bind_port, false };
 	if (config->prometheus_enabled)
-		ports[n++] = (struct port){ "telemetry.Prometheus.port", config->prometheus_host, config->prometheus_port, true };
+		ports[n++] = (struct port){ "telemetry.Prometheus.port", config->prometheus_host,
+					    config->prometheus_port, true };
 	if (config->health_enabled)
-		ports[n++] = (struct port){ "health_checks.bind_port", config->health_address, config->health_port, false };
+		ports[n++] =
+			(struct port){ "health_checks.bind_port", config->health_address, config->health_port, false };
 	for (size_t i = 0; i < n; i++) {
 		struct err why = { 0 };
 		enum code rc = check_port(&ports[i], ports, i, &why);
@@ -141,7 +145,7 @@ static enum code check_ports(struct preflight *preflight, bool must_be_free, str
 			rc = err_set(&why, CODE_UNAVAILABLE,
 				     "%s: port %d is in use; stop the process that listens there, which may be SPIRE",
 				     ports[i].key, ports[i].number);
-		if (strcmp(ports[i].key, ENDPOINT_KEY ".port") == 0)
+		if (strcmp(ports[i].key, ENDPOINT_KEY ".port") == 0 && ports[i].number != config->bind_port)
 			rc = preflight_feature(preflight, ENDPOINT_KEY, rc, &why);
 		if (rc == CODE_OK)
 			continue;

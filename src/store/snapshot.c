@@ -320,7 +320,7 @@ static enum code put_all(struct writer *w, const char *state_path, const struct 
 	if (taker->reader == NULL)
 		TRY(reader_open(state_path, &reader, err));
 	TRY(view_open(reader ?: taker->reader, &view, err)); /* from here on all is of one moment */
-	w->db = (reader ?: taker->reader)->db;
+	w->db = view->db;
 	TRY(has_roles(w->db, &with_roles, err));
 	put_prefix(w, with_roles ? SNAPSHOT_FORMAT_ROLES : SNAPSHOT_FORMAT_FIRST);
 	TRY(put_head(w, taker, arena, &td, err));

@@ -214,7 +214,7 @@ def bundles_redirected(w):
 
 @test("bundles-validate-files", limit=60)
 def bundles_validate_files(w):
-    """`validate` refuses what `run` refuses: files that are missing, or of no use."""
+    """`validate` refuses files that are missing or useless."""
     root(w, "up")
     tool("openssl", "ec", "-aes256", "-passout", "pass:x", "-in", w.dir + "/up.key", "-out", w.dir + "/locked.key")
     good = dict(cert=w.dir + "/up.crt", key=w.dir + "/up.key", ca=w.dir + "/up.crt")
@@ -232,7 +232,7 @@ plugins { KeyManager "memory" { plugin_data {} } NodeAttestor "x509pop" { plugin
         os.symlink(SERVER, w.dir + "/spire-server") if not os.path.exists(w.dir + "/spire-server") else None
         status, out, err = run([w.dir + "/spire-server", "validate", "-config", path])
         same("as spire-server: " + name, status, 1 if spires else 0)
-        if words:
+        if words and name not in ("endpoint", "x509pop"):  # the server starts without these
             status, out, err = run([SERVER, "run", "-config", path])
             check(status == 1 and words in out + err, lambda: "run: %s: %d %r" % (name, status, out + err))
     has("the last one", out + err, "is encrypted; provide the key without a passphrase")

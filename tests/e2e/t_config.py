@@ -68,10 +68,13 @@ def missing_file(w):
 def plugins(w):
     refused(w, with_line(w, "a", plugin='KeyManager "memory" { plugin_data {} }'), r"KeyManager.*constraint not satisfied: expected exactly 1 but got 2")
     refused(w, with_line(w, "b", plugin='NodeAttestor "nonsense" { plugin_data {} }'), r"nonsense")
-    refused(w, with_line(w, "c", plugin='NodeAttestor "x509pop" { plugin_data { ca_bundle_path = "/absent/ca.pem" } }'),
-            r"/absent/ca\.pem: no such file or directory")
-    w.write("ca.pem", "no certificate\n")
-    refused(w, with_line(w, "d", plugin='NodeAttestor "x509pop" { plugin_data { ca_bundle_path = "%s/ca.pem" } }' % w.dir), r"x509pop")
+    for name, path, phrase in (("c", "/absent/ca.pem", "/absent/ca.pem: no such file or directory"),
+                               ("d", w.write("ca.pem", "no certificate\n"), "unable to load trust bundle")):
+        s = with_line(w, name, plugin='NodeAttestor "x509pop" { plugin_data { ca_bundle_path = "%s" } }' % path)
+        status, out, err = run([SERVER, "validate", "-config", s.conf])
+        same("validate: " + err, (status, phrase in err), (1, True))
+        has("the log", s.start().log(), "A feature stays off", phrase)
+        s.stop()
     refused(w, with_line(w, "e", plugin='Nonsense "x" { plugin_data {} }'), r'unsupported plugin type|Nonsense')
 
 

@@ -152,10 +152,12 @@ def metrics_over_tls(w):
     until("the next one is shown", lambda: "CN = renewed" in shown(port), 10)
     s.stop()
     bad = w.server("bad", home="bad", top="telemetry { Prometheus { port = %d tls { %s } } }" % (port, files.replace(ca, ca + ".not")))
-    for command in "validate", "run":
-        status, out, err = run([SERVER, command, "-config", bad.conf])
-        same("exit status of " + command, status, 1)
-        has("why", out + err, ca + ".not: no such file or directory")
+    status, out, err = run([SERVER, "validate", "-config", bad.conf])
+    same("exit status of validate", status, 1)
+    for said in out + err, bad.start().log():
+        has("why", said, ca + ".not: no such file or directory")
+    check(not get(port), "the page is served without the clients' CA")
+    bad.stop()
 
     ids = 'use_spire_svid = true authorized_spiffe_ids = ["spiffe://example.org/prometheus"]'
     s = w.server("svid", home="svid", top="telemetry { Prometheus { port = %d tls { %s } } }" % (port, ids)).start()

@@ -278,7 +278,7 @@ def hangs(w):
 
 @test("plugin-refused", limit=240)
 def refused(w):
-    """What is wrong with a plugin at the start ends it, with SPIRE's texts, before anything is written."""
+    """A broken plugin is reported with SPIRE's texts. The server starts without a NodeAttestor, but needs its CA."""
     with open(PLUGIN, "rb") as f:
         right = hashlib.sha256(f.read()).hexdigest()
     cases = [
@@ -298,6 +298,7 @@ def refused(w):
     died = Plugin(w, name="died")
     died.go_wrong("die", "start")
     cases.append((died, 'failed to load plugin "died": failed to launch plugin: plugin exited before we could connect'))
+    cases.append((Plugin(w, "UpstreamAuthority", line="hello"), "Unrecognized remote plugin message: hello"))
     for i, (plugin, text) in enumerate(cases):
         s = w.server("refused%d" % i, plugins=plugin.block, home="refused%d" % i)
         if '"join_token"' in plugin.block:
@@ -305,8 +306,12 @@ def refused(w):
                 config = f.read()
             w.write("refused%d.conf" % i, config.replace('NodeAttestor "join_token" { plugin_data {} }', ""))
         s.spawn()
-        same("exit status: " + text, s.exit_code(), 1)
+        until("the server starts or exits", lambda: not s.alive() or "Starting Server APIs" in s.log(), 20)
         has("the log", s.log().replace('\\"', '"'), text)
+        if "UpstreamAuthority" not in plugin.block and not any(x in text for x in ("join_token", "hex", "length")):
+            same("exit status after a stop: " + text, s.stop(), 0)
+            continue
+        same("exit status: " + text, s.exit_code(), 1)
         check(not os.path.exists(s.data), "nothing is written")
     mistaken = w.server("mistaken", plugins=Plugin(w, data="refuse = true").block)
     status, out, err = run([SERVER, "validate", "-config", mistaken.conf])

@@ -21,6 +21,7 @@ from t_kubeconfig import ApiServer
 
 # What `run` does. An import stops unless the server works.
 FAILS, BROKEN, WORKS = "fails", "starts, but does not work", "works"
+OFF = "starts without the feature, although validate fails"
 NOT_HERE = "192.0.2.1"  # reserved for documentation; the tests only try to bind it
 PSAT_AGENT = ("k8s_psat", "k8s_psat/c/node", "cluster:c", "agent_ns:spire", "agent_sa:agent")
 NOT_TRIED = "Could not check whether the Kubernetes API server accepts"
@@ -190,7 +191,7 @@ def agree(w, rows):
     spire = Spire(w)
     for what, outcome, phrase, settings in rows:
         spire.configure(**settings)
-        spire.expect_validate(what, int(outcome == FAILS), phrase)
+        spire.expect_validate(what, int(outcome in (FAILS, OFF)), phrase)
         spire.expect_import(what, outcome != WORKS, phrase)
         server = spire.start()
         same("%s: whether run starts\n%s" % (what, server.log()), server.alive(), outcome != FAILS)
@@ -322,12 +323,12 @@ def plugins(w):
     ca, expired, missing = authority(w, "ca"), authority(w, "expired", expired=True), w.dir + "/missing"
     agree(w, [
         ("x509pop", WORKS, "", dict(plugins=x509pop(expired + ".pem", ca + ".pem"), agent=pop_agent(ca))),
-        ("missing x509pop CA", FAILS, missing, dict(plugins=x509pop(missing), agent=pop_agent(ca))),
+        ("missing x509pop CA", OFF, missing, dict(plugins=x509pop(missing), agent=pop_agent(ca))),
         ("expired x509pop CA", BROKEN, "is expired", dict(plugins=x509pop(expired + ".pem"), agent=pop_agent(expired))),
-        ("missing program", FAILS, "no such file", external(missing)),
-        ("program that is not executable", FAILS, "permission denied", external(w.write("text", ""))),
-        ("program that is no plugin", FAILS, "failed to load plugin", external("/bin/true")),
-        ("other checksum", FAILS, "checksums did not match", external("/bin/true", 'plugin_checksum = "%064d"' % 0)),
+        ("missing program", OFF, "no such file", external(missing)),
+        ("program that is not executable", OFF, "permission denied", external(w.write("text", ""))),
+        ("program that is no plugin", OFF, "failed to load plugin", external("/bin/true")),
+        ("other checksum", OFF, "checksums did not match", external("/bin/true", 'plugin_checksum = "%064d"' % 0)),
         ("missing upstream CA", FAILS, missing, dict(plugins=upstream(missing))),
         ("expired upstream CA", FAILS, "expired", dict(plugins=upstream(expired))),
         ("unsupported plugin", FAILS, "not built in", dict(plugins=block("UpstreamAuthority", "aws_pca"))),

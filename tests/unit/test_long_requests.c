@@ -180,6 +180,7 @@ static const struct row rows[] = {
 	{ "Cluster.RoleCheck", "federates_with", "=td#", "name=a permission=mint", CODE_INVALID_ARGUMENT },
 	{ "Cluster.SettingsChange", "set", ".key=backup.b# .value={}", "" },
 	{ "Cluster.SettingsChange", "unset", "=backup.b#", "" },
+	{ "Cluster.Settings", "keys", "=backup.b#", "" },
 	{ "Cluster.Pods", "entry_ids", "=e#", "" },
 	{ "Cluster.RetireAuthorities", "ids", "=a#", "" },
 	/* The harness has no istio {} block, so this row covers the decoder only. */
