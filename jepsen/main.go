@@ -213,7 +213,9 @@ func (c choice) names() (loads, faults []string, err error) {
 		loads, err = choose("workload", c.loads, workload.Operators)
 		faults, unknownFault = choose("nemesis", c.faults, nemesis.AimedKinds)
 	} else {
-		loads, err = choose("workload", c.loads, workload.Kinds)
+		if loads = []string{c.loads}; c.loads != workload.Revoke {
+			loads, err = choose("workload", c.loads, workload.Kinds)
+		}
 		faults, unknownFault = choose("nemesis", c.faults, nemesis.Kinds)
 	}
 	return loads, faults, cmp.Or(err, unknownFault)

@@ -4,6 +4,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,6 +30,8 @@ type Cluster struct {
 	Nodes []*Node
 	Hands sync.Mutex // held by who does a fault, or updates a node: each expects the processes to be as it has left them
 	ends  []func()
+
+	FirstRoot Root // with Options.Upstream
 
 	options  Options
 	spaces   string    // the prefix of its network namespaces
@@ -115,9 +118,11 @@ func Start(server, dir string, n int, options Options) (*Cluster, error) {
 		return nil, err
 	}
 	if options.Upstream {
-		if err := writeRoot(dir); err != nil {
+		root, err := NewRoot()
+		if err := errors.Join(err, root.Install(dir)); err != nil {
 			return nil, err
 		}
+		c.FirstRoot = root
 	}
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
@@ -201,7 +206,7 @@ func (n *Node) configure() error {
 	}
 	plugins := keyManager
 	if n.cluster.options.Upstream {
-		plugins += fmt.Sprintf(upstreamConfig, n.tools)
+		plugins += cmp.Or(n.upstream, fmt.Sprintf(upstreamConfig, n.tools))
 	}
 	advertise := ""
 	if n.cluster.options.Names {

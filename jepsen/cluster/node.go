@@ -24,6 +24,7 @@ type Node struct {
 	cluster                   *Cluster
 	log                       logPipe
 	server, dir, tools, space string
+	upstream                  string // the UpstreamAuthority of a nested server
 	env                       []string
 	lock                      sync.Mutex
 	process                   *exec.Cmd

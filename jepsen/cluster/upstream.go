@@ -8,8 +8,10 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/hex"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"os"
 	"time"
 )
@@ -17,22 +19,52 @@ import (
 const upstreamConfig = `
   UpstreamAuthority "disk" { plugin_data { cert_file_path = "%[1]s/root.pem" key_file_path = "%[1]s/root.key" } }`
 
-// writeRoot creates the upstream CA that all nodes share.
-func writeRoot(dir string) error {
+const nestedConfig = `
+  UpstreamAuthority "spire" { plugin_data { server_address = %q server_port = %q workload_api_socket = %q } }`
+
+// Nested is the name of the server of StartNested.
+const Nested = "nested"
+
+// StartNested starts a cluster of one node below the first node. The agent must give it a downstream identity.
+func (c *Cluster) StartNested(agent *Agent) (*Node, error) {
+	n, err := c.Spare(Nested)
+	if err != nil {
+		return nil, err
+	}
+	n.upstream = fmt.Sprintf(nestedConfig, c.Nodes[0].Host, apiPort, agent.Socket)
+	if err := n.furnish(); err != nil {
+		return nil, err
+	}
+	return n, n.Start("-bootstrap")
+}
+
+// Root is an upstream CA.
+type Root struct {
+	ID        string
+	cert, key []byte
+}
+
+// NewRoot creates an upstream CA.
+func NewRoot() (Root, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return err
+		return Root{}, err
 	}
 	root := &x509.Certificate{Subject: pkix.Name{CommonName: "root"}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage:  x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign, SubjectKeyId: []byte(rand.Text())[:20],
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(10, 0, 0)}
 	cert, err := x509.CreateCertificate(rand.Reader, root, root, key.Public(), key)
 	if err != nil {
-		return err
+		return Root{}, err
 	}
 	private, err := x509.MarshalPKCS8PrivateKey(key)
-	return errors.Join(err,
-		writePEM(dir+"/root.pem", "CERTIFICATE", cert), writePEM(dir+"/root.key", "PRIVATE KEY", private))
+	return Root{hex.EncodeToString(root.SubjectKeyId), cert, private}, err
+}
+
+// Install writes the files that all nodes share.
+func (r Root) Install(dir string) error {
+	return errors.Join(writePEM(dir+"/root.pem", "CERTIFICATE", r.cert),
+		writePEM(dir+"/root.key", "PRIVATE KEY", r.key))
 }
 
 func writePEM(path, kind string, der []byte) error {

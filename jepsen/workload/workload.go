@@ -76,8 +76,14 @@ var Kinds = map[string]func() Workload{
 // Operators are the workloads that implement Operator. They have their own faults, so "all" does not include them.
 var Operators = map[string]func() Workload{"operator": newOperator, "remedies": newRemedies}
 
-// Named returns a new workload of Kinds or of Operators.
+// Revoke names a workload that needs an upstream CA and members that keep their disks. "all" does not include it.
+const Revoke = "revoke"
+
+// Named returns a new workload.
 func Named(name string) Workload {
+	if name == Revoke {
+		return &revocations{}
+	}
 	if create, found := Operators[name]; found {
 		return create()
 	}

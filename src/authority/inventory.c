@@ -127,7 +127,6 @@ static void add(struct inventory *inv, const Pb__Authority *authority)
 	out->authorities[out->n_authorities++] = arena_memdup(inv->arena, authority, sizeof *authority);
 }
 
-/* A nested server publishes its JWT keys upstream, and would get a revoked key back from there. */
 static bool is_nested(const struct inventory *inv)
 {
 	for (size_t i = 0; inv->config->upstream != NULL && i < inv->n_owners; i++) {
@@ -170,7 +169,7 @@ static void add_entry(struct inventory *inv, const struct journal_owner *owner, 
 		return;
 	}
 	a->tainted = trusted != NULL && trusted->tainted;
-	a->revocable = trusted != NULL && !is_below && !(a->jwt && inv->nested);
+	a->revocable = trusted != NULL && !is_below;
 	if (!is_listed(inv, a->jwt, a->id))
 		add(inv, a);
 }

@@ -23,8 +23,7 @@ void rotation_free(struct rotation *rotation); /* after its loop has ended */
  * the first keyring into server->keyring. */
 enum code rotation_init(struct rotation *rotation, struct err *err);
 
-/* Starts the task with its timers: authorities every 10 s, the server's SVID every 5 s, the bundle every 6 h, journals
- * every 8 h. */
+/* Starts the task with its timers: authorities every 10 s, the server's SVID every 5 s, and pruning every 6 h. */
 void rotation_run(struct rotation *rotation);
 
 /* The rotations that have failed since the last pass without a failure (7.3). Thread-safe. */

@@ -6,10 +6,7 @@
 #include "store/view.h"
 
 /* The record of the last `ca rotate`: the IDs of the authorities that existed when it began. The record holds no
- * progress. The next step follows from the state of these authorities, so any client can continue the rotation.
- *
- * The record is stored as the only entry of a CA journal that belongs to no node. Members of every release can
- * therefore apply it, snapshots include it, and it is pruned like any journal whose entries have expired. */
+ * progress. The next step follows from the state of these authorities, so any client can continue the rotation. */
 
 /* An empty record if there has been no rotation. */
 enum code rotation_record_read(struct view *view, struct arena *arena, Pb__RotationRecord **out, struct err *err);

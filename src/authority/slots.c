@@ -9,6 +9,7 @@
 #include "ca/chain.h"
 #include "store/codec.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,7 +30,7 @@ void slots_init(struct slots *slots, enum authority_kind kind)
 	}
 }
 
-void slot_drop_key(struct slot *slot)
+static void drop_key(struct slot *slot)
 {
 	x509_authority_free(TAKE(slot->x509));
 	jwt_authority_free(TAKE(slot->jwt));
@@ -37,8 +38,8 @@ void slot_drop_key(struct slot *slot)
 
 void slots_done(struct slots *slots)
 {
-	slot_drop_key(&slots->slots[0]);
-	slot_drop_key(&slots->slots[1]);
+	drop_key(&slots->slots[0]);
+	drop_key(&slots->slots[1]);
 }
 
 struct slot *slots_current(struct slots *slots)
@@ -51,10 +52,16 @@ struct slot *slots_next(struct slots *slots)
 	return &slots->slots[1 - slots->current];
 }
 
-void slots_note_lost(struct slots *slots, const char *authority_id)
+void slot_change(struct slot *slot, enum slot_status status)
 {
-	if (slots->n_lost < LOST_MAX)
-		snprintf(slots->lost[slots->n_lost++], sizeof slots->lost[0], "%s", authority_id);
+	assert(status != SLOT_ACTIVE || slot->status != SLOT_OLD);
+	assert(status != SLOT_PREPARED || slot->status != SLOT_ACTIVE);
+	assert(status == SLOT_OLD || slot->x509 != NULL || slot->jwt != NULL);
+	slot->status = status;
+	if (status == SLOT_OLD) {
+		drop_key(slot);
+		slot->is_revived = false;
+	}
 }
 
 bool slot_is_empty(const struct slot *slot)
@@ -226,6 +233,31 @@ const Pb__Journal *journal_message(struct journal *journal)
 	return journal->message;
 }
 
+size_t journal_count(const Pb__Journal *journal, enum authority_kind kind)
+{
+	return kind == AUTHORITY_X509 ? journal->n_x509 : journal->n_jwt;
+}
+
+struct journal_entry journal_entry(const Pb__Journal *journal, enum authority_kind kind, size_t index)
+{
+	if (index >= journal_count(journal, kind))
+		return (struct journal_entry){ "" };
+	if (kind == AUTHORITY_X509)
+		return (struct journal_entry){ journal->x509[index]->authority_id,
+					       (enum slot_status)journal->x509[index]->status,
+					       journal->x509[index]->ripe, index };
+	return (struct journal_entry){ journal->jwt[index]->authority_id, (enum slot_status)journal->jwt[index]->status,
+				       journal->jwt[index]->ripe, index };
+}
+
+struct journal_entry journal_find(const Pb__Journal *journal, enum authority_kind kind, const char *id)
+{
+	for (size_t i = journal_count(journal, kind); i-- > 0;)
+		if (strcmp(journal_entry(journal, kind, i).id, id) == 0)
+			return journal_entry(journal, kind, i);
+	return (struct journal_entry){ "" };
+}
+
 /* --- loading --- */
 
 EVP_PKEY *key_of_cert(const ProtobufCBinaryData *der)
@@ -345,7 +377,7 @@ static void settle(struct slot *slot, const char *authority_id, const char *upst
 	slot->issued_at_s = issued_at_s;
 	slot->begins_at_s = slot->x509 != NULL ? slot->x509->not_before_s : issued_at_s;
 	slot->not_after_s = not_after_s;
-	slot->status = (enum slot_status)status;
+	slot_change(slot, (enum slot_status)status);
 }
 
 static void say_unusable(const struct slots *slots, const char *authority_id, const char *why)
@@ -381,19 +413,14 @@ static void load_kind(struct journal *journal, const Pb__Journal *stored, const 
 		struct slot *slot = slot_by_name(slots, x509 ? cert->slot : kid->slot);
 		const char *why = NULL;
 
-		if (slot == NULL || slot->authority_id[0] != '\0') { /* a newer one holds it */
-			if (status == SLOT_PREPARED)
-				slots_note_lost(slots, id);
+		if (slot == NULL || slot->authority_id[0] != '\0') /* a newer one holds it */
 			continue;
-		}
 		if (x509 ? cert->n_upstream_chain == 0 && !publishes_cert(bundle, &cert->certificate) : !publishes_kid(bundle, id))
 			continue; /* the state knows nothing of it: restored from an older one */
 		if (status != SLOT_OLD)
 			why = x509 ? load_x509(slot, cert, keys) : load_jwt(slot, kid, keys);
 		if (why != NULL) {
-			if (status == SLOT_PREPARED)
-				slots_note_lost(slots, id);
-			else
+			if (status != SLOT_PREPARED)                                    /* otherwise it is withdrawn */
 				journal_set_status(journal, slots->kind, id, SLOT_OLD); /* it signs no more */
 			say_unusable(slots, id, why);
 			continue;
@@ -409,52 +436,18 @@ static void load_kind(struct journal *journal, const Pb__Journal *stored, const 
 	choose_current(slots, active);
 }
 
-/* --- going back --- */
-
-static const char *bring_back_x509(struct slot *slot, const Pb__Journal *journal, const Pb__Bundle *bundle,
-				   struct key_manager *keys)
+void slot_revive(const struct slots *slots, struct slot *slot, const struct journal *journal, struct key_manager *keys)
 {
-	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
-		const Pb__X509Certificate *root = bundle->x509_authorities[i];
+	const struct journal_entry entry = journal_find(journal->message, slots->kind, slot->authority_id);
 
-		for (size_t k = 0; k < journal->n_x509; k++)
-			if (strcmp(journal->x509[k]->authority_id, slot->authority_id) == 0 &&
-			    journal->x509[k]->certificate.len == root->asn1.len &&
-			    memcmp(journal->x509[k]->certificate.data, root->asn1.data, root->asn1.len) == 0)
-				return root->tainted ? "the authority is tainted"
-						     : load_x509(slot, journal->x509[k], keys);
-	}
-	/* or stands below another one, which signs a new one that agents know, too */
-	return "the authority is not in the trust bundle";
+	slot->is_spent =
+		entry.id[0] == '\0' ||
+		(slots->kind == AUTHORITY_X509 ? load_x509(slot, journal->message->x509[entry.index], keys)
+					       : load_jwt(slot, journal->message->jwt[entry.index], keys)) != NULL;
+	slot->is_revived = !slot->is_spent;
+	if (slot->is_revived)
+		slot_change(slot, SLOT_PREPARED);
 }
-
-static const char *bring_back_jwt(struct slot *slot, const Pb__Journal *journal, const Pb__Bundle *bundle,
-				  struct key_manager *keys)
-{
-	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
-		for (size_t k = 0; k < journal->n_jwt; k++)
-			if (strcmp(journal->jwt[k]->authority_id, slot->authority_id) == 0 &&
-			    strcmp(bundle->jwt_authorities[i]->key_id, slot->authority_id) == 0)
-				return bundle->jwt_authorities[i]->tainted ? "the authority is tainted"
-									   : load_jwt(slot, journal->jwt[k], keys);
-	return "the authority is not in the trust bundle";
-}
-
-bool slot_bring_back(const struct slots *slots, struct slot *slot, const struct journal *journal,
-		     const Pb__Bundle *bundle, struct key_manager *keys, int64_t now_s)
-{
-	const char *why;
-
-	if (slot->status != SLOT_OLD || !slot_is_in_time(slot, now_s))
-		return false;
-	why = slots->kind == AUTHORITY_X509 ? bring_back_x509(slot, journal->message, bundle, keys)
-					    : bring_back_jwt(slot, journal->message, bundle, keys);
-	if (why == NULL)
-		slot->status = SLOT_PREPARED;
-	return why == NULL;
-}
-
-/* --- all of it --- */
 
 enum code journal_load(struct journal *journal, const Pb__Journal *stored, const Pb__Bundle *bundle, struct key_manager *keys,
 		       struct slots *x509, struct slots *jwt, int64_t now_s, struct err *err)
@@ -464,6 +457,10 @@ enum code journal_load(struct journal *journal, const Pb__Journal *stored, const
 			       "the CA journal has %zu X.509 entries and %zu JWT entries; the limit is %d of each",
 			       stored->n_x509, stored->n_jwt, JOURNAL_MAX);
 	journal_replace(journal, stored);
+	slots_done(x509);
+	slots_done(jwt);
+	slots_init(x509, AUTHORITY_X509);
+	slots_init(jwt, AUTHORITY_JWT);
 	load_kind(journal, stored, bundle, keys, x509, now_s);
 	load_kind(journal, stored, bundle, keys, jwt, now_s);
 	return CODE_OK;

@@ -14,7 +14,7 @@
  *
  *   EMPTY --prepare--> PREPARED --activate--> ACTIVE --the other one is activated--> OLD --prepare--> PREPARED
  *
- * Nothing here talks to the state or the key manager but through what it is given: rotate.c decides, this remembers. */
+ * Nothing here talks to the state or the key manager but through what it is given: rotation/decide.c decides. */
 
 #define X509_KEY "x509-CA" /* ids of keys, before "-A" and "-B" */
 #define JWT_KEY "JWT-Signer"
@@ -39,23 +39,18 @@ struct slot {
 	int64_t issued_at_s, not_after_s;
 	int64_t begins_at_s; /* its certificate; a JWT key: when it was issued */
 	uint64_t published; /* a revision at which it is in the bundle; 0: it was when this process started */
-	bool ripe;          /* the state says so (availability.md V8) */
+	bool is_revived;    /* it has signed before, so agents know it */
+	bool is_spent;      /* it cannot be revived */
 	struct x509_authority *x509; /* while PREPARED or ACTIVE; of kind X509 */
 	struct jwt_authority *jwt;
 };
 
 enum authority_kind { AUTHORITY_X509, AUTHORITY_JWT };
 
-enum { LOST_MAX = 10 };
-
 struct slots {
 	enum authority_kind kind;
 	struct slot slots[2];
 	int current; /* index; the other one is next */
-
-	/* Prepared ones that a later one has taken the place of, or whose key is lost: to be withdrawn. */
-	char lost[LOST_MAX][AUTHORITY_ID_MAX];
-	size_t n_lost;
 };
 
 void slots_init(struct slots *slots, enum authority_kind kind);
@@ -68,8 +63,7 @@ bool slot_is_empty(const struct slot *slot); /* holds no key that may be used */
  * for. */
 enum { BEGINS_SOON_S = 60 };
 bool slot_is_in_time(const struct slot *slot, int64_t now_s); /* an empty one, too, by the dates of what it held */
-void slots_note_lost(struct slots *slots, const char *authority_id);
-void slot_drop_key(struct slot *slot);       /* what it was stays known, what it could sign with goes */
+void slot_change(struct slot *slot, enum slot_status status); /* the only way; an OLD slot loses its key */
 const char *slot_status_name(enum slot_status status); /* "PREPARED" */
 
 /* When its successor is due (3.2). */
@@ -85,10 +79,19 @@ void journal_remove(struct journal *journal, enum authority_kind kind, const cha
 void journal_set_status(struct journal *journal, enum authority_kind kind, const char *authority_id, enum slot_status status);
 const Pb__Journal *journal_message(struct journal *journal); /* valid until the next change */
 
-/* The authority that `slot` held last is in time, and agents know it: it is PREPARED again, with its key, if that is
- * still there. */
-bool slot_bring_back(const struct slots *slots, struct slot *slot, const struct journal *journal,
-		     const Pb__Bundle *bundle, struct key_manager *keys, int64_t now_s);
+/* What both kinds of entries have. */
+struct journal_entry {
+	const char *id; /* "": there is none */
+	enum slot_status status;
+	bool is_propagated;
+	size_t index;
+};
+size_t journal_count(const Pb__Journal *journal, enum authority_kind kind);
+struct journal_entry journal_entry(const Pb__Journal *journal, enum authority_kind kind, size_t index);
+struct journal_entry journal_find(const Pb__Journal *journal, enum authority_kind kind, const char *id);
+
+/* Makes an OLD slot PREPARED again, or else spent, if the KeyManager has lost its key. */
+void slot_revive(const struct slots *slots, struct slot *slot, const struct journal *journal, struct key_manager *keys);
 
 /* Of what a journal holds; to be freed. NULL: it is none. */
 EVP_PKEY *key_of_cert(const ProtobufCBinaryData *der);

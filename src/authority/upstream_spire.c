@@ -266,6 +266,7 @@ static enum code mint(void *self, const struct upstream_request *request, struct
 	message.preferred_ttl = request->ttl_s < INT32_MAX ? (int32_t)request->ttl_s : INT32_MAX;
 	TRY(session_call(&session, &method, &message, arena, &reply, err));
 	TRY(get_bundle(&session, arena, &bundle, err));
+	upstream_tell(session.self->upstream, bundle);
 	out->chain = arena_alloc(arena, reply->n_ca_cert_chain * sizeof *out->chain);
 	for (out->n_chain = 0; out->n_chain < reply->n_ca_cert_chain; out->n_chain++)
 		out->chain[out->n_chain] = pb_span(reply->ca_cert_chain[out->n_chain]);

@@ -31,7 +31,8 @@ enum {
 	STALE_MS = 8500,       /* a deleted entry is signed for less than 10 s */
 	STALE_GRACE_MS = 1500, /* the next read may end the staleness, so the port stays open meanwhile */
 	LEADER_GAP_MS = 5000,  /* a lossy link interrupts the contact with the leader */
-	CUT_OFF_MS = 1000,  /* V3: a leader was there for others so long after this node last heard one */
+	OUTDATED_MS = 3000,    /* longer than an election */
+	CUT_OFF_MS = 1000,     /* V3: a leader was there for others so long after this node last heard one */
 };
 
 static const char REMOVED[] = "it is no longer a member of the cluster";
@@ -547,6 +548,24 @@ bool availability_may_say_yes(const struct availability *self)
 static bool is_reachable_voter(const struct replica_member *member)
 {
 	return member->voter && member->up && member->state != STATE_UNREACHABLE;
+}
+
+bool availability_may_be_outdated(const struct availability *self)
+{
+	OWN_STRUCT(arena) arena = NULL;
+	struct replica_cluster cluster;
+	unsigned unknown = 0;
+
+	if (self == NULL || self->loop == NULL || age_ms(self, &(int64_t){ 0 }) < OUTDATED_MS)
+		return false;
+	arena = arena_new();
+	if (replica_cluster(self->server->replica, arena, &cluster, NULL) != CODE_OK || cluster.leader != 0 ||
+	    cluster.self->signer || availability_others_are_led(self))
+		return true;
+	for (size_t i = 0; i < cluster.n; i++)
+		unknown += cluster.members[i].voter && !cluster.members[i].dead &&
+			   !is_reachable_voter(&cluster.members[i]);
+	return 2 * unknown > cluster.voters;
 }
 
 /* The reasons share the room in one error text, so that a long one cannot push out the others. */

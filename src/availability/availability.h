@@ -101,6 +101,9 @@ int64_t availability_budget_left_s(const struct availability *self); /* how long
  * (max_staleness = "0s"). */
 bool availability_may_say_yes(const struct availability *self);
 
+/* Whether a leader elsewhere may have acknowledged a change that this node lacks (V6). */
+bool availability_may_be_outdated(const struct availability *self);
+
 /* A confirmed read has come back that began then (clock_boot_ms, clock_wall_ms). */
 void availability_fresh(struct availability *self, int64_t boot_ms, int64_t wall_ms);
 

@@ -60,6 +60,7 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 
 #define RPC_CountBundles BUNDLE_API, CountBundlesRequest, CountBundlesResponse, count_bundles_response
 #define RPC_GetBundle BUNDLE_API, GetBundleRequest, Bundle, bundle
+#define RPC_AppendBundle BUNDLE_API, AppendBundleRequest, Bundle, bundle
 #define RPC_ListFederatedBundles BUNDLE_API, ListFederatedBundlesRequest, \
 	ListFederatedBundlesResponse, list_federated_bundles_response
 #define RPC_GetFederatedBundle BUNDLE_API, GetFederatedBundleRequest, Bundle, bundle

@@ -14,7 +14,8 @@ extern const struct cli_command cmd_bench;
 extern const struct cli_command cmd_ca_list, cmd_ca_rotate;
 extern const struct cli_command cmd_console, cmd_doctor;
 extern const struct cli_command cmd_init, cmd_join, cmd_reload, cmd_reset, cmd_restart;
-extern const struct cli_command cmd_bundle_count, cmd_bundle_delete, cmd_bundle_list, cmd_bundle_set, cmd_bundle_show;
+extern const struct cli_command cmd_bundle_append, cmd_bundle_count, cmd_bundle_delete, cmd_bundle_list, cmd_bundle_set,
+	cmd_bundle_show;
 extern const struct cli_command cmd_cluster_recover, cmd_cluster_replace, cmd_cluster_pause, cmd_cluster_resume;
 extern const struct cli_command cmd_cluster_demote, cmd_cluster_leave, cmd_cluster_promote, cmd_cluster_remove, cmd_cluster_rotate_key, cmd_cluster_status, cmd_cluster_token,
 	cmd_cluster_transfer, cmd_cluster_wait;

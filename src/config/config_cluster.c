@@ -240,6 +240,10 @@ static enum code check_staleness(struct check *c, struct err *err)
 	int64_t most_s = least(ttl_s / 2, 30 * day_s) - least(ttl_s / 6, 7 * day_s);
 
 	TRY(check_seconds(c, "max_staleness", c->raw->cluster.max_staleness, &c->out->cluster.max_staleness_s, err));
+	if (c->out->cluster.authority_spread_s > most_s)
+		NOTE(c, LOG_WARN,
+		     "ca_ttl is too short for authority_spread, so a CA can sign before all agents "
+		     "have it; set ca_ttl to at least three times authority_spread");
 	if (c->out->cluster.max_staleness_s <= most_s)
 		return CODE_OK;
 	c->out->cluster.max_staleness_s = most_s;

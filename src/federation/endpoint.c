@@ -6,6 +6,7 @@
  * its client may leave only a few bytes unread. */
 #include "federation/endpoint.h"
 
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/job.h"
@@ -183,6 +184,10 @@ static struct page serve_page(struct endpoint *e, const char *method, const char
 		document = &e->roots;
 	if (document == &e->bundle && strcmp(path, "/") != 0 && strcmp(path, "/bundle") != 0)
 		return plain(404, "404 page not found\n");
+	/* A partner keeps its last bundle. A verifier of tokens may have no keys, so it still gets those of a voter. */
+	if ((document == &e->bundle || (document == &e->keys && replica_is_signer(e->server->replica))) &&
+	    availability_may_be_outdated(e->server->availability))
+		return plain(503, "503 this node has no contact with the leader, so its bundle may be outdated\n");
 	rc = refresh_body(e, document, &err);
 	if (rc == CODE_OK)
 		return (struct page){ 200, document == &e->roots ? "application/x-pem-file" : "application/json",

@@ -8,7 +8,8 @@
 
 /* The bundle endpoint (spire-operation.md 4.1): the own trust bundle for whoever asks, over TLS without a client
  * certificate, HTTP/1.1 and HTTP/2, at `/` and `/bundle`. A loop and a thread of its own: what strangers do to it, the
- * API does not feel. Every answer is of the state as it is then; a body is made once a change. */
+ * API does not feel. Every answer is of the state as it is then; a body is made once a change. A node
+ * whose state may be outdated answers 503, because SPIRE would trust a revoked CA again. */
 struct endpoint;
 struct endpoint_service;
 

@@ -205,8 +205,9 @@ static enum code read_document(const struct poll *poll, const struct fetch_answe
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the fetched bundle has sequence number %" PRIu64
 			       ", which is lower than the stored bundle's (%" PRIu64
-			       "); if the other trust domain was reinstalled, replace the stored bundle with 'bundle "
-			       "set -id %s'",
+			       "); the node that answered may be outdated, so check the other cluster first. Only if "
+			       "the other trust domain was reinstalled, replace the stored bundle with 'bundle set -id "
+			       "%s'",
 			       bundle->sequence_number, stored->sequence_number, poll->td);
 	*out = bundle;
 	return CODE_OK;

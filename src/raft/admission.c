@@ -52,6 +52,9 @@ void admission_enable_features(struct replica *r, Pb__Command *command)
 	case PB__COMMAND__KIND_RESTORE:
 		command->unique_versions = check_feature(r, FEATURE_THIRD, NULL) == CODE_OK;
 		break;
+	case PB__COMMAND__KIND_AUTHORITY_REVOKE:
+		command->remembers_revocation = check_feature(r, FEATURE_REVOCATIONS, NULL) == CODE_OK;
+		break;
 	case PB__COMMAND__KIND_JOURNAL_SET: /* a rotation must not wait for an upgrade */
 		if (command->rotation[0] != '\0' && check_feature(r, FEATURE_ROTATION_HISTORY, NULL) != CODE_OK)
 			command->rotation = "";

@@ -22,6 +22,11 @@ int64_t clocks_median(int64_t *base_ms, size_t n)
 	return base_ms[(n - 1) / 2];
 }
 
+bool clocks_are_split(const int64_t *sorted_ms, size_t n)
+{
+	return n > 1 && sorted_ms[n / 2] - sorted_ms[(n - 1) / 2] > CLOCK_APART_MS;
+}
+
 int64_t clocks_apart(const int64_t *base_ms, size_t n)
 {
 	int64_t least = n > 0 ? base_ms[0] : 0, most = least;
@@ -85,9 +90,11 @@ int64_t steady_left_ms(const struct steady *s, int64_t running_ms)
 
 struct clocks {
 	_Atomic int64_t median_base_ms; /* the voters' median wall clock when clock_boot_ms was 0; 0: none yet */
+	atomic_bool is_split;
 	int64_t last_stamp_ms;          /* Raft loop */
 
 	/* under the replica's lock */
+	int64_t agreed_ms;  /* the last median of several clocks that were not split; 0: none */
 	int64_t apart_ms;   /* the largest difference between two members' clocks */
 	int64_t stepped_ms; /* clock_mono_ms when an applied timestamp last went back; 0: never */
 
@@ -99,6 +106,26 @@ void clocks_init(struct replica *r)
 {
 	r->clocks = arena_alloc(r->arena, sizeof *r->clocks);
 	*r->clocks = (struct clocks){ .steady_lock = PTHREAD_MUTEX_INITIALIZER };
+}
+
+/* Of two halves, the one counts that has not jumped. After a start, only the log's last timestamp can show that. */
+static int64_t choose_base(struct replica *r, int64_t *voters, size_t n)
+{
+	int64_t lower_ms = clocks_median(voters, n), upper_ms = voters[n / 2], agreed_ms = r->clocks->agreed_ms;
+
+	r->clocks->is_split = clocks_are_split(voters, n);
+	if (!r->clocks->is_split) {
+		r->clocks->agreed_ms = n > 1 ? lower_ms : agreed_ms;
+		return lower_ms;
+	}
+	if (agreed_ms != 0)
+		return llabs(upper_ms - agreed_ms) < llabs(lower_ms - agreed_ms) ? upper_ms : lower_ms;
+	return clock_boot_ms() + lower_ms < r->status.stamp_ms - CLOCK_APART_MS ? upper_ms : lower_ms;
+}
+
+bool replica_clocks_are_split(const struct replica *r)
+{
+	return r != NULL && r->clocks->is_split;
 }
 
 void clocks_update(struct replica *r)
@@ -123,7 +150,7 @@ void clocks_update(struct replica *r)
 			voters[n_voters++] = report->wall_base_ms;
 	}
 	r->clocks->apart_ms = clocks_apart(all, n);
-	atomic_store(&r->clocks->median_base_ms, n_voters == 0 ? own_ms : clocks_median(voters, n_voters));
+	atomic_store(&r->clocks->median_base_ms, n_voters == 0 ? own_ms : choose_base(r, voters, n_voters));
 	pthread_mutex_unlock(&r->lock);
 }
 

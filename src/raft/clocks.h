@@ -17,6 +17,8 @@ enum {
 };
 
 int64_t clocks_median(int64_t *base_ms, size_t n);      /* lower median; sorts them; 0 of none */
+/* For clocks that clocks_median has sorted: whether they form two halves that disagree. */
+bool clocks_are_split(const int64_t *sorted_ms, size_t n);
 int64_t clocks_apart(const int64_t *base_ms, size_t n); /* the longest difference of two */
 
 /* The stamp after `last_ms`, when the median says `now_ms`: never lower, unless the last was ahead by more than

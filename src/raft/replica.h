@@ -206,6 +206,7 @@ bool replica_is_signer(struct replica *replica); /* cheap enough for each call, 
  * behind is outvoted (V13). Unix time. From any thread; NULL: this node's clock. */
 int64_t replica_now_ms(struct replica *replica);
 int64_t replica_median_ms(const struct replica *replica); /* the median alone; as well */
+bool replica_clocks_are_split(const struct replica *replica); /* half of the voters in contact have another time */
 /* The same time as it was when it was last steady, counted on by a clock that nobody sets: a jump changes it only after 10 minutes.
  * A moment has passed for good when both replica_now_ms and this one are past it. Thread-safe; NULL: this node's clock. */
 int64_t replica_steady_ms(struct replica *replica);

@@ -47,7 +47,9 @@ unsigned signer_needs(const struct signer *signer, const Pb__Command *command)
 	case PB__COMMAND__KIND_AGENT_ADOPT:
 		return 0;
 	case PB__COMMAND__KIND_BUNDLE_APPEND:
-		return unless(strcmp(command->bundle_append->trust_domain, signer->trust_domain) == 0, SIGNER_NEVER);
+		return unless(strcmp(command->bundle_append->trust_domain, signer->trust_domain) == 0 &&
+				      command->bundle_append->reinstates == PB__BUNDLE_APPEND__REINSTATES__NONE,
+			      SIGNER_NEVER);
 	case PB__COMMAND__KIND_JOURNAL_SET:
 		return unless(strcmp(command->journal_set->node, signer->node_id) == 0 && command->rotation[0] == '\0',
 			      SIGNER_NEVER);

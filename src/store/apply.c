@@ -90,7 +90,7 @@ static uint64_t written_features(const Pb__CompareAndSet *command)
 uint64_t store_features(void)
 {
 	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | FEATURE_SETTINGS |
-	       FEATURE_ROTATION_HISTORY | field_features(NULL);
+	       FEATURE_ROTATION_HISTORY | FEATURE_REVOCATIONS | field_features(NULL);
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
@@ -132,6 +132,8 @@ uint64_t command_needs(const Pb__Command *command)
 		features |= FEATURE_HISTORY;
 	if (command->kind_case == PB__COMMAND__KIND_JOURNAL_SET && command->rotation[0] != '\0')
 		features |= FEATURE_ROTATION_HISTORY;
+	if (command->kind_case == PB__COMMAND__KIND_AUTHORITY_REVOKE && command->remembers_revocation)
+		features |= FEATURE_REVOCATIONS;
 	if (command->kind_case == PB__COMMAND__KIND_ENTRY_CREATE)
 		entry = command->entry_create->entry;
 	else if (command->kind_case == PB__COMMAND__KIND_ENTRY_UPDATE)
@@ -139,6 +141,18 @@ uint64_t command_needs(const Pb__Command *command)
 	else if (command->kind_case == PB__COMMAND__KIND_TOKEN_CREATE)
 		entry = command->token_create->alias;
 	return entry == NULL ? features : features | field_features(entry);
+}
+
+bool command_changes_federation(const Pb__Command *command)
+{
+	Pb__Command__KindCase kind = command->kind_case;
+
+	for (size_t i = 0; kind == PB__COMMAND__KIND_COMPARE_AND_SET && i < command->compare_and_set->n_writes; i++)
+		if (command->compare_and_set->writes[i]->kind == PB__OBJECT_KIND__BUNDLE)
+			return true;
+	return kind == PB__COMMAND__KIND_BUNDLE_CREATE || kind == PB__COMMAND__KIND_BUNDLE_UPDATE ||
+	       kind == PB__COMMAND__KIND_BUNDLE_SET || kind == PB__COMMAND__KIND_BUNDLE_DELETE ||
+	       (kind >= PB__COMMAND__KIND_RELATIONSHIP_CREATE && kind <= PB__COMMAND__KIND_RELATIONSHIP_DELETE);
 }
 
 enum code outcome_refuse(struct apply *a, enum code code, const char *fmt, ...)

@@ -2,6 +2,7 @@
 /* Bundles: the own one (append, prune, taint, revoke: each raises its sequence number by one) and federated ones (kept
  * as they were given, without taint marks). One table; the row's version is the index of its last change. */
 #include "store/history.h"
+#include "store/revocations.h"
 #include "store/state.h"
 
 #include <search.h>
@@ -160,7 +161,7 @@ static void bundle_grow(Pb__Bundle *bundle, size_t certs, size_t keys, struct ar
 
 enum code apply_bundle_append(struct apply *a, struct err *err)
 {
-	const Pb__BundleAppend *in = a->command->bundle_append;
+	Pb__BundleAppend *in = arena_memdup(a->arena, a->command->bundle_append, sizeof *in);
 	Pb__Bundle *bundle;
 	bool is_new, added;
 
@@ -170,6 +171,7 @@ enum code apply_bundle_append(struct apply *a, struct err *err)
 	is_new = bundle == NULL;
 	if (is_new)
 		bundle = bundle_new(a, in->trust_domain);
+	TRY(revocations_filter(a, in, err));
 	bundle_grow(bundle, in->n_x509_authorities, in->n_jwt_authorities, a->arena);
 	added = add_missing(bundle, in, a->arena);
 	a->out->bundle = bundle;
@@ -381,6 +383,27 @@ enum code apply_authority_taint(struct apply *a, struct err *err)
 	return changed(a, bundle, err);
 }
 
+/* Removes the authority at this index. A renewed root has the same key and the same ID, so it must go too. */
+static enum code remove_revoked(struct apply *a, Pb__Bundle *bundle, size_t at, struct err *err)
+{
+	const Pb__AuthorityRevoke *in = a->command->authority_revoke;
+	bool is_x509 = in->x509_subject_key_id[0] != '\0', remembers = a->command->remembers_revocation;
+
+	do {
+		if (remembers)
+			TRY(revocations_add(a, is_x509 ? bundle->x509_authorities[at] : NULL,
+					    is_x509 ? NULL : bundle->jwt_authorities[at], err));
+		if (is_x509)
+			memmove(&bundle->x509_authorities[at], &bundle->x509_authorities[at + 1],
+				(--bundle->n_x509_authorities - at) * sizeof(void *));
+		else
+			memmove(&bundle->jwt_authorities[at], &bundle->jwt_authorities[at + 1],
+				(--bundle->n_jwt_authorities - at) * sizeof(void *));
+	} while (remembers && (is_x509 ? cert_of(bundle, in->x509_subject_key_id, &at) != NULL
+				       : key_of(bundle, in->jwt_key_id, &at) != NULL));
+	return CODE_OK;
+}
+
 enum code apply_authority_revoke(struct apply *a, struct err *err)
 {
 	const Pb__AuthorityRevoke *in = a->command->authority_revoke;
@@ -398,9 +421,6 @@ enum code apply_authority_revoke(struct apply *a, struct err *err)
 		if (!cert->tainted)
 			return outcome_refuse(a, CODE_INVALID_ARGUMENT,
 					      "it is not possible to revoke an untainted root CA");
-		bundle->n_x509_authorities--;
-		memmove(&bundle->x509_authorities[at], &bundle->x509_authorities[at + 1],
-			(bundle->n_x509_authorities - at) * sizeof(void *));
 	} else {
 		const Pb__JWTKey *key = key_of(bundle, in->jwt_key_id, &at);
 
@@ -409,10 +429,8 @@ enum code apply_authority_revoke(struct apply *a, struct err *err)
 		if (!key->tainted)
 			return outcome_refuse(a, CODE_INVALID_ARGUMENT,
 					      "it is not possible to revoke an untainted key");
-		bundle->n_jwt_authorities--;
-		memmove(&bundle->jwt_authorities[at], &bundle->jwt_authorities[at + 1],
-			(bundle->n_jwt_authorities - at) * sizeof(void *));
 	}
+	TRY(remove_revoked(a, bundle, at, err));
 	bundle->sequence_number++;
 	return changed(a, bundle, err);
 }

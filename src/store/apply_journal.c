@@ -14,7 +14,7 @@ static enum code journal_get(struct apply *a, const char *node, Pb__Journal **ou
 			     a->arena, out, err);
 }
 
-static enum code journal_put(struct apply *a, const char *node, const Pb__Journal *journal, struct err *err)
+enum code journal_put(struct apply *a, const char *node, const Pb__Journal *journal, struct err *err)
 {
 	struct span blob = message_pack_arena(journal, a->arena);
 

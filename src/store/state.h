@@ -148,6 +148,7 @@ applier apply_agent_attest, apply_agent_renew, apply_agent_activate, apply_agent
 applier apply_bundle_append, apply_bundle_create, apply_bundle_update, apply_bundle_set, apply_bundle_delete,
 	apply_bundle_prune, apply_authority_taint, apply_authority_revoke;
 applier apply_journal_set, apply_journal_prune, apply_authority_ripe, apply_authority_withdraw;
+enum code journal_put(struct apply *a, const char *node, const Pb__Journal *journal, struct err *err);
 applier apply_restore;
 applier apply_compare_and_set;
 applier apply_history_set, apply_history_prune;
@@ -247,5 +248,6 @@ enum code requests_expire(struct store *store, struct err *err);
  * after another. */
 bool cert_all_active(struct span chain, int64_t now_s);
 bool cert_has_subject_key_id(struct span chain, const char *hex);
+struct span cert_public_key(struct span chain, struct arena *arena, int64_t *end_s); /* or else all the bytes */
 
 #endif

@@ -433,7 +433,8 @@ static bool changes_trust(const struct store_step *step)
 			case PB__COMMAND__KIND_SETTINGS_SET:
 				return true;
 			default:
-				break;
+				if (command_changes_federation(step->parcels[p].items[i].command))
+					return true;
 			}
 	return false;
 }

@@ -91,11 +91,13 @@ enum {
 	FEATURE_HISTORY = 1 << 4, /* also CompareAndSet and roles */
 	FEATURE_SETTINGS = 1 << 5,
 	FEATURE_ROTATION_HISTORY = 1 << 6,
+	FEATURE_REVOCATIONS = 1 << 7,
 };
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);
 /* The features that a member needs to apply the command: those of its kind and of the entry fields that it sets. */
 uint64_t command_needs(const Pb__Command *command);
+bool command_changes_federation(const Pb__Command *command); /* a federated bundle, or a relationship */
 
 /* The validation of SPIRE's datastore for a new entry, and for the fields of an update that are in `set`. Returns the
  * text of the refusal, or NULL. The API checks this before it proposes a command, and the applier checks it again. */

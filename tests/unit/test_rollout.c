@@ -4,8 +4,8 @@
  * and a second change, which takes minutes. */
 #include "base/arena.h"
 #include "base/buf.h"
-#include "base/sum.h"
 #include "daemon/rollout.h"
+#include "lib/seen_states.h"
 #include "lib/test.h"
 
 #include <stdlib.h>
@@ -219,19 +219,6 @@ static const char *check_invariants(const struct world *w)
 	return away > 1 ? "two members are down because of a setting" : NULL;
 }
 
-static bool is_new(uint64_t *seen, size_t slots, const struct world *w)
-{
-	uint64_t sum = sum_add(0, w, sizeof *w);
-	size_t at = (sum ^ sum >> 32) % slots;
-
-	while (seen[at] != 0 && seen[at] != sum)
-		at = (at + 1) % slots;
-	if (seen[at] == sum)
-		return false;
-	seen[at] = sum;
-	return true;
-}
-
 /* Returns the first violation, or "". Adds to *states. */
 static const char *explore(struct scenario chosen, uint8_t crashes, uint8_t changes, size_t *states)
 {
@@ -256,7 +243,7 @@ static const char *explore(struct scenario chosen, uint8_t crashes, uint8_t chan
 			struct world next = w;
 
 			happen(&next, k % EVENTS, k / EVENTS);
-			if (memcmp(&next, &w, sizeof w) != 0 && is_new(seen, slots, &next))
+			if (memcmp(&next, &w, sizeof w) != 0 && state_is_new(seen, slots, &next, sizeof next))
 				buf_append(&stack, &next, sizeof next);
 		}
 	}

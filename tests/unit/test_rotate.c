@@ -2,7 +2,7 @@
 /* The authorities of a node over its life: first start, restarts with and without keys, rotation by time, by hand, and
  * steps that fail half-way. */
 #include "authority/node_report.h"
-#include "authority/rotate_inside.h"
+#include "authority/rotation/inside.h"
 #include "authority/sign.h"
 #include "availability/availability.h"
 #include "base/clock.h"
@@ -432,12 +432,18 @@ static enum code prepare(struct call *call __attribute__((unused)), void *ctx)
 	return rotate_prepare(r, &r->jwt, slots_next(&r->jwt), &err);
 }
 
+static bool is_propagated(struct rotation *r, struct slots *slots)
+{
+	struct rotation_facts facts = { 0 };
+
+	return rotate_collect(r, slots, &facts, &err) == CODE_OK && facts.slots[1 - facts.current].is_propagated;
+}
+
 /* ABORTED: one of the two. */
 static enum code ask_ripe(struct call *call __attribute__((unused)), void *ctx)
 {
 	struct rotation *r = ctx;
-	bool x509 = rotate_is_ripe(r, &r->x509, slots_next(&r->x509)),
-	     jwt = rotate_is_ripe(r, &r->jwt, slots_next(&r->jwt));
+	bool x509 = is_propagated(r, &r->x509), jwt = is_propagated(r, &r->jwt);
 
 	return x509 && jwt ? CODE_OK : x509 || jwt ? CODE_ABORTED : CODE_UNAVAILABLE;
 }

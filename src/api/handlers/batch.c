@@ -8,6 +8,7 @@
 #include "proto/pb.h"
 #include "server/quota.h"
 #include "store/outcome.h"
+#include "store/store.h"
 
 enum { ITEM_COST = 1 << 10 }; /* the command, the result and the texts of an item, even of an empty one */
 
@@ -64,7 +65,7 @@ enum code batch_run(struct call *call, struct batch_item *items, size_t n)
 	for (size_t i = 0; i < n; i++)
 		if (items[i].command != NULL)
 			items[i].outcome = outcomes[n_commands++];
-	return CODE_OK;
+	return command_changes_federation(commands[0]) ? call_await_members(call) : CODE_OK;
 }
 
 enum code batch_complete(struct call *call, struct batch_item *items, size_t n, uint32_t set)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* LocalAuthority: the authorities of the node that is asked, or of the member that the caller names, by hand
- * (spire-api.md 4.6). What happens is rotate_ask.c's. */
+ * (spire-api.md 4.6). What happens is rotation/requests.c's. */
 #include "api/handlers/svc.h"
 #include "authority/answer_members.h"
 #include "authority/sign.h"

@@ -176,12 +176,14 @@ enum code bundle_append(struct call *call, const void *request, void *reply)
 	rc = check_room(call, what);
 	if (rc != CODE_OK)
 		return err_wrap(call->err, rc, "failed to append bundle");
+	if (!replica_is_signer(call->server->replica))
+		what->reinstates = PB__BUNDLE_APPEND__REINSTATES__ALL;
 	rc = append(call, what, &bundle);
 	if (rc != CODE_OK)
 		return call_failed(call, rc, "failed to append bundle");
 	mask_message(bundle, mask_of_bundle(req->output_mask));
 	*(Pb__Bundle *)reply = *bundle;
-	return CODE_OK;
+	return call_await_members(call);
 }
 
 /* The key of a server below ends when that server says, as in SPIRE: its ca_ttl may be longer than ours. Without an end,

@@ -281,7 +281,7 @@ enum code td_refresh(struct call *call, const void *request, void *reply __attri
 	rc = refresher_refresh(call->server->refresher, td, call->deadline_ms, call->err);
 	if (rc == CODE_OK) {
 		CALL_LOG(call, LOG_DEBUG, "Bundle refreshed");
-		return rc;
+		return call_await_members(call);
 	}
 	return rc == CODE_NOT_FOUND ? rc : err_wrap(call->err, rc, "failed to refresh bundle");
 }

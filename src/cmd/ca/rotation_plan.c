@@ -157,6 +157,14 @@ static struct lines list_steps(const struct rotation_plan *plan, bool jwt, struc
 /* --- warnings --- */
 
 /* What stays trusted although the rotation covers its kind. */
+static bool is_nested(const Pb__Authorities *all)
+{
+	for (size_t i = 0; i < all->n_authorities; i++)
+		if (all->authorities[i]->jwt && all->authorities[i]->state == PB__AUTHORITY__STATE__UPSTREAM)
+			return true;
+	return false;
+}
+
 static void warn_of_remainder(struct lines *warnings, const struct rotation_plan *plan)
 {
 	const Pb__Authorities *all = plan->all;
@@ -171,7 +179,7 @@ static void warn_of_remainder(struct lines *warnings, const struct rotation_plan
 			continue;
 		if (a->state == PB__AUTHORITY__STATE__FOREIGN && !a->replace)
 			name_list_add(&foreign, a->id, warnings->arena);
-		else if (!a->revocable && a->state != PB__AUTHORITY__STATE__UPSTREAM &&
+		else if ((!a->revocable || (a->jwt && is_nested(all))) && a->state != PB__AUTHORITY__STATE__UPSTREAM &&
 			 (a->replace || !authority_is_in_use(a)))
 			valid_until_s[a->jwt] = MAX(valid_until_s[a->jwt], a->expires_at);
 	}
@@ -182,8 +190,8 @@ static void warn_of_remainder(struct lines *warnings, const struct rotation_plan
 			 go_time_rfc3339(valid_until_s[false], when));
 	if (valid_until_s[true] != 0)
 		ADD_LINE(warnings,
-			 "a nested server cannot revoke its JWT keys, so the old keys stay valid until %s. After a "
-			 "compromise, taint and revoke them on the upstream server",
+			 "outside this nested server, the old JWT keys stay valid until %s. After a compromise, taint "
+			 "and revoke them on the upstream server too; Trefoil can do that, but SPIRE cannot",
 			 go_time_rfc3339(valid_until_s[true], when));
 	if (foreign.n > 0)
 		ADD_LINE(warnings,
@@ -238,6 +246,12 @@ static struct lines list_warnings(const struct rotation_plan *plan, struct arena
 		ADD_LINE(&warnings,
 			 "with -emergency, JWT-SVIDs that are in use become invalid. Federated trust domains, "
 			 "nested servers and Istio proxies fail until they have the new trust bundle");
+	if (plan->policy->has_downstream && plan->kinds[true])
+		ADD_LINE(&warnings, "a nested SPIRE server keeps revoked JWT keys until it prunes them. After a "
+				    "compromise, its workloads must not accept JWT-SVIDs until then");
+	if (plan->policy->has_downstream && plan->kinds[false])
+		ADD_LINE(&warnings, "if a nested server is down or cut off during the rotation, its agents can "
+				    "need a new trust bundle and new tokens");
 	if (plan->policy->emergency && plan->policy->pod_renewal_s != 0)
 		ADD_LINE(&warnings,
 			 "kubelets do not renew Pod Certificates early: delete the pods that have one afterwards");

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How an authority comes to be. Order on every path: make the key, publish it and note it in the journal, only then use
- * it. A crash in between leaves at worst a published authority that nobody signs with; the next start finds the
- * journal's word for which key is whose. */
-#include "authority/rotate_inside.h"
+/* The order on every path is: create the key, publish it and record it in the journal, and only then use it. After an
+ * unknown outcome, the node assumes a failure. If the command is committed later, the next reconciliation sees that. */
+#include "authority/rotation/inside.h"
 
 #include "authority/compose.h"
+#include "authority/missing_keys.h"
 #include "authority/node_report.h"
 #include "availability/availability.h"
 #include "base/clock.h"
@@ -15,31 +15,59 @@
 #include "ca/x509.h"
 #include "proto/pb.h"
 
-#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { PROPOSE_MS = 30 * 1000 };
+/* --- the journal --- */
 
-/* --- commands --- */
-
-enum code rotate_carry_out(struct rotation *r, Pb__Command **commands, size_t n, struct err *err)
+/* What the state has of it; else they stay NULL. No view is open any more when the KeyManager is asked. */
+static enum code read_state(struct rotation *r, struct arena *arena, Pb__Journal **journal, Pb__Bundle **bundle,
+			    struct err *err)
 {
-	return rotate_carry_out_within(r, PROPOSE_MS, commands, n, err);
+	OWN_STRUCT(view) view = NULL;
+	enum code rc;
+
+	TRY(view_open(r->reader, &view, err));
+	rc = view_journal(view, r->server->node, arena, journal, err);
+	if (rc == CODE_OK)
+		rc = view_bundle(view, r->server->td, arena, bundle, err);
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
 }
 
-enum code rotate_carry_out_within(struct rotation *r, int64_t within_ms, Pb__Command **commands, size_t n,
-				  struct err *err)
+/* The KeyManager hands out a new key only after a confirmation that the state has the key. */
+static void note_late_keys(struct rotation *r, struct slots *slots, const Pb__Journal *stored)
+{
+	const char *newest = journal_entry(stored, slots->kind, journal_count(stored, slots->kind) - 1).id;
+
+	for (int i = 0; i < 2; i++)
+		if (slots->slots[i].is_spent && strcmp(slots->slots[i].authority_id, newest) == 0)
+			key_manager_noted(r->keys, slots->slots[i].key_id, &(struct err){ 0 });
+}
+
+enum code rotate_load(struct rotation *r, bool is_first, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Outcome **outs = arena_zalloc(arena, n * sizeof *outs);
+	Pb__Journal *stored = NULL;
+	Pb__Bundle *bundle = NULL;
+	struct missing_keys missing;
 
-	for (size_t i = 0; i < n; i++)
-		commands[i]->format = 1;
-	TRY(propose_all(r->server->replica, commands, n, clock_mono_ms() + within_ms, arena, outs, err));
-	for (size_t i = 0; i < n; i++)
-		if (outs[i]->code != CODE_OK)
-			return err_set(err, (enum code)outs[i]->code, "%s", outs[i]->message);
+	TRY(read_state(r, arena, &stored, &bundle, err));
+	if (is_first)
+		TRY(journal_claim_keys(stored, r->keys, r->server->node, err));
+	if (stored == NULL)
+		return CODE_OK;
+	if (is_first) {
+		missing = missing_keys_find(stored, r->keys, !r->server->config->disable_jwt_svids, rotate_now_s(r));
+		TRY(missing_keys_check(&missing, r->keys, r->server->config->data_dir, err));
+	} else {
+		log_info("The stored CA journal is newer than this node's; loading it", CA_MANAGER);
+		note_late_keys(r, &r->x509, stored);
+		note_late_keys(r, &r->jwt, stored);
+	}
+	TRY(journal_load(r->journal, stored, bundle, r->keys, &r->x509, &r->jwt, rotate_now_s(r), err));
+	TRY(rotate_refresh_trust(r, err));
+	if (!is_first)
+		rotate_publish_keyring(r);
 	return CODE_OK;
 }
 
@@ -67,8 +95,9 @@ static enum code publish(struct rotation *r, Pb__BundleAppend *append, struct er
 	if (fault_at("rotate.publish"))
 		return err_set(err, CODE_INTERNAL, "fault rotate.publish");
 	if (append->n_x509_authorities == 0 && append->n_jwt_authorities == 0)
-		return rotate_carry_out(r, both + 1, 1, err);
-	return rotate_carry_out(r, both, 2, err);
+		return rotate_propose(r, both + 1, 1, err);
+	TRY(rotate_propose(r, both, 2, err));
+	return fault_at("rotate.answer") ? err_set(err, CODE_INTERNAL, "fault rotate.answer") : CODE_OK;
 }
 
 /* --- preparing --- */
@@ -113,7 +142,7 @@ static enum code make_x509(struct rotation *r, struct slot *slot, struct arena *
 	int64_t now_s;
 
 	TRY(key_manager_prepare(r->keys, slot->key_id, r->x509_type, &key, err));
-	if (rotate_is_below(r)) {
+	if (rotate_has_upstream(r)) {
 		TRY(rotate_mint(r, slot->key_id, key, arena, minted, err));
 		TRY(x509_authority_new(key, minted->chain[0], minted->chain, minted->n_chain, &slot->x509, err));
 		now_s = replica_now_ms(r->server->replica) / 1000;
@@ -139,8 +168,8 @@ static enum code publish_x509(struct rotation *r, struct slot *slot, const struc
 {
 	Pb__BundleAppend append = PB__BUNDLE_APPEND__INIT;
 
-	if (rotate_is_below(r)) {
-		TRY(rotate_take_roots(r, minted->roots, minted->n_roots, true, err));
+	if (rotate_has_upstream(r)) {
+		TRY(rotate_take_roots(r, minted, err));
 	} else {
 		append.n_x509_authorities = minted->n_roots;
 		append.x509_authorities = minted->roots;
@@ -180,8 +209,8 @@ static enum code publish_jwt(struct rotation *r, struct slot *slot, struct arena
 	key.expires_at = slot->not_after_s;
 	append.n_jwt_authorities = 1;
 	append.jwt_authorities = keys;
-	if (rotate_is_below(r)) {
-		rc = rotate_publish_above(r, &key, arena, &append.jwt_authorities, &append.n_jwt_authorities, err);
+	if (rotate_has_upstream(r)) {
+		rc = rotate_publish_upstream(r, &key, arena, &append.jwt_authorities, &append.n_jwt_authorities, err);
 		if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED)
 			return rc;
 		slot->not_after_s = slot->jwt->not_after_s = key.expires_at; /* above it may end sooner */
@@ -200,23 +229,19 @@ enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *s
 	struct err late = { 0 };
 	enum code rc;
 
-	if (slot->status == SLOT_PREPARED && !has_no_cluster(r->server->availability))
-		slots_note_lost(slots, slot->authority_id);
-	slot_drop_key(slot);
-	slot->status = SLOT_OLD; /* its former key is not used any more; the keys file has it until the state has noted the new one */
-	slot->ripe = false;
+	slot_change(slot, SLOT_OLD); /* the key file keeps its former key until the state has the new one */
 	rc = x509 ? make_x509(r, slot, arena, &minted, err) : make_jwt(r, slot, err);
 	if (rc == CODE_OK) {
-		slot->status = SLOT_PREPARED;
+		slot_change(slot, SLOT_PREPARED);
 		rc = x509 ? publish_x509(r, slot, &minted, err) : publish_jwt(r, slot, arena, err);
 		if (rc != CODE_OK)
 			journal_remove(r->journal, slots->kind, slot->authority_id);
 	}
 	metric_call(x509 ? "ca_manager_x509_ca_prepare" : "ca_manager_jwt_key_prepare", rc,
 		    (double)(clock_mono_ms() - begin_ms));
+	slot->is_spent = rc != CODE_OK;
 	if (rc != CODE_OK) {
-		slot_drop_key(slot);
-		slot->status = SLOT_OLD;
+		slot_change(slot, SLOT_OLD);
 		return rc;
 	}
 	if (key_manager_noted(r->keys, slot->key_id, &late) != CODE_OK)
@@ -231,34 +256,42 @@ enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *s
 	return CODE_OK;
 }
 
-/* --- withdrawing --- */
+/* --- retiring --- */
 
-/* What the state refuses it refuses for good: it has gone already, or has signed. */
-void rotate_withdraw(struct rotation *r, struct slots *slots)
+void rotate_discard(struct rotation *r, struct slots *slots, struct slot *slot, enum trust trust)
 {
-	if (rotate_is_below(r))
-		slots->n_lost = 0; /* what the authority above has been told of comes from there again */
-	while (slots->n_lost > 0) {
-		const char *id = slots->lost[slots->n_lost - 1];
-		Pb__AuthorityWithdraw withdraw = PB__AUTHORITY_WITHDRAW__INIT;
-		Pb__Command command = PB__COMMAND__INIT;
-		struct err err = { 0 };
-		enum code rc;
+	log_warn(trust == TRUST_ABSENT ? "Authority or its root is not in the trust bundle, and no longer signs"
+				       : "Authority is tainted and no longer signs",
+		 CA_MANAGER, KV("local_authority_id", slot->authority_id));
+	journal_set_status(r->journal, slots->kind, slot->authority_id, SLOT_OLD);
+	slot_change(slot, SLOT_OLD);
+	rotate_publish_keyring(r);
+}
 
-		withdraw.trust_domain = r->server->td;
-		withdraw.node = r->server->node;
-		withdraw.authority_id = id;
-		command.kind_case = PB__COMMAND__KIND_AUTHORITY_WITHDRAW;
-		command.authority_withdraw = &withdraw;
-		rc = rotate_carry_out(r, (Pb__Command *[]){ &command }, 1, &err);
-		if (rc == CODE_UNAVAILABLE || rc == CODE_CANCELLED)
-			return; /* another time */
-		if (rc == CODE_OK)
-			log_info("Removed a never-used authority from the trust bundle",
-				 KV("subsystem_name", "ca_manager"), KV("local_authority_id", id));
-		journal_set_status(r->journal, slots->kind, id, SLOT_OLD);
-		slots->n_lost--;
-	}
+/* A refusal is final: the authority has left the bundle already, or was never in it. A JWT key that an upstream server
+ * has would only come back. */
+enum code rotate_withdraw(struct rotation *r, struct slots *slots, struct err *err)
+{
+	const struct upstream *upstream = r->server->config->upstream;
+	Pb__AuthorityWithdraw withdraw = PB__AUTHORITY_WITHDRAW__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	enum code rc = CODE_FAILED_PRECONDITION;
+
+	withdraw.trust_domain = r->server->td;
+	withdraw.node = r->server->node;
+	withdraw.authority_id = rotate_find_abandoned(r, slots);
+	command.kind_case = PB__COMMAND__KIND_AUTHORITY_WITHDRAW;
+	command.authority_withdraw = &withdraw;
+	if (!has_no_cluster(r->server->availability) && (slots->kind == AUTHORITY_X509 || upstream == NULL ||
+							 upstream->publish_jwt == NULL || r->upstream_lacks_jwt))
+		rc = rotate_propose(r, (Pb__Command *[]){ &command }, 1, err);
+	if (rc == CODE_UNAVAILABLE || rc == CODE_CANCELLED)
+		return rc;
+	if (rc == CODE_OK)
+		log_info("Removed a never-used authority from the trust bundle", CA_MANAGER,
+			 KV("local_authority_id", withdraw.authority_id));
+	journal_set_status(r->journal, slots->kind, withdraw.authority_id, SLOT_OLD);
+	return CODE_OK;
 }
 
 /* --- activating --- */
@@ -289,27 +322,14 @@ static void log_activation(struct rotation *r, const struct slots *slots, const 
 		  KV_NUM("ttl", slot->not_after_s - clock_wall_s()));
 }
 
-static enum code tell_journal(struct rotation *r, struct err *err)
+enum code rotate_store_journal(struct rotation *r, struct err *err)
 {
 	Pb__Command command;
 	Pb__JournalSet set;
 
 	journal_command(r, &command, &set);
 	return fault_at("rotate.activate") ? err_set(err, CODE_INTERNAL, "fault rotate.activate")
-					   : rotate_carry_out(r, (Pb__Command *[]){ &command }, 1, err);
-}
-
-void rotate_tell_journal(struct rotation *r)
-{
-	struct err err = { 0 };
-
-	if (!r->journal_owed)
-		return;
-	if (tell_journal(r, &err) == CODE_OK)
-		r->journal_owed = false;
-	else
-		log_debug("Cannot update the CA journal yet", KV("subsystem_name", "ca_manager"),
-			  KV("error", err.text));
+					   : rotate_propose(r, (Pb__Command *[]){ &command }, 1, err);
 }
 
 /* `slot` becomes the one that signs. The journal says so first; what it said before comes back if that fails. Without a
@@ -320,28 +340,23 @@ enum code rotate_activate(struct rotation *r, struct slots *slots, struct slot *
 	bool retires = former != NULL && former->status == SLOT_ACTIVE;
 	enum code rc = CODE_OK;
 
-	assert(slot->status == SLOT_PREPARED || slot->status == SLOT_ACTIVE);
 	journal_set_status(r->journal, slots->kind, slot->authority_id, SLOT_ACTIVE);
 	if (retires)
 		journal_set_status(r->journal, slots->kind, former->authority_id, SLOT_OLD);
-	if (rotate_hears_leader(r))
-		rc = tell_journal(r, err);
-	else
-		r->journal_owed = true;
+	if (rotate_has_leader(r))
+		rc = rotate_store_journal(r, err);
 	if (rc != CODE_OK) {
 		journal_set_status(r->journal, slots->kind, slot->authority_id, slot->status);
 		if (retires)
 			journal_set_status(r->journal, slots->kind, former->authority_id, SLOT_ACTIVE);
 		return rc;
 	}
-	slot->status = SLOT_ACTIVE;
-	if (former != NULL) {
-		slot_drop_key(former);
-		if (retires)
-			former->status = SLOT_OLD;
+	slot_change(slot, SLOT_ACTIVE);
+	if (former != NULL && !slot_is_empty(former)) {
+		former->is_spent = !retires;
+		slot_change(former, SLOT_OLD);
 	}
 	slots->current = (int)(slot - slots->slots);
-	r->bundle_version = 0; /* the server's SVID may only now be able to leave a tainted root */
 	rotate_publish_keyring(r);
 	if (slots->kind == AUTHORITY_X509)
 		node_report_ca_activated(rotate_now_s(r));

@@ -1,14 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* LocalAuthority, as the rotation carries it out: a request is a letter to the rotation's loop, answered between
  * passes, so that a timer and an operator never cross. The letter has two owners: who asks may give up first. */
-#include "authority/rotate_inside.h"
+#include "authority/rotation/inside.h"
 #include "authority/upstream_chain.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/letter.h"
 #include "base/log.h"
 #include "base/reason.h"
-#include "ca/x509.h"
 
 #include <string.h>
 
@@ -36,55 +35,16 @@ static void state_of(const struct slot *slot, struct authority_state *out)
 	out->status = slot->status;
 }
 
+/* The command is committed, so a failure to replace the server's SVID must not fail the call. */
 static enum code authority_command(struct rotation *r, const struct request *request, struct err *err)
 {
-	bool x509 = request->kind == AUTHORITY_X509;
-	bool taint = request->op == AUTHORITY_TAINT || request->op == AUTHORITY_TAINT_ABOVE;
-	Pb__AuthorityTaint tainted = PB__AUTHORITY_TAINT__INIT;
-	Pb__AuthorityRevoke revoked = PB__AUTHORITY_REVOKE__INIT;
-	Pb__Command command = PB__COMMAND__INIT;
-
-	tainted.trust_domain = revoked.trust_domain = r->server->td;
-	if (x509)
-		tainted.x509_subject_key_id = revoked.x509_subject_key_id = request->authority_id;
-	else
-		tainted.jwt_key_id = revoked.jwt_key_id = request->authority_id;
-	command.kind_case = taint ? PB__COMMAND__KIND_AUTHORITY_TAINT : PB__COMMAND__KIND_AUTHORITY_REVOKE;
-	if (taint)
-		command.authority_taint = &tainted;
-	else
-		command.authority_revoke = &revoked;
-	return rotate_carry_out(r, (Pb__Command *[]){ &command }, 1, err);
-}
-
-static enum code replace_server_svid(struct rotation *r, const char *subject_key_id, struct err *err)
-{
+	bool revoke = request->op == AUTHORITY_REVOKE || request->op == AUTHORITY_REVOKE_ABOVE;
 	OWN_STRUCT(arena) arena = arena_new();
-	struct x509_facts facts;
-	struct span *tainted;
-	Pb__Bundle *bundle;
-	size_t n = 0;
+	Pb__Command *command = rotate_retire_command(r, request->kind, request->authority_id, revoke, arena);
 
-	TRY(rotate_read_bundle(r, arena, &bundle, err));
-	tainted = arena_alloc(arena, (bundle->n_x509_authorities + 1) * sizeof *tainted);
-	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
-		struct span der = { bundle->x509_authorities[i]->asn1.data, bundle->x509_authorities[i]->asn1.len };
-
-		if (x509_read(der, arena, &facts, NULL) == CODE_OK && strcmp(facts.subject_key_id, subject_key_id) == 0)
-			tainted[n++] = der;
-	}
-	return rotate_leave_tainted(r, tainted, n, err);
-}
-
-/* Replaces the server's SVID if it chains to the CA that was just tainted. The taint is committed, so a failure must
- * not fail the call. rotate_watch tries again. */
-static void leave_tainted(struct rotation *r, const char *subject_key_id)
-{
-	struct err err = { 0 };
-
-	if (replace_server_svid(r, subject_key_id, &err) != CODE_OK)
-		log_warn("Cannot replace the server SVID of the tainted authority yet; retrying",
-			 KV("subsystem_name", "svid_rotator"), KV("error", err.text));
+	TRY(rotate_propose(r, &command, 1, err));
+	rotate_reconcile(r, &r->x509, (struct reconciliation){ 0 }, &(struct err){ 0 });
+	return CODE_OK;
 }
 
 /* The first one of a node that has joined is prepared in the current slot: until it is ripe a member signs. */
@@ -109,6 +69,7 @@ static const char *kind_name(const struct slots *slots)
 /* Its age is the operator's to judge; but who serves clients must at least have it (availability.md V9). */
 static enum code await_members(struct rotation *r, struct slots *slots, struct slot *next, struct err *err)
 {
+	struct rotation_facts facts = { 0 };
 	struct replica_view view;
 	uint64_t index = next->published;
 
@@ -119,7 +80,8 @@ static enum code await_members(struct rotation *r, struct slots *slots, struct s
 		index = view.applied;
 	}
 	TRY(replica_await_ports(r->server->replica, index, clock_mono_ms() + AWAIT_MS, err));
-	if (!rotate_is_ripe(r, slots, next))
+	TRY(rotate_collect(r, slots, &facts, err));
+	if (!facts.slots[next - slots->slots].is_propagated)
 		log_warn("Activating an authority that has not propagated yet; agents that have not received it will "
 			 "fail",
 			 KV("subsystem_name", "ca_manager"), KV("local_authority_id", next->authority_id));
@@ -139,16 +101,16 @@ static enum code op_activate(struct rotation *r, struct slots *slots, const stru
 			       "only Prepared authorities can be activated: unsupported local authority status: %s",
 			       slot_status_name(next->status));
 	TRY(await_members(r, slots, next, err));
-	TRY(rotate_activate(r, slots, next, err));
-	return CODE_OK;
+	return rotate_reconcile(r, slots, (struct reconciliation){ false, WANTS_ACTIVATE, (int)(next - slots->slots) },
+				err);
 }
 
-static bool is_stray(struct rotation *r, const struct request *request)
+static bool is_orphan(struct rotation *r, const struct request *request)
 {
 	struct authority_state stray;
 	struct err ignored = { 0 };
 
-	return rotate_find_stray(r, request->kind, request->authority_id, &stray, "", &ignored) == CODE_OK;
+	return rotate_find_orphan(r, request->kind, request->authority_id, &stray, "", &ignored) == CODE_OK;
 }
 
 /* Of ours the old one alone; and what a removed member has left behind: *stray. */
@@ -157,7 +119,7 @@ static enum code op_taint(struct rotation *r, struct slots *slots, const struct 
 {
 	struct slot *next = slots_next(slots);
 
-	if (slots->kind == AUTHORITY_X509 && rotate_is_below(r) && !is_stray(r, request))
+	if (slots->kind == AUTHORITY_X509 && rotate_has_upstream(r) && !is_orphan(r, request))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "local authority can't be tainted if there is an upstream authority");
 	if (request->authority_id[0] == '\0')
@@ -165,15 +127,13 @@ static enum code op_taint(struct rotation *r, struct slots *slots, const struct 
 	if (strcmp(request->authority_id, slots_current(slots)->authority_id) == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "unable to taint current local authority");
 	if (strcmp(request->authority_id, next->authority_id) != 0)
-		TRY(rotate_find_stray(r, slots->kind, request->authority_id, stray, "unexpected authority ID", err));
+		TRY(rotate_find_orphan(r, slots->kind, request->authority_id, stray, "unexpected authority ID", err));
 	else if (next->status != SLOT_OLD)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "only Old local authorities can be tainted: unsupported local authority status: %s",
 			       slot_status_name(next->status));
 	if (authority_command(r, request, err) != CODE_OK)
 		return err_wrap(err, not_carried_out(err), "failed to taint %s authority", kind_name(slots));
-	if (slots->kind == AUTHORITY_X509)
-		leave_tainted(r, request->authority_id);
 	return CODE_OK;
 }
 
@@ -200,7 +160,7 @@ static enum code op_revoke(struct rotation *r, struct slots *slots, const struct
 	struct slot *next = slots_next(slots);
 	enum code rc = CODE_OK;
 
-	if (slots->kind == AUTHORITY_X509 && rotate_is_below(r) && !is_stray(r, request))
+	if (slots->kind == AUTHORITY_X509 && rotate_has_upstream(r) && !is_orphan(r, request))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "local authority can't be revoked if there is an upstream authority");
 	if (request->authority_id[0] == '\0')
@@ -210,8 +170,8 @@ static enum code op_revoke(struct rotation *r, struct slots *slots, const struct
 	else if (slots->kind == AUTHORITY_JWT)
 		rc = revocable_jwt(r, request->authority_id, err);
 	else if (strcmp(request->authority_id, next->authority_id) != 0)
-		rc = rotate_find_stray(r, slots->kind, request->authority_id, stray,
-				       "only Old local authority can be revoked", err);
+		rc = rotate_find_orphan(r, slots->kind, request->authority_id, stray,
+					"only Old local authority can be revoked", err);
 	else if (next->status != SLOT_OLD)
 		rc = err_set(err, CODE_INVALID_ARGUMENT, "only Old local authority can be revoked");
 	if (rc != CODE_OK)
@@ -223,7 +183,7 @@ static enum code op_revoke(struct rotation *r, struct slots *slots, const struct
 
 static enum code op_prepare(struct rotation *r, struct slots *slots, struct err *err)
 {
-	if (rotate_prepare(r, slots, slots_next(slots), err) != CODE_OK)
+	if (rotate_reconcile(r, slots, (struct reconciliation){ .request = WANTS_PREPARE }, err) != CODE_OK)
 		return err_wrap(err, not_carried_out(err), "failed to prepare %s authority", kind_name(slots));
 	return CODE_OK;
 }
@@ -274,7 +234,9 @@ static enum code check_above(struct rotation *r, const char *id, struct err *err
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "unable to use upstream authority singing current authority");
 	if (strcmp(id, next->upstream_id) != 0 && !is_root_above_intermediate(r, next, id)) {
-		if (is_root_above_intermediate(r, NULL, id))
+		/* A nested server may have kept a root from before its upgrade. */
+		if (is_root_above_intermediate(r, NULL, id) ||
+		    (r->server->config->upstream->is_server && anchors_find(&r->anchors, AUTHORITY_X509, id) != NULL))
 			return CODE_OK;
 		return err_set(err, CODE_INVALID_ARGUMENT, "upstream authority didn't sign the old local authority");
 	}
@@ -288,7 +250,7 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 {
 	bool taint = request->op == AUTHORITY_TAINT_ABOVE;
 
-	if (!rotate_is_below(r))
+	if (!rotate_has_upstream(r))
 		return err_set(err, CODE_FAILED_PRECONDITION, "upstream authority is not configured");
 	if (check_above(r, request->authority_id, err) != CODE_OK) {
 		err_wrap(err, CODE_INVALID_ARGUMENT,
@@ -301,8 +263,6 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 			 taint ? "failed to taint upstream authority" : "failed to revoke X.509 upstream authority");
 		return explain_intermediate(r, request->authority_id, err);
 	}
-	if (taint)
-		leave_tainted(r, request->authority_id);
 	return CODE_OK;
 }
 
@@ -310,7 +270,7 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 static bool needs_active_authority(struct rotation *r, const struct request *request)
 {
 	if (request->op == AUTHORITY_TAINT || request->op == AUTHORITY_REVOKE)
-		return !is_stray(r, request);
+		return !is_orphan(r, request);
 	return request->op != AUTHORITY_STATE && request->op != AUTHORITY_ACTIVATE;
 }
 
@@ -329,7 +289,8 @@ static void serve_request(struct rotation *r, struct request *request)
 					acted->authority_id);
 		return;
 	}
-	if (status != SLOT_ACTIVE && status != SLOT_PREPARED) {
+	if (status != SLOT_ACTIVE && status != SLOT_PREPARED &&
+	    (acted->status != SLOT_PREPARED || request->op != AUTHORITY_ACTIVATE)) {
 		request->code = err_set(err, CODE_UNAVAILABLE, "server is initializing");
 		return;
 	}
@@ -339,6 +300,7 @@ static void serve_request(struct rotation *r, struct request *request)
 		break;
 	case AUTHORITY_PREPARE:
 		request->code = op_prepare(r, slots, err);
+		acted = slots_next(slots);
 		break;
 	case AUTHORITY_ACTIVATE:
 		request->code = op_activate(r, slots, request, err);
@@ -419,8 +381,11 @@ void rotate_answer(struct rotation *r)
 		struct request *request = first_request(r);
 
 		/* Retries queue up behind a KeyManager that hangs, and each would publish another authority. */
-		if (!letter_given_up(&request->letter))
+		if (!letter_given_up(&request->letter)) {
+			rotate_reconcile(r, request->kind == AUTHORITY_X509 ? &r->x509 : &r->jwt,
+					 (struct reconciliation){ 0 }, &(struct err){ 0 });
 			serve_request(r, request);
+		}
 		letter_answer(&request->letter);
 	}
 }

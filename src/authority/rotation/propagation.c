@@ -2,7 +2,7 @@
 /* The leader's word about authorities (availability.md V8). What it says goes into the state by a command, so that it
  * outlives the leader, and every node's rotation reads it there. A leader that comes takes up the stamp of the one
  * before; its own patience goes by the monotonic clock. */
-#include "authority/rotate_inside.h"
+#include "authority/rotation/inside.h"
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -13,7 +13,8 @@
 
 /* --- the rules --- */
 
-bool ripe_is_known(const struct ripe_member *members, size_t n, uint64_t index, int64_t max_staleness_ms)
+bool propagation_has_reached_members(const struct propagation_member *members, size_t n, uint64_t index,
+				     int64_t max_staleness_ms)
 {
 	for (size_t i = 0; i < n; i++)
 		if (members[i].applied < index && members[i].silent_ms < max_staleness_ms)
@@ -21,19 +22,19 @@ bool ripe_is_known(const struct ripe_member *members, size_t n, uint64_t index, 
 	return true;
 }
 
-enum ripe_word ripe_judge(struct ripe_watch *watch, const struct ripe_facts *facts)
+enum propagation_stage propagation_decide(struct propagation_watch *watch, const struct propagation_facts *facts)
 {
 	int64_t age_ms;
 
 	if (facts->stamp_ms == 0 && !facts->known)
-		return RIPE_NOTHING;
+		return PROPAGATION_UNCHANGED;
 	if (facts->stamp_ms == 0) {
 		if (watch->known_ms < 0)
 			watch->known_ms = facts->mono_ms;
-		return RIPE_KNOWN;
+		return PROPAGATION_KNOWN;
 	}
 	age_ms = watch->known_ms >= 0 ? facts->mono_ms - watch->known_ms : facts->wall_ms - facts->stamp_ms;
-	return age_ms >= facts->spread_ms ? RIPE_RIPE : RIPE_NOTHING;
+	return age_ms >= facts->spread_ms ? PROPAGATION_DONE : PROPAGATION_UNCHANGED;
 }
 
 /* --- the leader --- */
@@ -45,26 +46,26 @@ enum { SAY_MS = 3000 };
 struct judgement {
 	struct rotation *r;
 	uint64_t revision; /* of what is looked at */
-	struct ripe_member *members;
+	struct propagation_member *members;
 	size_t n_members;
 	struct word {
 		const char *node, *authority_id;
 		bool ripe;
-	} words[RIPE_WATCHES];
+	} words[PROPAGATION_WATCHES];
 	size_t n;
 };
 
-static struct ripe_watch *watch_of(struct rotation *r, const char *authority_id, uint64_t revision)
+static struct propagation_watch *watch_of(struct rotation *r, const char *authority_id, uint64_t revision)
 {
-	struct ripe_watch *watch;
+	struct propagation_watch *watch;
 
 	for (size_t i = 0; i < r->n_watches; i++)
 		if (strcmp(r->watches[i].authority_id, authority_id) == 0)
 			return &r->watches[i];
-	if (r->n_watches == RIPE_WATCHES)
+	if (r->n_watches == PROPAGATION_WATCHES)
 		return NULL; /* when others are gone */
 	watch = &r->watches[r->n_watches++];
-	*watch = (struct ripe_watch){ .index = revision, .known_ms = -1 };
+	*watch = (struct propagation_watch){ .index = revision, .known_ms = -1 };
 	snprintf(watch->authority_id, sizeof watch->authority_id, "%s", authority_id);
 	return watch;
 }
@@ -72,18 +73,19 @@ static struct ripe_watch *watch_of(struct rotation *r, const char *authority_id,
 static void judge(struct judgement *j, const char *node, const char *authority_id, int64_t stamp_ms)
 {
 	const struct config_cluster *config = &j->r->server->config->cluster;
-	struct ripe_watch *watch = watch_of(j->r, authority_id, j->revision);
-	struct ripe_facts facts = { clock_mono_ms(), replica_now_ms(j->r->server->replica), config->authority_spread_s * 1000, false,
-				    stamp_ms };
-	enum ripe_word word;
+	struct propagation_watch *watch = watch_of(j->r, authority_id, j->revision);
+	struct propagation_facts facts = { clock_mono_ms(), replica_now_ms(j->r->server->replica),
+					   config->authority_spread_s * 1000, false, stamp_ms };
+	enum propagation_stage word;
 
-	if (watch == NULL || j->n == RIPE_WATCHES)
+	if (watch == NULL || j->n == PROPAGATION_WATCHES)
 		return;
 	watch->there = true;
-	facts.known = ripe_is_known(j->members, j->n_members, watch->index, config->max_staleness_s * 1000);
-	word = ripe_judge(watch, &facts);
-	if (word != RIPE_NOTHING)
-		j->words[j->n++] = (struct word){ node, authority_id, word == RIPE_RIPE };
+	facts.known =
+		propagation_has_reached_members(j->members, j->n_members, watch->index, config->max_staleness_s * 1000);
+	word = propagation_decide(watch, &facts);
+	if (word != PROPAGATION_UNCHANGED)
+		j->words[j->n++] = (struct word){ node, authority_id, word == PROPAGATION_DONE };
 }
 
 static void judge_journal(struct judgement *j, const char *node, const Pb__Journal *journal)
@@ -111,7 +113,7 @@ static void count_members(struct judgement *j, struct arena *arena)
 		const struct replica_member *member = &facts[j->n_members];
 		int64_t heard_ms = member->heard_ms > 0 ? member->heard_ms : j->r->server->started_ms;
 
-		j->members[j->n_members] = (struct ripe_member){ now_ms - heard_ms, member->applied };
+		j->members[j->n_members] = (struct propagation_member){ now_ms - heard_ms, member->applied };
 	}
 }
 
@@ -149,7 +151,7 @@ static enum code say(struct rotation *r, const struct word *word, struct err *er
 	ripe.ripe = word->ripe;
 	command.kind_case = PB__COMMAND__KIND_AUTHORITY_RIPE;
 	command.authority_ripe = &ripe;
-	TRY(rotate_carry_out_within(r, SAY_MS, (Pb__Command *[]){ &command }, 1, err));
+	TRY(rotate_propose_within(r, SAY_MS, (Pb__Command *[]){ &command }, 1, err));
 	log_info(word->ripe ? "Authority has propagated and can be activated" : "Authority has reached all members",
 		 KV("subsystem_name", "ca_manager"), KV("node", word->node),
 		 KV("local_authority_id", word->authority_id));
@@ -168,7 +170,7 @@ static void forget_gone(struct rotation *r)
 	r->n_watches = kept;
 }
 
-void rotate_judge(struct rotation *r)
+void rotate_track_propagation(struct rotation *r)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct judgement *j = arena_zalloc(arena, sizeof *j);

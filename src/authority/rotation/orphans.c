@@ -3,7 +3,7 @@
  * server below has published its JWT key, and may be gone. No slot of anybody has them, so any member may taint and revoke
  * them. One of a present member is that member's. */
 #include "authority/inventory.h"
-#include "authority/rotate_inside.h"
+#include "authority/rotation/inside.h"
 #include "availability/availability.h"
 #include "ca/x509.h"
 
@@ -38,11 +38,10 @@ static bool find(const Pb__Bundle *bundle, enum authority_kind kind, const char 
 	return false;
 }
 
-enum code rotate_find_stray(struct rotation *r, enum authority_kind kind, const char *id, struct authority_state *out,
-			    const char *refusal, struct err *err)
+enum code rotate_find_orphan(struct rotation *r, enum authority_kind kind, const char *id, struct authority_state *out,
+			     const char *refusal, struct err *err)
 {
 	const struct upstream *upstream = r->server->config->upstream;
-	bool keys_from_above = upstream != NULL && upstream->publish_jwt != NULL;
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(view) view = NULL;
 	Pb__Authorities all = PB__AUTHORITIES__INIT;
@@ -50,7 +49,7 @@ enum code rotate_find_stray(struct rotation *r, enum authority_kind kind, const 
 	int64_t expires_at_s;
 	Pb__Bundle *bundle;
 
-	if (has_no_cluster(r->server->availability) && (kind != AUTHORITY_JWT || keys_from_above))
+	if (has_no_cluster(r->server->availability) && kind != AUTHORITY_JWT)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", refusal);
 	TRY(view_open(r->reader, &view, err));
 	TRY(view_bundle(view, r->server->td, arena, &bundle, err));

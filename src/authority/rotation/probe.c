@@ -3,7 +3,7 @@
  * signatures show when it answers again. A job also tests the keys now and then. All results are discarded.
  *
  * The tasks run on the rotation's loop, beside the rotation's own task, which may itself be waiting for the plugin. */
-#include "authority/rotate_inside.h"
+#include "authority/rotation/inside.h"
 
 #include "authority/compose.h"
 #include "authority/sign.h"
@@ -124,7 +124,7 @@ static void report_stalls(void *arg)
 				continue;
 			stalled[kind] = !stalled[kind];
 			log_change(kind, stalled[kind]);
-			rotate_tell_members(arg);
+			rotate_report(arg);
 		}
 }
 

@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "authority/rotation/decide.h"
+
+#include <assert.h>
+
+static bool has_key(const struct slot_facts *slot)
+{
+	return slot->status == SLOT_PREPARED || slot->status == SLOT_ACTIVE;
+}
+
+static struct slot dates_of(const struct slot_facts *slot)
+{
+	return (struct slot){ .begins_at_s = slot->begins_at_s,
+			      .issued_at_s = slot->issued_at_s,
+			      .not_after_s = slot->not_after_s };
+}
+
+static bool is_valid(const struct slot_facts *slot, int64_t now_s)
+{
+	const struct slot dates = dates_of(slot);
+
+	return slot_is_in_time(&dates, now_s);
+}
+
+static bool is_usable(const struct slot_facts *slot, int64_t now_s)
+{
+	return has_key(slot) && slot->trust == TRUST_GOOD && is_valid(slot, now_s);
+}
+
+static struct rotation_decision when(bool condition, enum rotation_verb verb, int slot)
+{
+	return (struct rotation_decision){ condition ? verb : DO_NOTHING, slot };
+}
+
+/* The current authority keeps signing below a root that is leaving, until a successor exists. */
+static struct rotation_decision follow_state(const struct rotation_facts *f)
+{
+	if (f->journal == JOURNAL_NEWER)
+		return (struct rotation_decision){ DO_RELOAD };
+	for (int i = 0; i < 2; i++)
+		if (has_key(&f->slots[i]) &&
+		    f->slots[i].trust > (f->slots[i].status == SLOT_ACTIVE ? TRUST_LEAVING : TRUST_GOOD))
+			return (struct rotation_decision){ DO_DISCARD, i };
+	for (int i = 0; i < 2; i++)
+		if (f->slots[i].status == SLOT_PREPARED && f->slots[i].stored == SLOT_ACTIVE &&
+		    is_valid(&f->slots[i], f->now_s))
+			return (struct rotation_decision){ DO_ACTIVATE, i };
+	return (struct rotation_decision){ DO_NOTHING };
+}
+
+/* As in SPIRE, the operator decides whether agents have had enough time. */
+static struct rotation_decision follow_request(const struct rotation_facts *f)
+{
+	const struct slot_facts *slot = &f->slots[f->requested];
+
+	if (f->request == WANTS_PREPARE)
+		return (struct rotation_decision){ DO_PREPARE, 1 - f->current, true };
+	if (f->request == WANTS_ACTIVATE && slot->status != SLOT_ACTIVE)
+		return (struct rotation_decision){ slot->status == SLOT_PREPARED ? DO_ACTIVATE : DO_REFUSE,
+						   f->requested, true };
+	return (struct rotation_decision){ DO_NOTHING };
+}
+
+/* The current authority is missing, distrusted, expired or not valid yet. */
+static struct rotation_decision replace(const struct rotation_facts *f)
+{
+	int other = 1 - f->current;
+	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[other];
+	bool is_distrusted = current->status != SLOT_UNKNOWN && current->trust != TRUST_GOOD;
+	bool spares_next = is_valid(next, f->steady_s) && !is_valid(current, f->steady_s); /* until the clock is back */
+
+	if (has_key(current) && !is_distrusted && current->not_after_s > f->now_s && f->clocks_are_split)
+		return (struct rotation_decision){ DO_NOTHING };
+	if (is_usable(next, f->now_s))
+		return when(next->is_propagated || next->may_fall_back || (is_distrusted && next->root_is_in_use),
+			    DO_ACTIVATE, other);
+	if (has_key(current) && !is_distrusted && next->status == SLOT_OLD && next->may_revive &&
+	    next->trust == TRUST_GOOD && is_valid(next, f->now_s))
+		return when(f->is_due, DO_REVIVE, other);
+	return when(f->may_prepare, DO_PREPARE,
+		    current->status == SLOT_UNKNOWN || (spares_next && !is_distrusted) ? f->current : other);
+}
+
+/* After a cut of ca_ttl, a successor can expire first. It is then replaced at its own half-life, once that can help. */
+static struct rotation_decision follow_schedule(const struct rotation_facts *f)
+{
+	int other = 1 - f->current;
+	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[other];
+	const struct slot current_dates = dates_of(current), next_dates = dates_of(next);
+
+	if (!is_usable(current, f->now_s))
+		return replace(f);
+	if (current->status == SLOT_PREPARED)
+		return when(current->is_propagated || current->may_fall_back, DO_ACTIVATE, f->current);
+	if (!f->is_due || f->now_s < slot_prepare_after_s(&current_dates))
+		return (struct rotation_decision){ DO_NOTHING };
+	if (!is_usable(next, f->now_s))
+		return when(f->may_prepare, DO_PREPARE, other);
+	if (next->not_after_s < current->not_after_s)
+		return when(f->may_prepare && f->now_s >= slot_prepare_after_s(&next_dates) &&
+				    f->now_s + f->ttl_s >= current->not_after_s,
+			    DO_PREPARE, other);
+	return when(next->is_propagated && f->now_s >= slot_activate_after_s(&current_dates), DO_ACTIVATE, other);
+}
+
+static struct rotation_decision clean_up(const struct rotation_facts *f)
+{
+	if (f->svid >= TRUST_TAINTED)
+		return (struct rotation_decision){ DO_RENEW_SVID, .can_wait = true };
+	if (f->has_leader && f->journal == JOURNAL_UNSTORED)
+		return (struct rotation_decision){ DO_STORE, .can_wait = true };
+	return (struct rotation_decision){ f->has_leader && f->has_abandoned ? DO_WITHDRAW : DO_NOTHING,
+					   .can_wait = true };
+}
+
+struct rotation_decision rotation_decide(const struct rotation_facts *facts)
+{
+	static struct rotation_decision (*const rules[])(
+		const struct rotation_facts *) = { follow_state, follow_request, follow_schedule, clean_up };
+	struct rotation_decision d = { DO_NOTHING };
+	bool writes;
+
+	for (size_t i = 0; i < sizeof rules / sizeof *rules && d.verb == DO_NOTHING; i++)
+		d = rules[i](facts);
+	assert(d.verb != DO_ACTIVATE || (has_key(&facts->slots[d.slot]) && facts->slots[d.slot].trust == TRUST_GOOD));
+	assert(d.verb != DO_PREPARE || d.slot != facts->current || !is_usable(&facts->slots[d.slot], facts->now_s));
+	writes = d.verb == DO_PREPARE || d.verb == DO_WITHDRAW || d.verb == DO_STORE ||
+		 (d.verb == DO_ACTIVATE && facts->has_leader);
+	return writes && !facts->is_confirmed ? (struct rotation_decision){ DO_CONFIRM, .can_wait = d.can_wait } : d;
+}
+
+/* A taint comes first even after a revocation upstream, because only a taint makes SPIRE's agents renew. It waits for
+ * this node's new CA, from which they renew. A revocation waits for nothing. */
+enum mirror_verb mirror_decide(const struct mirror_facts *facts)
+{
+	if (facts->here == TRUST_ABSENT)
+		return facts->upstream != TRUST_ABSENT && !facts->is_refused ? MIRROR_ADD : MIRROR_NOTHING;
+	if (facts->upstream == TRUST_ABSENT && facts->came_from_upstream)
+		return facts->here == TRUST_TAINTED ? MIRROR_REVOKE : MIRROR_TAINT;
+	if (facts->upstream == TRUST_TAINTED && facts->here == TRUST_GOOD)
+		return facts->is_in_use ? MIRROR_WAIT : MIRROR_TAINT;
+	return MIRROR_NOTHING;
+}

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AUTHORITY_ROTATION_DECIDE_H
+#define AUTHORITY_ROTATION_DECIDE_H
+
+#include "authority/slots.h"
+
+/* The rules of rotation (README.md). Pure: they see only the current facts, and remember no event. So a restart, a
+ * missed message and a late commit are all the same case. */
+
+/* What the trust bundle says of a JWT key, or of the root of a chain. */
+enum trust {
+	TRUST_GOOD,
+	TRUST_LEAVING, /* only the upstream server has tainted or removed it so far */
+	TRUST_TAINTED,
+	TRUST_ABSENT,
+};
+
+/* --- one kind of authority on this node --- */
+
+struct slot_facts {
+	enum slot_status status; /* SLOT_UNKNOWN: it has never held an authority */
+	enum slot_status stored; /* in the stored journal */
+	enum trust trust;
+	int64_t begins_at_s, issued_at_s, not_after_s;
+	bool is_propagated;  /* rule V8 */
+	bool root_is_in_use; /* another member or the upstream server signs below the same root */
+	bool may_fall_back;  /* no member in reach can sign, and none has an older authority that waits */
+	bool may_revive;     /* it is OLD, but its key may still exist */
+};
+
+enum journal_state {
+	JOURNAL_SAME,
+	JOURNAL_UNSTORED, /* the stored journal lacks a change of this node */
+	JOURNAL_NEWER,    /* the stored journal has an authority that this node does not know */
+};
+
+enum rotation_request { WANTS_NOTHING, WANTS_PREPARE, WANTS_ACTIVATE };
+
+struct rotation_facts {
+	struct slot_facts slots[2];
+	int current;
+	enum journal_state journal;
+	bool has_abandoned; /* the journal calls an authority prepared that no slot holds */
+	enum trust svid;    /* of the server's own SVID */
+
+	int64_t now_s, steady_s, ttl_s; /* the second one ignores a recent jump */
+	bool clocks_are_split;
+
+	bool has_leader;
+	bool is_confirmed; /* by the leader, during this reconciliation */
+	bool is_due;       /* the schedule is checked only every few seconds */
+	bool may_prepare;
+
+	enum rotation_request request;
+	int requested; /* the slot to activate */
+};
+
+enum rotation_verb {
+	DO_NOTHING,
+	DO_CONFIRM, /* a write must not rest on an outdated journal */
+	DO_RELOAD,  /* both slots from the stored journal, as at a start */
+	DO_DISCARD,
+	DO_REVIVE,
+	DO_PREPARE,
+	DO_ACTIVATE,
+	DO_REFUSE, /* the request */
+	DO_RENEW_SVID,
+	DO_WITHDRAW,
+	DO_STORE,
+};
+
+struct rotation_decision {
+	enum rotation_verb verb;
+	int slot;
+	bool answers_request;
+	bool can_wait; /* a failure is no failure of the rotation */
+};
+
+struct rotation_decision rotation_decide(const struct rotation_facts *facts);
+
+/* --- one authority of an upstream server --- */
+
+struct mirror_facts {
+	enum trust here, upstream; /* neither is TRUST_LEAVING */
+	bool came_from_upstream;
+	bool is_refused; /* an administrator of this cluster has revoked it, or it has expired */
+	bool is_in_use;  /* this node still signs below it */
+};
+
+enum mirror_verb { MIRROR_NOTHING, MIRROR_ADD, MIRROR_WAIT, MIRROR_TAINT, MIRROR_REVOKE };
+
+enum mirror_verb mirror_decide(const struct mirror_facts *facts);
+
+#endif

@@ -1,0 +1,231 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The one task that changes this node's authorities: its start and its timers. */
+#include "authority/rotation/inside.h"
+
+#include "availability/availability.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/job.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+enum {
+	LOOK_MS = 500,
+	CHECK_AUTHORITIES_MS = 10 * 1000,
+	CHECK_SERVER_SVID_MS = 5 * 1000,
+	CHECK_PRUNE_MS = 60 * 1000,
+	PRUNE_MS = 6 * 3600 * 1000,
+	HUNG_MS = 80 * 1000,
+	BUNDLE_KEPT_S = 24 * 3600,       /* an expired authority stays this long in the bundle */
+	JOURNAL_KEPT_S = 14 * 24 * 3600, /* and a journal in which everything has expired */
+};
+
+enum code rotation_new(struct server *server, struct loop *loop, struct key_manager *keys, struct rotation **out,
+		       struct err *err)
+{
+	struct rotation *r;
+	enum key_type x509_type, jwt_type;
+	struct reader *reader;
+
+	TRY(key_type_parse(server->config->ca_key_type, &x509_type, err));
+	TRY(key_type_parse(server->config->jwt_key_type, &jwt_type, err));
+	TRY(replica_reader(server->replica, &reader, err));
+	r = xcalloc(1, sizeof *r);
+	r->server = server;
+	r->loop = loop;
+	r->reader = reader;
+	r->keys = keys;
+	r->x509_type = x509_type;
+	r->jwt_type = jwt_type;
+	r->journal = journal_new();
+	slots_init(&r->x509, AUTHORITY_X509);
+	slots_init(&r->jwt, AUTHORITY_JWT);
+	list_init(&r->requests);
+	r->no_signer_since_ms[AUTHORITY_X509] = r->no_signer_since_ms[AUTHORITY_JWT] = -1;
+	r->mirror_ms = INT64_MAX;
+	*out = r;
+	return CODE_OK;
+}
+
+void rotation_free(struct rotation *r)
+{
+	if (r == NULL)
+		return;
+	rotate_refuse(r);
+	slots_done(&r->x509);
+	slots_done(&r->jwt);
+	journal_free(r->journal);
+	reader_close(r->reader);
+	EVP_PKEY_free(r->server_key);
+	arena_free(r->server_arena);
+	arena_free(r->bundle_arena);
+	arena_free(r->leaving_arena);
+	buf_done(&r->upstream_bundle);
+	free(r);
+}
+
+unsigned rotation_failures(const struct rotation *r)
+{
+	return atomic_load_explicit(&r->failures, memory_order_relaxed);
+}
+
+/* A member starts without a leader or a member that signs, and does the rest later. */
+static enum code put_off(struct rotation *r, enum code rc, const char *msg, const struct err *err)
+{
+	if (rc != CODE_UNAVAILABLE || has_no_cluster(r->server->availability))
+		return rc;
+	log_warn(msg, KV("subsystem_name", "ca_manager"), KV("error", err->text));
+	return CODE_OK;
+}
+
+enum code rotation_init(struct rotation *r, struct err *err)
+{
+	enum code rc;
+
+	TRY(rotate_load(r, true, err));
+	rc = rotate_reconcile(r, &r->x509, (struct reconciliation){ .is_due = true }, err);
+	TRY(put_off(r, rc, "Authorities are not ready yet", err));
+	rc = rotate_reconcile(r, &r->jwt, (struct reconciliation){ .is_due = rc == CODE_OK }, err);
+	TRY(put_off(r, rc, "Authorities are not ready yet", err));
+	rotate_report(r);
+	return put_off(r, rotate_server_svid(r, err), "No member can sign this server's SVID yet", err);
+}
+
+/* --- the timers --- */
+
+static bool rotate_or_log(struct rotation *r, struct slots *slots, const char *failure)
+{
+	struct err err = { 0 };
+
+	if (rotate_reconcile(r, slots, (struct reconciliation){ .is_due = true }, &err) == CODE_OK)
+		return true;
+	if (atomic_fetch_add_explicit(&r->failures, 1, memory_order_relaxed) >= 2) /* an election fails two */
+		job_report(JOB_ROTATION, NULL, err.code, err.text);
+	log_error(failure, KV("subsystem_name", "ca_manager"), KV("error", err.text));
+	return false;
+}
+
+static void check_schedule(struct rotation *r)
+{
+	bool has_leader = rotate_has_leader(r);
+	bool x509_ok = rotate_or_log(r, &r->x509, "Unable to rotate X509 CA");
+	bool jwt_ok = rotate_or_log(r, &r->jwt, "Unable to rotate JWT key");
+
+	if (x509_ok && jwt_ok && has_leader) /* without a leader, the step that fails was not tried */
+		atomic_store_explicit(&r->failures, 0, memory_order_relaxed);
+	if (rotation_failures(r) == 0)
+		job_forget(JOB_ROTATION, NULL);
+	rotate_report(r);
+}
+
+/* A distrusted authority does not wait for the schedule, but is replaced only once for each change of trust. */
+static void look(struct rotation *r)
+{
+	bool mirrors = clock_mono_ms() >= r->mirror_ms, is_distrusted = false;
+	struct slots *const both[] = { &r->x509, &r->jwt };
+
+	if (mirrors)
+		rotate_find_leaving(r);
+	for (int i = 0; i < 2; i++) {
+		rotate_reconcile(r, both[i], (struct reconciliation){ 0 }, &(struct err){ 0 });
+		is_distrusted |= slots_current(both[i])->authority_id[0] != '\0' &&
+				 rotate_slot_trust(r, both[i], slots_current(both[i])) != TRUST_GOOD;
+	}
+	if (is_distrusted && (mirrors || r->checked_version != r->bundle_version))
+		check_schedule(r);
+	r->checked_version = r->bundle_version;
+	if (mirrors)
+		rotate_mirror(r);
+	if (has_no_cluster(r->server->availability))
+		return;
+	rotate_track_propagation(r);
+	rotate_report(r);
+	if (r->server_key == NULL)
+		rotate_check_server_svid(r);
+}
+
+static bool has_expired_authority(const struct rotation *r, int64_t before_s)
+{
+	for (int kind = 0; kind < 2; kind++)
+		for (size_t i = 0; i < r->anchors.n[kind]; i++)
+			if (r->anchors.items[kind][i].expires_at_s <= before_s)
+				return true;
+	return false;
+}
+
+/* The first time does not wait for the interval, because a node may restart more often. */
+static void prune(struct rotation *r)
+{
+	int64_t now_s = replica_now_ms(r->server->replica) / 1000;
+	Pb__Command of_bundle = PB__COMMAND__INIT, of_journals = PB__COMMAND__INIT;
+	Pb__JournalPrune journals = PB__JOURNAL_PRUNE__INIT;
+	Pb__BundlePrune bundle = PB__BUNDLE_PRUNE__INIT;
+	struct replica_view view;
+	struct err err = { 0 };
+
+	if (clock_mono_ms() - (r->pruned_ms ?: r->server->started_ms) < PRUNE_MS &&
+	    (r->pruned_ms != 0 || !has_expired_authority(r, now_s - BUNDLE_KEPT_S)))
+		return;
+	replica_view(r->server->replica, &view);
+	if (!view.is_leader || replica_may_prune(r->server->replica, NULL) != CODE_OK)
+		return;
+	r->pruned_ms = clock_mono_ms();
+	bundle.trust_domain = r->server->td;
+	bundle.before = now_s - BUNDLE_KEPT_S;
+	of_bundle.kind_case = PB__COMMAND__KIND_BUNDLE_PRUNE;
+	of_bundle.bundle_prune = &bundle;
+	journals.before = now_s - JOURNAL_KEPT_S;
+	of_journals.kind_case = PB__COMMAND__KIND_JOURNAL_PRUNE;
+	of_journals.journal_prune = &journals;
+	if (rotate_propose(r, (Pb__Command *[]){ &of_bundle }, 1, &err) != CODE_OK)
+		log_error("Could not prune CA certificates", CA_MANAGER, KV("error", err.text));
+	if (rotate_propose(r, (Pb__Command *[]){ &of_journals }, 1, &err) != CODE_OK)
+		log_error("Could not prune CA journals", CA_MANAGER, KV("error", err.text));
+}
+
+static void run(void *arg)
+{
+	struct rotation *r = arg;
+	struct {
+		void (*fire)(struct rotation *r);
+		int64_t every_ms, next_ms;
+	} timers[] = {
+		{ look, LOOK_MS },
+		{ check_schedule, fault_number("rotate.check_ms", CHECK_AUTHORITIES_MS) },
+		{ rotate_check_server_svid, fault_number("rotate.check_ms", CHECK_SERVER_SVID_MS) },
+		{ prune, fault_number("rotate.prune_ms", CHECK_PRUNE_MS) },
+	};
+	const size_t n = sizeof timers / sizeof timers[0];
+
+	for (size_t i = 0; i < n; i++)
+		timers[i].next_ms = clock_mono_ms() + timers[i].every_ms;
+	for (;;) {
+		int64_t next_ms = INT64_MAX;
+		enum code rc;
+
+		for (size_t i = 0; i < n; i++)
+			next_ms = MIN(next_ms, timers[i].next_ms);
+		job_expect(JOB_MAINTENANCE, "rotate the CA", job_time_ms(HUNG_MS));
+		rc = task_wait(&r->wake, next_ms);
+		r->wake.done = false;
+		rotate_answer(r);
+		if (rc == CODE_CANCELLED)
+			return;
+		timers[0].next_ms = MIN(timers[0].next_ms, r->mirror_ms);
+		for (size_t i = 0; i < n; i++)
+			if (timers[i].next_ms <= clock_mono_ms()) {
+				timers[i].next_ms = clock_mono_ms() + timers[i].every_ms;
+				timers[i].fire(r);
+			}
+	}
+}
+
+void rotation_run(struct rotation *r)
+{
+	r->running = true;
+	if (rotate_has_upstream(r))
+		upstream_watch(r->server->config->upstream, r->loop, rotate_receive_bundle, r);
+	task_spawn(r->loop, "rotation", run, r);
+	rotate_start_probes(r);
+}
