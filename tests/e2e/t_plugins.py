@@ -288,7 +288,8 @@ def refused(w):
         (Plugin(w, more='plugin_checksum = "%s"' % ("0" * 64)), 'failed to load plugin "own": failed to launch plugin: checksums did not match'),
         (Plugin(w, more='plugin_checksum = "abc"'), "checksum is not a valid hex string"),
         (Plugin(w, more='plugin_checksum = "abcd"'), "expected checksum of length 64; got 4"),
-        (Plugin(w, data="refuse = true"), 'failed to configure plugin "own": plugin_data says so'),
+        (Plugin(w, "UpstreamAuthority", data="refuse = true"),
+         'failed to configure plugin "own": plugin_data says so'),
         (Plugin(w, data="refuse = true"), '"own": rpc error: code = InvalidArgument desc = plugin_data says so'),
         (Plugin(w, name="join_token"), "the built-in join_token node attestor cannot be overridden by an external plugin"),
     ]
