@@ -172,6 +172,38 @@ groups:
             Run `systemctl status trefoil` on each node, and start the servers. If they are running, check that
             Prometheus can reach their metrics ports. If all nodes are permanently lost, see docs/incidents/disaster-recovery.md.
 
+      # Fires when the refreshes of a partner's bundle have failed for 15 minutes.
+      - alert: FederationIsFailing
+        expr: max by (trust_domain_id) (trefoil_federation_state{state="failing"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The bundle of {{ $labels.trust_domain_id }} cannot be refreshed"
+          remedy: >-
+            Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
+
+      # Fires when a partner's bundle is missing, has expired or does not verify its endpoint, for 2 minutes.
+      - alert: FederationIsBroken
+        expr: max by (trust_domain_id) (trefoil_federation_state{state=~"untrusted|expired|missing"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Federation with {{ $labels.trust_domain_id }} does not work"
+          remedy: >-
+            Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
+
+      # Fires when nothing refreshes a partner's bundle, and its last CA expires within 30 days.
+      - alert: FederatedBundleExpires
+        expr: >-
+          max by (trust_domain_id) (trefoil_federated_bundle_expiry_timestamp_seconds) - time() < 30 * 86400
+          and on (trust_domain_id) trefoil_federation_state{state="manual"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The bundle of {{ $labels.trust_domain_id }} expires soon"
+          remedy: >-
+            Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
+
       # Fires when the status of a server or an agent has listed a problem for 15 minutes.
       - alert: ProblemNeedsAttention
         expr: max by (code, subject) (trefoil_problem) > 0

@@ -213,9 +213,11 @@ func (c choice) names() (loads, faults []string, err error) {
 		loads, err = choose("workload", c.loads, workload.Operators)
 		faults, unknownFault = choose("nemesis", c.faults, nemesis.AimedKinds)
 	} else {
-		if loads = []string{c.loads}; c.loads != workload.Revoke {
-			loads, err = choose("workload", c.loads, workload.Kinds)
+		kinds := workload.Kinds
+		if workload.Trust[first] != nil {
+			kinds = workload.Trust
 		}
+		loads, err = choose("workload", c.loads, kinds)
 		faults, unknownFault = choose("nemesis", c.faults, nemesis.Kinds)
 	}
 	return loads, faults, cmp.Or(err, unknownFault)

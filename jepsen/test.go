@@ -53,7 +53,8 @@ func put(ctx context.Context, o options, p planned, t *report.Test) (ops []histo
 		return nil, nil, err
 	}
 	operator, operates := load.(workload.Operator)
-	needs := cluster.Options{ShortLog: t.Seed%2 == 0, Upstream: operates && t.Seed%4 >= 2 || p.load == workload.Revoke}
+	needs := cluster.Options{ShortLog: t.Seed%2 == 0, Upstream: operates && t.Seed%4 >= 2 || p.load == "revoke",
+		Endpoint: p.load == "federate"}
 	for _, name := range p.faults {
 		more := nemesis.GrayNamed(name).Needs
 		needs.Names, needs.Plugin = needs.Names || more.Names, needs.Plugin || more.Plugin

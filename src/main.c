@@ -275,6 +275,10 @@ static const struct command commands[] = {
 		      "export spire -config /opt/spire/conf/server/server.conf\n"
 		      "# For PostgreSQL\n"
 		      "export spire -config /opt/spire/conf/server/server.conf -sql postgres > rollback.sql" },
+	{ "federation add", "Trusts a partner, or repairs that trust", &cmd_federation_add, .ours = true,
+	  .description = "Stores the relationship and the bundle from a partner's `federation export`, and fetches the "
+			 "current bundle. FILE may be - for standard input. It exits with 2 if that fetch fails.",
+	  .examples = "federation add partner.example partner.json -entry /web" },
 	{ "federation create", "Creates a federation relationship", &cmd_federation_create,
 	  .description = "Creates a federation relationship with another trust domain. The servers then fetch that "
 			 "trust domain's bundle from its bundle endpoint and keep it up to date.",
@@ -284,6 +288,10 @@ static const struct command commands[] = {
 	  .description = "Deletes a federation relationship, so that the servers stop fetching its bundle. The "
 			 "bundle stays trusted until you run `trefoil bundle delete`.",
 	  .examples = "federation delete -id partner.example" },
+	{ "federation export", "Prints the file that a partner needs", &cmd_federation_export, .ours = true,
+	  .description = "Prints this trust domain's endpoint and bundle, for `federation add`, `apply` or SPIRE's "
+			 "`federation create -data`. The file's fingerprint goes to standard error.",
+	  .examples = "federation export -url https://trefoil.example.org:8443" },
 	{ "federation list", "Lists federation relationships", &cmd_federation_list,
 	  .description = "Lists the federation relationships that were created through the API or the CLI.",
 	  .examples = "federation list" },
@@ -294,6 +302,10 @@ static const struct command commands[] = {
 	{ "federation show", "Shows a federation relationship", &cmd_federation_show,
 	  .description = "Shows the bundle endpoint and profile of one federation relationship.",
 	  .examples = "federation show -trustDomain partner.example" },
+	{ "federation status", "Shows whether each federation works", &cmd_federation_status, .ours = true,
+	  .description = "Shows the state of every federated bundle and relationship, including those of the "
+			 "configuration, and the remedy for each problem.",
+	  .examples = "federation status -check" },
 	{ "federation update", "Replaces a federation relationship", &cmd_federation_update,
 	  .description = "Replaces the bundle endpoint and profile of a federation relationship, and optionally its "
 			 "bundle.",

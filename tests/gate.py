@@ -17,7 +17,7 @@ BY_PATH = {
     "unit-tsan": r"src/base/(task|loop|offload|log)|src/raft/(pipeline|disk_writes)",
     "jepsen-checkers": r"jepsen/.*\.go",
     "jepsen": r"src/(raft|store|availability)/|jepsen/.*\.go",
-    "jepsen-revoke": r"src/authority/rotation/|jepsen/workload/revoke",
+    "jepsen-trust": r"src/(authority/rotation|federation)/|jepsen/workload/(revoke|federate)",
     "jepsen-operator": r"src/raft/membership/|jepsen/workload/operator",
     "suites": r"src/(api/handlers|authority)/|tests/peer/(suites|docker)",
     "suites-our-agent": r"src/agent/(serve|sync)/",

@@ -180,8 +180,8 @@ INTEROP = [
          "-workers 4 -seed 13 -out build/jepsen/operator", "more", WITH_RELEASE),
     Step("jepsen-remedies", "jepsen/run -workload remedies -mix -nemesis lost,sync-hangs,peer-port -seconds 15 "
          "-workers 4 -seed 2 -out build/jepsen/remedies", "more", WITH_RELEASE),
-    Step("jepsen-revoke", "jepsen/run -workload revoke -mix -nemesis kill-leader,partition-leader,pause -seconds 10 "
-         "-workers 3 -seed $SEED -out build/jepsen/revoke", "more", WITH_RELEASE),
+    Step("jepsen-trust", "jepsen/run -workload revoke,federate -mix -nemesis kill-leader,partition-leader,pause "
+         "-seconds 10 -workers 3 -seed $SEED -out build/jepsen/trust", "more", WITH_RELEASE),
     Step("jepsen-gray", "jepsen/run gray -untimed -j 6 %s" % GRAY, "more", WITH_RELEASE),
 ]
 

@@ -45,6 +45,7 @@ type Options struct {
 	Names    bool // the nodes advertise DNS names, which a resolver of the harness answers
 	Plugin   bool // the KeyManager is an external plugin
 	Upstream bool // the nodes share an upstream CA
+	Endpoint bool // the nodes have a bundle endpoint
 	Etcd     bool // the program is etcd
 
 	EtcdTimers EtcdTimers
@@ -214,6 +215,9 @@ func (n *Node) configure() error {
 			n.advertised(), peerPort, apiPort)
 	}
 	text := fmt.Appendf(nil, config, n.dir, n.Host, n.Name, plugins, advertise)
+	if n.cluster.options.Endpoint {
+		text = []byte(n.withEndpoint(string(text)))
+	}
 	return os.WriteFile(n.dir+"/server.conf", text, 0o600)
 }
 

@@ -74,8 +74,8 @@ func (r *revocations) hasCaughtUp(n *cluster.Node, first *client, ops []history.
 	return tls.Client(conn, config).HandshakeContext(ctx)
 }
 
-// judgeRevocations takes operations in the order of their completion. A node may learn of a revocation late, so its bundle
-// is wrong only if the authority comes back.
+// judgeRevocations takes operations in the order of their completion. A node may learn of a revocation late, so its
+// bundle is wrong only if the authority comes back.
 func judgeRevocations(ops []history.Op) (wrong []string) {
 	for _, revoked := range ops {
 		if revoked.Kind != "revoke" || revoked.Outcome != history.OK {

@@ -76,13 +76,16 @@ var Kinds = map[string]func() Workload{
 // Operators are the workloads that implement Operator. They have their own faults, so "all" does not include them.
 var Operators = map[string]func() Workload{"operator": newOperator, "remedies": newRemedies}
 
-// Revoke names a workload that needs an upstream CA and members that keep their disks. "all" does not include it.
-const Revoke = "revoke"
+// Trust has the workloads that need more servers, and members that keep their disks. "all" does not include them.
+var Trust = map[string]func() Workload{
+	"revoke":   func() Workload { return &revocations{} },
+	"federate": func() Workload { return &partners{} },
+}
 
 // Named returns a new workload.
 func Named(name string) Workload {
-	if name == Revoke {
-		return &revocations{}
+	if create, found := Trust[name]; found {
+		return create()
 	}
 	if create, found := Operators[name]; found {
 		return create()

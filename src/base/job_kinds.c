@@ -77,8 +77,8 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"keeps retrying.",
 	},
 	[JOB_FEDERATION] = {
-		"federation_failing", JOB_RETRIED, "cannot refresh the bundle of",
-		"Check the partner's endpoint, and run `" NAME " federation refresh -id TRUST_DOMAIN`.",
+		"federation", JOB_RETRIED, "federation with",
+		"Run `" NAME " federation status`, which has the remedy for each trust domain.",
 	},
 	[JOB_ACME] = {
 		"acme_failing", JOB_RETRIED, "ACME certificate for",

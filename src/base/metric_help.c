@@ -70,7 +70,12 @@ static const char table[] =
 	       "1 if the files of the disk UpstreamAuthority have changed and the new files cannot be used, "
 	       "otherwise 0.")
 	METRIC(NAME "_federated_bundle_refreshed_timestamp_seconds", gauge, "trust_domain_id",
-	       "Unix time of the last successful refresh of the federated bundle.")
+	       "Unix time of the last successful refresh of the federated bundle by this node. Use the maximum of all "
+	       "nodes.")
+	METRIC(NAME "_federated_bundle_expiry_timestamp_seconds", gauge, "trust_domain_id",
+	       "Unix time at which the last CA of the federated bundle expires. Only the leader exports it.")
+	METRIC(NAME "_federation_state", gauge, "trust_domain_id state",
+	       "1 for the state that `federation status` shows. Only the leader exports it.")
 	METRIC(NAME "_bundle_publish_total", counter, "plugin status",
 	       "Attempts to publish the local trust bundle with a BundlePublisher.")
 

@@ -183,6 +183,7 @@ void keyring_unref(struct keyring *keyring)
 	x509_authority_free(keyring->x509);
 	jwt_authority_free(keyring->jwt);
 	EVP_PKEY_free(keyring->server_key); /* OpenSSL wipes what it frees of a key */
+	buf_done(&keyring->links);
 	arena_free(held->arena);
 	free(held);
 }

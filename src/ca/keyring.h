@@ -47,6 +47,7 @@ struct keyring {
 	size_t n_server_chain;
 	EVP_PKEY *server_key; /* always a pair in memory: TLS shows it at each handshake */
 	int64_t server_not_before_s, server_not_after_s;
+	struct buf links; /* concatenated DER (authority/rotation/links.c); set before keyring_swap */
 };
 
 /* Takes the authorities and the server's key over, copies its chain (leaf first; may be empty). One reference. */

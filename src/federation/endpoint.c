@@ -423,6 +423,7 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 
 	e->server = server;
 	e->shown.slot = server->keyring;
+	e->shown.with_links = true;
 	list_init(&e->h2);
 	if (config->oidc_path != NULL)
 		write_discovery(server->config, &e->discovery);

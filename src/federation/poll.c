@@ -9,10 +9,11 @@
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/span_text.h"
+#include "base/string_list.h"
 #include "base/text_file.h"
 #include "bundle/bundle_conv.h"
+#include "bundle/bundle_facts.h"
 #include "bundle/consul.h"
-#include "ca/leaf.h"
 #include "ca/svid.h"
 #include "proto/pb.h"
 #include "raft/replica.h"
@@ -20,6 +21,7 @@
 #include <inttypes.h>
 #include <openssl/err.h>
 #include <openssl/x509.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -27,6 +29,8 @@ enum {
 	DOCUMENT_MAX = 1 << 20,
 	SHOWN_MAX = 1024, /* of an answer that is no bundle */
 	FETCH_MS = 30 * 1000,
+	CONNECT_MS = 10 * 1000,
+	ALL_ADDRESSES_MS = 60 * 1000,
 	PROPOSE_MS = 30 * 1000,
 	HINT_LEAST_S = 60,
 	LOOKS_A_HINT = 4,
@@ -41,16 +45,17 @@ OWNABLE(X509, X509_free)
 /* --- fetching --- */
 
 /* The stored bundles of the trust domain and of the endpoint's. NULL: none. */
-static enum code read_stored(const struct poll *poll, const char *endpoint_td, Pb__Bundle **own, Pb__Bundle **endpoint,
-			     struct err *err)
+static enum code read_stored(const struct poll *poll, const char *endpoint_td, struct poll_found *found,
+			     Pb__Bundle **endpoint, struct err *err)
 {
 	OWN_STRUCT(view) view = NULL;
 	enum code rc;
 
 	TRY(view_open(poll->reader, &view, err));
-	rc = view_bundle(view, poll->td, poll->arena, own, err);
+	TRY(view_bundle_version(view, poll->td, &found->version, err));
+	rc = view_bundle(view, poll->td, poll->arena, &found->known, err);
 	if (rc == CODE_NOT_FOUND)
-		*own = NULL;
+		found->known = NULL;
 	else if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to fetch local copy of bundle");
 	if (endpoint_td == NULL)
@@ -115,8 +120,8 @@ static enum code judge_failure(const struct poll *poll, const struct fetch_answe
 	return err_wrap(err, rc, "failed to fetch bundle");
 }
 
-static enum code get_document(const struct poll *poll, struct svid_trust *trust, struct fetch_answer *answer,
-			      struct err *err)
+static enum code get_document(const struct poll *poll, struct svid_trust *trust, const char *address,
+			      struct fetch_answer *answer, struct err *err)
 {
 	const struct fetch_request request = {
 		.url = poll->url,
@@ -124,6 +129,8 @@ static enum code get_document(const struct poll *poll, struct svid_trust *trust,
 		.ctx = trust,
 		.max = DOCUMENT_MAX,
 		.timeout_ms = fault_number("federation.fetch_ms", FETCH_MS),
+		.connect_ms = CONNECT_MS,
+		.tls = &(struct fetch_tls){ .dial = address },
 		.anywhere = poll->follow_redirects,
 	};
 
@@ -216,21 +223,12 @@ static enum code read_document(const struct poll *poll, const struct fetch_answe
 /* Roots may say whose they are; what says otherwise is served on purpose or by mistake. SPIRE takes it, so do we. */
 static void warn_of_others(const struct poll *poll, const Pb__Bundle *bundle)
 {
-	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
-		OWN_STRUCT(arena) arena = arena_new();
-		const uint8_t *at = bundle->x509_authorities[i]->asn1.data;
-		OWN(X509) cert = d2i_X509(NULL, &at, (long)bundle->x509_authorities[i]->asn1.len);
-		struct err ignored = { 0 };
-		struct spiffe_id id;
+	const char *other = bundle_facts(bundle, poll->td, NULL, poll->arena).other_td;
 
-		if (cert == NULL || leaf_id(cert, arena, &id, &ignored) != CODE_OK || strcmp(id.td, poll->td) == 0)
-			continue;
+	if (other != NULL)
 		log_warn("Federated bundle contains an X.509 authority of a different trust domain",
-			 KV("trust_domain", poll->td), KV("authority_trust_domain", id.td),
+			 KV("trust_domain", poll->td), KV("authority_trust_domain", other),
 			 KV("bundle_endpoint_url", poll->url), KV("subsystem_name", "bundle_client"));
-		return;
-	}
-	ERR_clear_error();
 }
 
 /* The bootstrap file counts only while no bundle is stored, so its result must not replace one: ALREADY_EXISTS. */
@@ -254,13 +252,58 @@ static enum code store_bundle(const struct poll *poll, Pb__Bundle *bundle, bool 
 	return CODE_OK;
 }
 
+struct attempt {
+	const char *address; /* NULL: whichever accepts first, which is then stored here */
+	bool has_connected, is_untrusted;
+};
+
+static enum code fetch_at(const struct poll *poll, struct svid_trust *trust, struct attempt *attempt,
+			  struct poll_found *found, Pb__Bundle **out, struct err *err)
+{
+	OWN_FETCH_ANSWER answer = { 0 };
+	enum code rc = get_document(poll, trust, attempt->address, &answer, err);
+
+	attempt->address = attempt->address ?: arena_strdup(poll->arena, answer.peer);
+	attempt->has_connected = answer.peer[0] != '\0';
+	attempt->is_untrusted = answer.unauthentic;
+	return rc ?: read_document(poll, &answer, found->known, &found->passed, out, err);
+}
+
+/* One node of the partner may be frozen, outdated or too new. The error is that of the first node that connects. */
 static enum code fetch_bundle(const struct poll *poll, struct svid_trust *trust, struct poll_found *found,
 			      Pb__Bundle **out, struct err *err)
 {
-	OWN_FETCH_ANSWER answer = { 0 };
+	int64_t end_ms = clock_mono_ms() + ALL_ADDRESSES_MS;
+	struct strings all = { 0 };
+	struct attempt first = { 0 };
+	enum code rc;
 
-	TRY(get_document(poll, trust, &answer, err));
-	return read_document(poll, &answer, found->known, &found->passed, out, err);
+	if (poll->address[0] != '\0')
+		all.n = fetch_addresses(poll->url, CONNECT_MS, poll->arena, &all.items);
+	first.address = strings_have(&all, poll->address) ? poll->address : NULL;
+	rc = fetch_at(poll, trust, &first, found, out, err);
+	found->is_untrusted = first.is_untrusted;
+	if (rc == CODE_OK || rc == CODE_CANCELLED || first.address[0] == '\0')
+		return rc;
+	all.n = all.n ?: fetch_addresses(poll->url, CONNECT_MS, poll->arena, &all.items);
+	for (size_t i = 0; i < all.n && rc != CODE_OK && rc != CODE_CANCELLED && clock_mono_ms() < end_ms; i++) {
+		struct err *why = arena_zalloc(poll->arena, sizeof *why);
+		struct attempt next = { all.items[i] };
+		enum code result;
+
+		if (strcmp(next.address, first.address) == 0)
+			continue;
+		result = fetch_at(poll, trust, &next, found, out, why);
+		if (result == CODE_OK)
+			snprintf(poll->address, IP_PORT_TEXT, "%s", next.address);
+		else if (result != CODE_CANCELLED && (first.has_connected || !next.has_connected))
+			continue;
+		first.has_connected = true;
+		found->is_untrusted = next.is_untrusted;
+		*err = *why;
+		rc = result;
+	}
+	return rc;
 }
 
 enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct err *err)
@@ -273,7 +316,7 @@ enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct 
 	*found = (struct poll_found){ .passed = { .why = "", .warnings = "" } };
 	if (poll->endpoint_id != NULL)
 		TRY(id_parse(poll->endpoint_id, poll->arena, &id, err));
-	rc = read_stored(poll, id.td, &found->known, &endpoint, err);
+	rc = read_stored(poll, id.td, found, &endpoint, err);
 	bootstraps =
 		rc == CODE_NOT_FOUND && poll->configured != NULL && poll->configured->bootstrap_bundle_path != NULL;
 	TRY(bootstraps ? poll_read_bootstrap(poll->configured, poll->arena, &endpoint, err) : rc);

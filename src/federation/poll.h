@@ -18,10 +18,13 @@ struct poll {
 	const char *endpoint_id; /* https_spiffe; NULL: https_web */
 	bool follow_redirects;   /* to other hosts, too */
 	const struct config_federates_with *configured; /* NULL: the relationship is stored */
+	char *address; /* IP_PORT_TEXT bytes that last from poll to poll: the address to try first, or "" */
 };
 
 struct poll_found {
 	bool changed;              /* it was stored */
+	bool is_untrusted;         /* the endpoint failed authentication */
+	uint64_t version;          /* of the stored bundle, before the fetch */
 	Pb__Bundle *known;         /* the newest that there is, NULL: none; set on failure, too */
 	struct jwks_passed passed; /* of the document: what was passed over */
 };

@@ -10,13 +10,13 @@
 
 #include "base/clock.h"
 #include "base/gotime.h"
-#include "base/job.h"
 #include "base/letter.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/rand.h"
 #include "base/span_text.h"
 #include "base/task.h"
+#include "federation/health.h"
 #include "federation/poll.h"
 #include "publish/publish.h"
 #include "raft/replica.h"
@@ -62,6 +62,9 @@ struct managed {
 	struct wait wake;
 	struct link requests;
 	unsigned failures;
+	uint64_t bundle_version; /* of the stored bundle at the last poll */
+	bool is_repaired;        /* so the next poll does not wait */
+	char address[IP_PORT_TEXT];
 	char *passed;             /* what was last said of keys that were passed over; NULL: nothing */
 	bool found;               /* at the present look */
 	struct refresh_news news; /* but for `leads`, and `error` is here: */
@@ -134,7 +137,7 @@ static void count_poll(const struct managed *m, enum code rc, int64_t begin_ms, 
 		metric_add(metric_get(METRIC_COUNTER, "bundle_manager_update_federated_bundle", td), 1);
 }
 
-static void remember(struct managed *m, enum code rc, const struct err *err)
+static void remember(struct managed *m, enum code rc, bool is_untrusted, const struct err *err)
 {
 	struct refresh_news *news = &m->news;
 	int64_t now_ms = clock_wall_ms();
@@ -145,6 +148,7 @@ static void remember(struct managed *m, enum code rc, const struct err *err)
 	} else {
 		news->failing_ms = news->failing_ms == 0 ? now_ms : news->failing_ms;
 		news->failed_ms = now_ms;
+		news->is_untrusted = is_untrusted;
 		m->error = *err;
 	}
 	pthread_mutex_unlock(&m->refresher->lock);
@@ -185,7 +189,7 @@ static void tell_changed(const struct managed *m, const Pb__Bundle *bundle)
 			 SUBSYSTEM, KV("trust_domain", m->td), KV("bundle_endpoint_url", m->url));
 }
 
-static const struct config_federates_with *find_configured(const struct config *config, const char *td)
+const struct config_federates_with *refresher_configured(const struct config *config, const char *td)
 {
 	for (size_t i = 0; i < config->n_federates_with; i++)
 		if (strcmp(config->federates_with[i].trust_domain, td) == 0)
@@ -197,7 +201,7 @@ static const struct config_federates_with *find_configured(const struct config *
 static enum code look(struct managed *m, struct arena *arena, int64_t *delay_ms, struct err *err)
 {
 	struct refresher *r = m->refresher;
-	const struct config_federates_with *with = find_configured(r->server->config, m->td);
+	const struct config_federates_with *with = refresher_configured(r->server->config, m->td);
 	const struct poll poll = {
 		.server = r->server,
 		.reader = r->reader,
@@ -208,6 +212,7 @@ static enum code look(struct managed *m, struct arena *arena, int64_t *delay_ms,
 		.endpoint_id = m->endpoint_id == NULL ? NULL : arena_strdup(arena, m->endpoint_id),
 		.follow_redirects = with != NULL ? with->follow_redirects : r->server->config->follow_redirects,
 		.configured = with,
+		.address = m->address,
 	};
 	int64_t begin_ms = clock_mono_ms();
 	struct poll_found found;
@@ -218,8 +223,8 @@ static enum code look(struct managed *m, struct arena *arena, int64_t *delay_ms,
 	if (rc == CODE_CANCELLED)
 		return rc;
 	count_poll(m, rc, begin_ms, found.changed);
-	remember(m, rc, err);
-	job_report(JOB_FEDERATION, m->td, rc, err->text);
+	remember(m, rc, found.is_untrusted, err);
+	m->bundle_version = found.version;
 	m->failures = rc == CODE_OK ? 0 : m->failures + 1;
 	if (rc != CODE_OK)
 		log_error("Error updating bundle", SUBSYSTEM, KV("error", err->text), KV("trust_domain", m->td));
@@ -272,20 +277,18 @@ static void manage(void *arg)
 	enum code rc = CODE_OK;
 
 	while (rc != CODE_CANCELLED) {
-		bool due = m->refresher->leads && clock_mono_ms() >= next_ms;
+		bool due = m->refresher->leads && (m->is_repaired || clock_mono_ms() >= next_ms);
 
 		if (due || !list_empty(&m->requests)) {
+			m->is_repaired = false;
 			rc = poll_once(m, &next_ms);
 			continue;
 		}
-		if (!m->refresher->leads)
-			job_forget(JOB_FEDERATION, m->td);
 		rc = task_wait(&m->wake, m->refresher->leads ? next_ms : INT64_MAX);
 		if (rc == CODE_OK)
 			m->wake = (struct wait){ 0 };
 	}
 	answer_all(&m->requests, &given_up);
-	job_forget(JOB_FEDERATION, m->td);
 	log_info("No longer polling for updates", SUBSYSTEM, KV("trust_domain", m->td));
 	unlist(m);
 	managed_free(m);
@@ -397,6 +400,18 @@ static void drop(struct managed *m)
 	task_cancel(m->task);
 }
 
+/* A new bundle may have been stored through another member. */
+static void retry_if_repaired(struct managed *m, struct view *view)
+{
+	uint64_t version;
+
+	if (m->failures == 0 || view_bundle_version(view, m->td, &version, NULL) != CODE_OK ||
+	    version == m->bundle_version)
+		return;
+	m->is_repaired = true;
+	wake_up(&m->wake);
+}
+
 static enum code look_for_changes(struct refresher *r, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -414,6 +429,8 @@ static enum code look_for_changes(struct refresher *r, struct err *err)
 	LIST_FOR_SAFE (item, &r->managed)
 		if (!LIST_ITEM(item, struct managed, link)->found)
 			drop(LIST_ITEM(item, struct managed, link));
+		else
+			retry_if_repaired(LIST_ITEM(item, struct managed, link), view);
 	r->revision = revision;
 	r->looked = true;
 	return CODE_OK;
@@ -542,6 +559,19 @@ bool refresher_news(struct refresher *r, const char *td, struct arena *arena, st
 	return m != NULL;
 }
 
+struct strings refresher_names(struct refresher *r, struct arena *arena)
+{
+	struct strings names = { 0 };
+
+	if (r == NULL)
+		return names;
+	pthread_mutex_lock(&r->lock);
+	LIST_FOR (item, &r->managed)
+		ARENA_PUSH(arena, names.items, names.n, arena_strdup(arena, LIST_ITEM(item, struct managed, link)->td));
+	pthread_mutex_unlock(&r->lock);
+	return names;
+}
+
 /* --- life --- */
 
 static void warn_of_own(const struct server *server)
@@ -574,6 +604,7 @@ enum code refresher_new(struct server *server, struct refresher **out, struct er
 void refresher_start(struct refresher *r)
 {
 	task_spawn(r->loop, "federation supervisor", supervise, r);
+	federation_report_problems(r->server, r->loop, r->reader);
 	publish_run(r->server, r->loop, r->reader, r->fetcher);
 	r->started = true;
 	loop_start(r->loop);

@@ -32,6 +32,7 @@ struct refresh_news {
 	int64_t current_ms;            /* the last look that succeeded */
 	int64_t failing_ms, failed_ms; /* the first look and the last one that have failed since then */
 	const char *error;             /* of the last; "": none has failed */
+	bool is_untrusted;             /* that failure was one of authentication */
 	bool leads;                    /* it looks by the clock... */
 	int64_t next_ms;               /* ...next at this time; in the past: now */
 };
@@ -39,5 +40,9 @@ struct refresh_news {
 /* From any thread, at once; the text lives in the arena. False: no relationship with it is known here (yet). NULL is
  * fine. */
 bool refresher_news(struct refresher *refresher, const char *td, struct arena *arena, struct refresh_news *out);
+
+struct strings refresher_names(struct refresher *refresher, struct arena *arena); /* all for which that is true */
+
+const struct config_federates_with *refresher_configured(const struct config *config, const char *td); /* or NULL */
 
 #endif

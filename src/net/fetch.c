@@ -14,18 +14,21 @@
 #include "net/dialing.h"
 #include "net/http_body.h"
 #include "net/libcurl.h"
+#include "net/lookup.h"
 #include "net/proxy.h"
 #include "net/roots.h"
 
+#include <netdb.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { CONNECT_MS = 30 * 1000, KEPT_MAX = 64 };
+enum { CONNECT_MS = 30 * 1000, KEPT_MAX = 64, LOOKUP_POLL_MS = 10 };
 
 struct sock { /* of libcurl's, that it waits for */
 	uv_poll_t poll;
@@ -403,6 +406,11 @@ static void set_request(struct transfer *t)
 		curl_easy_setopt(t->easy, CURLOPT_HTTPHEADER, t->headers);
 }
 
+static int64_t connect_limit_ms(const struct fetch_request *request)
+{
+	return MIN(request->timeout_ms, request->connect_ms ?: CONNECT_MS);
+}
+
 static void set_options(struct transfer *t, const char *url)
 {
 	CURL *easy = t->easy;
@@ -422,7 +430,7 @@ static void set_options(struct transfer *t, const char *url)
 		curl_easy_setopt(easy, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L); /* a proxy's yes is not the head of the answer */
 	if (t->stream != NULL) /* asks for no compression, and makes libcurl undo one that comes anyway */
 		curl_easy_setopt(easy, CURLOPT_ACCEPT_ENCODING, "identity");
-	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)CONNECT_MS);
+	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)(t->request->connect_ms ?: CONNECT_MS));
 	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, t->stream == NULL ? take_body : fetch_take_lines);
 	curl_easy_setopt(easy, CURLOPT_WRITEDATA, t);
 	curl_easy_setopt(easy, CURLOPT_HEADERFUNCTION, take_header);
@@ -454,10 +462,9 @@ static void set_options(struct transfer *t, const char *url)
 
 /* --- how it went --- */
 
-static enum code too_late(const struct transfer *t, struct err *err)
+static enum code too_late(int64_t limit_ms, struct err *err)
 {
-	return err_set(err, CODE_DEADLINE_EXCEEDED, "the request timed out after %lld s",
-		       (long long)t->request->timeout_ms / 1000);
+	return err_set(err, CODE_DEADLINE_EXCEEDED, "the request timed out after %lld s", (long long)limit_ms / 1000);
 }
 
 enum code transfer_failed(struct transfer *t, struct err *err)
@@ -468,7 +475,7 @@ enum code transfer_failed(struct transfer *t, struct err *err)
 
 	switch (t->result) {
 	case CURLE_OPERATION_TIMEDOUT:
-		return too_late(t, err);
+		return too_late(connect_limit_ms(t->request), err);
 	case CURLE_COULDNT_CONNECT: /* to a proxy */
 		curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &number);
 		if (number == 0)
@@ -525,7 +532,7 @@ static enum code carry_out(struct fetcher *f, struct transfer *t, const char *te
 	/* Not CURLOPT_TIMEOUT_MS: libcurl 7.88 drops a timer that is due within 1 ms after another one. */
 	rc = task_wait(&t->wait, t->end_ms);
 	if (rc == CODE_DEADLINE_EXCEEDED)
-		return too_late(t, err);
+		return too_late(t->request->timeout_ms, err);
 	if (rc != CODE_OK)
 		return err_set(err, rc, GIVEN_UP);
 	return t->result == CURLE_OK || t->begun ? CODE_OK : transfer_failed(t, err); /* what has begun may be over: its lines come first */
@@ -533,7 +540,7 @@ static enum code carry_out(struct fetcher *f, struct transfer *t, const char *te
 
 enum code transfer_run(struct fetcher *f, struct transfer *t, const struct url *place, const char *text, struct err *err)
 {
-	int64_t timeout_ms = t->request->timeout_ms;
+	struct ip_port peer;
 	enum code rc;
 
 	if (t->keeps || t->proxy != NULL) {
@@ -541,10 +548,14 @@ enum code transfer_run(struct fetcher *f, struct transfer *t, const struct url *
 		if (!t->none_open)
 			return rc;
 	}
-	rc = dialing_connect(place->host, timeout_ms < CONNECT_MS ? timeout_ms : CONNECT_MS, &t->fd, err);
+	rc = dialing_connect(place->host, connect_limit_ms(t->request), &t->fd, err);
 	if (rc == CODE_DEADLINE_EXCEEDED)
-		return too_late(t, err);
-	return rc == CODE_OK ? carry_out(f, t, text, err) : rc;
+		return too_late(connect_limit_ms(t->request), err);
+	TRY(rc);
+	ip_port_there(t->fd, &peer);
+	if (t->answer->peer[0] == '\0')
+		ip_port_text(&peer, t->answer->peer);
+	return carry_out(f, t, text, err);
 }
 
 struct transfer *transfer_new(struct fetcher *f, const struct fetch_request *request, struct url *place, struct arena *arena,
@@ -645,4 +656,35 @@ enum code fetch(struct fetcher *f, const struct fetch_request *request, struct f
 		at = next;
 		text = to;
 	}
+}
+
+size_t fetch_addresses(const char *url, int64_t timeout_ms, struct arena *arena, const char ***out)
+{
+	char host[DIALING_HOST_MAX], port[DIALING_PORT_MAX];
+	int64_t end_ms = clock_mono_ms() + timeout_ms;
+	OWN_STRUCT(addresses) found = NULL;
+	OWN_STRUCT(lookup) lookup = NULL;
+	const char **list = NULL;
+	struct url place;
+	int status = 0;
+	size_t n = 0;
+
+	if (fetch_read_url(url, false, arena, &place, &(struct err){ 0 }) != CODE_OK ||
+	    proxy_for(&place, arena) != NULL || !dialing_split(place.host, host, port))
+		return 0;
+	if (!resolve_at_once(host, port, &found, &status))
+		lookup = lookup_start(host);
+	while (lookup != NULL && !lookup_answer(lookup, &status, &found))
+		if (clock_mono_ms() >= end_ms || task_sleep(LOOKUP_POLL_MS) != CODE_OK)
+			return 0;
+	for (size_t i = 0; status == 0 && found != NULL && i < found->n; i++) {
+		const struct address *at = &found->list[i];
+
+		if (getnameinfo((const struct sockaddr *)&at->at, at->len, host, sizeof host, NULL, 0,
+				NI_NUMERICHOST) == 0)
+			ARENA_PUSH(arena, list, n,
+				   arena_printf(arena, at->at.ss_family == AF_INET6 ? "[%s]:%s" : "%s:%s", host, port));
+	}
+	*out = list;
+	return n;
 }

@@ -5,6 +5,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/ip_port.h"
 #include "base/loop.h"
 #include "base/own.h"
 
@@ -48,6 +49,7 @@ struct fetch_request {
 	void *ctx;
 	size_t max;         /* bytes of an answer; a larger one is an error */
 	int64_t timeout_ms; /* for all of it */
+	int64_t connect_ms; /* for the TCP connection, and again for the TLS handshake; 0: 30 s */
 };
 
 struct fetch_answer {
@@ -56,6 +58,7 @@ struct fetch_answer {
 	struct buf headers; /* "name: value" lines; of the last answer, if there were several */
 	char *leaf_uri;     /* the SPIFFE ID in the server's certificate, NULL if it has none: set on failure too */
 	bool unauthentic;   /* it failed at who the server is */
+	char peer[IP_PORT_TEXT]; /* of the first new connection; "": there was none, or only one to a proxy */
 };
 void fetch_answer_done(struct fetch_answer *answer);
 /* The first header of that name, in any case, in the arena; NULL: there is none. */
@@ -81,5 +84,8 @@ enum code fetch_line(struct fetch_stream *stream, int64_t deadline_ms, struct sp
 const struct fetch_answer *fetch_stream_head(const struct fetch_stream *stream); /* for fetch_header */
 void fetch_close(struct fetch_stream *stream); /* at any time; NULL is fine */
 OWNABLE_STRUCT(fetch_stream, fetch_close)
+
+/* The addresses of a URL's host, each as `peer` and `dial` have it. None after a failure. From a task. */
+size_t fetch_addresses(const char *url, int64_t timeout_ms, struct arena *arena, const char ***out);
 
 #endif

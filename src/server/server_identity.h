@@ -11,6 +11,7 @@ struct shown {
 	struct keyring_slot *slot;
 	struct keyring *keyring; /* whose server certificate `identity` is */
 	struct identity *identity;
+	bool with_links; /* only for the bundle endpoint */
 };
 
 /* A reference, or NULL: there is none yet (or, with a line in the log, none that can be shown). `ctx` is a struct

@@ -411,3 +411,41 @@ tests:
               remedy: >-
                 Run `trefoil status` to see the cause and the remedy. See docs/reference/health.md.
       - {eval_time: 25m, alertname: ProblemNeedsAttention, exp_alerts: []}
+
+  - name: three partners with problems, across a failover
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_federation_state{trust_domain_id="a",state="failing",instance="n1"}', values: '1x10 stale'}
+      - series: 'trefoil_federation_state{trust_domain_id="a",state="failing",instance="n2"}'
+        values: '_x10 1x10 stale'
+      - {series: 'trefoil_federation_state{trust_domain_id="b",state="untrusted"}', values: '1x20 stale'}
+      - {series: 'trefoil_federation_state{trust_domain_id="c",state="manual"}', values: '1x20 stale'}
+      - {series: 'trefoil_federated_bundle_expiry_timestamp_seconds{trust_domain_id="c"}', values: '86400x30'}
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: FederationIsFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, trust_domain_id: a}
+            exp_annotations:
+              summary: "The bundle of a cannot be refreshed"
+              remedy: >-
+                Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
+      - {eval_time: 25m, alertname: FederationIsFailing, exp_alerts: []}
+      - eval_time: 18m
+        alertname: FederationIsBroken
+        exp_alerts:
+          - exp_labels: {severity: critical, trust_domain_id: b}
+            exp_annotations:
+              summary: "Federation with b does not work"
+              remedy: >-
+                Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
+      - {eval_time: 25m, alertname: FederationIsBroken, exp_alerts: []}
+      - eval_time: 18m
+        alertname: FederatedBundleExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, trust_domain_id: c}
+            exp_annotations:
+              summary: "The bundle of c expires soon"
+              remedy: >-
+                Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
+      - {eval_time: 25m, alertname: FederatedBundleExpires, exp_alerts: []}

@@ -48,5 +48,13 @@ int getaddrinfo(const char *host, const char *port, const struct addrinfo *hints
 		return EAI_NONAME;
 	n = read(record, ip, sizeof ip - 1);
 	close(record);
-	return n > 0 ? real(ip, port, hints, out) : EAI_AGAIN;
+	for (char *rest = ip; n > 0 && rest != NULL;) { /* spaces separate several addresses */
+		int status = real(strsep(&rest, " "), port, hints, out);
+
+		if (status != 0)
+			return status;
+		while (*out != NULL)
+			out = &(*out)->ai_next;
+	}
+	return n > 0 ? 0 : EAI_AGAIN;
 }

@@ -79,20 +79,20 @@ def naming(room, page):
 def federation(room, page):
     names, hosts = ("aws", "gcp"), [room.boot(1), room.boot(2)]
     for name, host in zip(names, hosts):
-        host.write("/root/endpoint", page.samples["1. Enable the bundle endpoints"][0])
-        service(host, "s/example.org/%s.example.com/; /^server \\{/r /root/endpoint" % name)
+        service(host, "s/example.org/%s.example.com/" % name)
+        host.type("trefoil entry create -parentID /host -spiffeID /web -selector unix:uid:1000")
 
-    def on_both_sides(heading):
-        page.type(hosts[0], heading)
-        exchanged = {"aws": "gcp", "gcp": "aws", "//b": "//a"}
+    def on_both_sides(heading, **more):
+        page.type(hosts[0], heading, **more)
+        exchanged = {"aws": "gcp", "gcp": "aws", "//a": "//b"}
         for command in page.blocks[heading][0]:
-            hosts[1].type(re.sub("|".join(exchanged), lambda name: exchanged[name[0]], command.text))
+            hosts[1].type(re.sub("|".join(exchanged), lambda name: exchanged[name[0]], command.text), **more)
 
-    on_both_sides("2. Exchange the bundles")
+    on_both_sides("1. Enable the bundle endpoints")
+    on_both_sides("2. Export your file")
     for side, host in enumerate(hosts):
         host.carry(names[side] + ".json", hosts[1 - side])
-    on_both_sides("3. Create the federation relationships")
-    on_both_sides("4. Give workloads the federated bundle")
+    on_both_sides("3. Add the partner's file", answer="yes")
     for side, host in enumerate(hosts):
         own, other = names[side] + ".example.com", names[1 - side] + ".example.com"
         host.type("trefoil bundle show > bundle.pem; trefoil token generate -spiffeID spiffe://%s/host" % own)
@@ -100,7 +100,9 @@ def federation(room, page):
         host.type("spire-agent run -config agent.conf -joinToken TOKEN")
         has("the workload", fetches(host, 1000), "spiffe://%s/web" % own, "[spiffe://%s] CA #1" % other)
     host = hosts[0]
-    for heading in "5. Check the result", "Replace a federated bundle", "Stop federating":
+    hosts[1].type("trefoil bundle show -format spiffe > bundle.json")
+    hosts[1].carry("bundle.json", host)
+    for heading in "Check a federation", "Stop federating", "Federate with SPIRE", "Stop federating":
         page.type(host, heading)
     check("gcp.example.com" not in host.type("trefoil entry show; trefoil bundle list"), "B is no longer trusted")
 

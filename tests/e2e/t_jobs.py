@@ -336,7 +336,7 @@ def outside_services(w):
           "-bundleEndpointURL", partner.url + "/bundle")
     shows(s, "kubernetes_failing", "pods of cluster demo")
     shows(s, "metrics_failing", str(collector))
-    is_advice(s, shows(s, "federation_failing", "partner.test"))
+    is_advice(s, shows(s, "federation", "partner.test"))
     has("the gauge of PodsAreNotSeen", metrics(port), "trefoil_registrar_seen_timestamp_seconds{")
     check("remote network connections" not in s.log(), "a warning about metrics on a loopback address")
     pods.forbidden = False

@@ -336,7 +336,7 @@ TEST(the_trust_domain_is_checked_if_it_is_known)
 	CHECK_STR(read_names(), "a ");
 	input.trust_domain = "b.test";
 	check_refused("a.yaml:6: invalid spiffeID \"spiffe://example.org/a\": the server's trust domain is \"b.test\"");
-	check_has(&got.mistakes, "a.yaml:15: invalid trust domain \"b.test\": a server cannot federate with its own");
+	check_has(&got.warnings, "a.yaml:15: skipping the server's own trust domain, b.test");
 }
 
 TEST(all_formats_give_the_same_relationship)

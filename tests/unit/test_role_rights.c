@@ -29,7 +29,8 @@ static const struct {
 			      "BatchDeleteFederatedBundle BatchCreateFederationRelationship RefreshBundle "
 			      "BatchUpdateFederationRelationship BatchDeleteFederationRelationship" },
 	{ "read cluster:read", "GetJWTAuthorityState GetX509AuthorityState Status BackupOverview ListAuthorities Wait "
-			       "Federation Pods" },
+			       "Pods" },
+	{ FEDERATION_READERS " cluster:read", "Federation" },
 	{ ENTRY_READERS " " FEDERATION_READERS, "CompareAndSet" }, /* a dry run; the handler refuses the rest */
 	{ ENTRY_READERS " " AGENT_READERS " " FEDERATION_READERS " cluster:read", "HistoryChanges HistoryRecords" },
 	{ EVERY_ROLE, "ApiAddresses ChangeCounts CallerRoles" },

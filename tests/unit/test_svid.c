@@ -125,6 +125,7 @@ static void connect_federation(void *arg)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct loop *loop = loop_new_private("test");
 	struct poll poll = { .server = h->server,
+			     .address = (char[IP_PORT_TEXT]){ 0 },
 			     .fetcher = fetcher_new(loop),
 			     .arena = arena,
 			     .td = TD,

@@ -2,31 +2,47 @@
 /* Cluster.Federation: any member reports the fetches of all members. */
 #include "federation/federation.h"
 
+#include "api/auth/auth_role.h"
 #include "api/cluster/ask_members.h"
 #include "api/handlers/svc.h"
+#include "authority/slots.h"
 #include "base/clock.h"
 #include "base/id.h"
+#include "federation/health.h"
 #include "federation/refresh.h"
 #include "proto/pb.h"
 
 enum { ASK_MS = 1000 };
 
-static void tell(const struct server *server, const char *td, struct arena *arena, Pb__ClusterFederation *out)
+static void add_own_endpoint(const struct config *config, struct arena *arena, Pb__ClusterFederation *out)
 {
-	const struct config_cluster *cluster = &server->config->cluster;
-	struct refresh_news news;
+	Pb__ClusterBundleEndpoint *endpoint = pb_new(&pb__cluster_bundle_endpoint__descriptor, arena);
+	const struct slot ca = { .not_after_s = config->ca_ttl_s };
 
-	if (!refresher_news(server->refresher, td, arena, &news))
+	out->is_list = true;
+	if (!config->bundle_endpoint.enabled)
 		return;
-	out->related = true;
-	out->current_at = news.current_ms;
-	out->failing_since = news.failing_ms;
-	out->failed_at = news.failed_ms;
-	out->error = news.error;
-	if (!news.leads)
-		return;
-	out->looks = cluster->enabled ? cluster->name : "";
-	out->next_at = news.next_ms == 0 ? clock_wall_ms() : news.next_ms;
+	endpoint->member = config->cluster.enabled ? config->cluster.name : "";
+	endpoint->port = (uint32_t)config->bundle_endpoint.port;
+	endpoint->is_web = config->bundle_endpoint.acme || config->bundle_endpoint.profile == ENDPOINT_HTTPS_WEB;
+	endpoint->refresh_hint_s = config->bundle_endpoint.refresh_hint_s;
+	if (!endpoint->is_web && config->upstream == NULL)
+		endpoint->bundle_lasts_s = slot_activate_after_s(&ca) - slot_prepare_after_s(&ca);
+	ARENA_PUSH(arena, out->endpoints, out->n_endpoints, endpoint);
+}
+
+static void list_fetches(const struct server *server, struct arena *arena, Pb__ClusterFederation *out)
+{
+	const struct strings names = refresher_names(server->refresher, arena);
+
+	add_own_endpoint(server->config, arena, out);
+	for (size_t i = 0; i < names.n; i++) {
+		Pb__ClusterFederation *domain = pb_new(&pb__cluster_federation__descriptor, arena);
+
+		domain->trust_domain = names.items[i];
+		federation_read_fetches(server, arena, domain);
+		ARENA_PUSH(arena, out->domains, out->n_domains, domain);
+	}
 }
 
 enum code federation_tell(const struct server *server, struct span request, struct arena *arena, struct buf *answer,
@@ -36,7 +52,11 @@ enum code federation_tell(const struct server *server, struct span request, stru
 	Pb__ClusterFederationRequest *in;
 
 	TRY(pb_parse(&pb__cluster_federation_request__descriptor, request, arena, (void **)&in, err));
-	tell(server, in->trust_domain, arena, &out);
+	out.trust_domain = in->trust_domain;
+	if (in->all)
+		list_fetches(server, arena, &out);
+	else
+		federation_read_fetches(server, arena, &out);
 	pb_encode(&out, answer);
 	return CODE_OK;
 }
@@ -55,6 +75,7 @@ void federation_add(Pb__ClusterFederation *all, const Pb__ClusterFederation *one
 	if (one->failed_at > all->failed_at) {
 		all->failed_at = one->failed_at;
 		all->error = one->error;
+		all->untrusted = one->untrusted;
 	}
 }
 
@@ -69,31 +90,76 @@ void federation_settle(Pb__ClusterFederation *all)
 	}
 }
 
-enum code cluster_federation(struct call *call, const void *request, void *reply)
+/* A member can still poll for a relationship that was just deleted, so only its configuration adds one. */
+static void add_fetches(Pb__ClusterFederation *domain, const Pb__ClusterFederation *fetches)
 {
-	Pb__ClusterFederationRequest in = PB__CLUSTER_FEDERATION_REQUEST__INIT;
-	const struct member_request question = { REPLICA_FEDERATION, &in, &pb__cluster_federation__descriptor,
+	if (domain == NULL || (!domain->related && !fetches->configured))
+		return;
+	domain->configured |= fetches->configured;
+	federation_add(domain, fetches);
+}
+
+static enum code add_members(struct call *call, const Pb__ClusterFederationRequest *in, Pb__ClusterFederation *all)
+{
+	const struct member_request question = { REPLICA_FEDERATION, in, &pb__cluster_federation__descriptor,
 						 .deadline_ms = clock_mono_ms() + ASK_MS };
-	Pb__ClusterFederation own = PB__CLUSTER_FEDERATION__INIT, *out = reply;
 	struct replica_member *members;
 	size_t n = replica_members(call->server->replica, call->arena, &members);
 	struct member_answer *answers = arena_zalloc(call->arena, n * sizeof *answers);
 
-	if (id_parse_td(((const Pb__ClusterFederationRequest *)request)->trust_domain, call->arena, &in.trust_domain,
-			call->err) != CODE_OK)
-		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse trust domain");
-	tell(call->server, in.trust_domain, call->arena, &own);
-	federation_add(out, &own);
 	for (size_t i = 0; i < n; i++)
 		answers[i].member = members[i].up && !members[i].self ? members[i].id : 0;
 	TRY(ask_members(call, &question, answers, n, call->arena));
-	out->silent = arena_alloc(call->arena, n * sizeof *out->silent);
 	for (size_t i = 0; i < n; i++) {
-		if (answers[i].reply != NULL)
-			federation_add(out, answers[i].reply);
-		else if (!members[i].self)
-			out->silent[out->n_silent++] = members[i].name;
+		const Pb__ClusterFederation *one = answers[i].reply;
+
+		if (!members[i].self && (one == NULL || one->is_list != in->all))
+			ARENA_PUSH(call->arena, all->silent, all->n_silent, members[i].name);
+		if (one == NULL)
+			continue;
+		add_fetches(federation_find(all, in->trust_domain), one);
+		for (size_t k = 0; k < one->n_domains; k++)
+			add_fetches(federation_find(all, one->domains[k]->trust_domain), one->domains[k]);
+		if (one->n_endpoints > 0)
+			ARENA_PUSH(call->arena, all->endpoints, all->n_endpoints, one->endpoints[0]);
 	}
-	federation_settle(out);
+	return CODE_OK;
+}
+
+static enum code read_own(struct call *call, const char *only, Pb__ClusterFederation *all)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	add_own_endpoint(call->server->config, call->arena, all);
+	TRY(view_open(call->api->reader, &view, call->err));
+	return federation_list(call->server, view, only, call->arena, all, call->err);
+}
+
+enum code cluster_federation(struct call *call, const void *request, void *reply)
+{
+	Pb__ClusterFederationRequest in = PB__CLUSTER_FEDERATION_REQUEST__INIT;
+	Pb__ClusterFederation all = PB__CLUSTER_FEDERATION__INIT, *out = reply;
+	const Pb__ClusterFederationRequest *asked = request;
+	const struct roles *roles = call->caller->roles;
+	size_t n = 0;
+
+	in.all = asked->all;
+	if (!in.all && id_parse_td(asked->trust_domain, call->arena, &in.trust_domain, call->err) != CODE_OK)
+		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse trust domain");
+	if (!in.all && !roles_see(roles, PERMIT_FEDERATION_READ, in.trust_domain))
+		TRY(auth_role_require(call, &(struct role_request){ PERMIT_CLUSTER_READ }));
+	TRY(read_own(call, in.all ? NULL : in.trust_domain, &all));
+	if (!asked->local)
+		TRY(add_members(call, &in, &all));
+	for (size_t i = 0; i < all.n_domains; i++) {
+		federation_settle(all.domains[i]);
+		federation_assess(all.domains[i], clock_wall_s(), call->arena);
+		if (!in.all || roles_see(roles, PERMIT_FEDERATION_READ, all.domains[i]->trust_domain))
+			all.domains[n++] = all.domains[i];
+	}
+	all.n_domains = n;
+	*out = in.all || n == 0 ? all : *all.domains[0];
+	out->silent = all.silent;
+	out->n_silent = all.n_silent;
 	return CODE_OK;
 }

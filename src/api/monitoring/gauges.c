@@ -15,6 +15,7 @@
 #include "base/job.h"
 #include "base/metric.h"
 #include "ca/x509.h"
+#include "federation/health.h"
 #include "plugin_host/external.h"
 #include "pod_certificates/pod_certificates.h"
 #include "raft/capacity.h"
@@ -453,6 +454,7 @@ void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_
 		fill_budget(server, view);
 	fill_counts(view);
 	fill_history(view, arena);
+	federation_fill_gauges(server, view, arena);
 	fill_authorities(server, view, arena);
 	fill_cluster_backups(server, view, arena);
 }
@@ -460,6 +462,7 @@ void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_
 void gauges_forget_states(void)
 {
 	forget_members();
+	federation_forget_gauges();
 	metric_forget(NAME "_backup_failing");
 	metric_forget(NAME "_oidc_keys_failing");
 	metric_forget(NAME "_pod_certificates_api_failing");

@@ -229,6 +229,8 @@ enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *s
 	struct err late = { 0 };
 	enum code rc;
 
+	if (x509)
+		rotate_link(r);      /* before the revoked key is replaced */
 	slot_change(slot, SLOT_OLD); /* the key file keeps its former key until the state has the new one */
 	rc = x509 ? make_x509(r, slot, arena, &minted, err) : make_jwt(r, slot, err);
 	if (rc == CODE_OK) {

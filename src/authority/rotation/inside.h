@@ -67,6 +67,9 @@ struct rotation {
 	struct arena *leaving_arena;
 	struct strings leaving; /* the IDs of the roots with TRUST_LEAVING */
 	bool upstream_lacks_jwt;
+
+	struct buf links; /* concatenated DER, the newest first */
+	bool links_are_unsaved;
 };
 
 /* --- reconcile.c --- */
@@ -149,6 +152,11 @@ enum code rotate_publish_upstream(struct rotation *r, Pb__JWTKey *key, struct ar
 void rotate_receive_bundle(void *rotation, struct span bundle); /* on the loop, outside the task */
 void rotate_find_leaving(struct rotation *r);
 void rotate_mirror(struct rotation *r);
+
+/* --- links.c --- */
+
+void rotate_load_links(struct rotation *r);
+void rotate_link(struct rotation *r); /* signs a missing link, and drops outdated ones */
 
 /* --- the others --- */
 

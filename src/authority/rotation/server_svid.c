@@ -29,15 +29,17 @@ static const struct slot *signing_slot(struct rotation *r, struct slots *slots)
 void rotate_publish_keyring(struct rotation *r)
 {
 	const struct slot *x509 = signing_slot(r, &r->x509), *jwt = signing_slot(r, &r->jwt);
+	struct keyring *keyring;
 
 	rotate_report(r);
 	if (r->server_key == NULL)
 		return; /* still starting */
 	EVP_PKEY_up_ref(r->server_key);
-	keyring_swap(r->server->keyring,
-		     keyring_new(x509 == NULL ? NULL : x509_authority_copy(x509->x509),
-				 jwt == NULL ? NULL : jwt_authority_copy(jwt->jwt), r->server_key, r->server_chain,
-				 r->n_server_chain, r->server_not_before_s, r->server_not_after_s));
+	keyring = keyring_new(x509 == NULL ? NULL : x509_authority_copy(x509->x509),
+			      jwt == NULL ? NULL : jwt_authority_copy(jwt->jwt), r->server_key, r->server_chain,
+			      r->n_server_chain, r->server_not_before_s, r->server_not_after_s);
+	buf_append(&keyring->links, r->links.data, r->links.len);
+	keyring_swap(r->server->keyring, keyring);
 }
 
 /* The chain belongs to the certificate: it stays as it is when another authority becomes the one that signs. */

@@ -62,6 +62,7 @@ void rotation_free(struct rotation *r)
 	arena_free(r->bundle_arena);
 	arena_free(r->leaving_arena);
 	buf_done(&r->upstream_bundle);
+	buf_done(&r->links);
 	free(r);
 }
 
@@ -84,6 +85,7 @@ enum code rotation_init(struct rotation *r, struct err *err)
 	enum code rc;
 
 	TRY(rotate_load(r, true, err));
+	rotate_load_links(r);
 	rc = rotate_reconcile(r, &r->x509, (struct reconciliation){ .is_due = true }, err);
 	TRY(put_off(r, rc, "Authorities are not ready yet", err));
 	rc = rotate_reconcile(r, &r->jwt, (struct reconciliation){ .is_due = rc == CODE_OK }, err);
@@ -134,6 +136,8 @@ static void look(struct rotation *r)
 	}
 	if (is_distrusted && (mirrors || r->checked_version != r->bundle_version))
 		check_schedule(r);
+	if (r->checked_version != r->bundle_version)
+		rotate_link(r);
 	r->checked_version = r->bundle_version;
 	if (mirrors)
 		rotate_mirror(r);
@@ -194,6 +198,7 @@ static void run(void *arg)
 		{ look, LOOK_MS },
 		{ check_schedule, fault_number("rotate.check_ms", CHECK_AUTHORITIES_MS) },
 		{ rotate_check_server_svid, fault_number("rotate.check_ms", CHECK_SERVER_SVID_MS) },
+		{ rotate_link, CHECK_AUTHORITIES_MS },
 		{ prune, fault_number("rotate.prune_ms", CHECK_PRUNE_MS) },
 	};
 	const size_t n = sizeof timers / sizeof timers[0];

@@ -7,6 +7,8 @@
 #include "cli/cli.h"
 #include "cli/input.h"
 #include "cli/listing.h"
+#include "cli/terminal.h"
+#include "cmd/admin/federation_warnings.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
 
@@ -164,6 +166,7 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 	const struct bundle_options *o = options;
 	Pb__BatchSetFederatedBundleRequest request = PB__BATCH_SET_FEDERATED_BUNDLE_REQUEST__INIT;
 	Pb__BatchSetFederatedBundleResponse *reply;
+	const Pb__ClusterFederation *before;
 	const Pb__Status *status;
 	Pb__Bundle *bundle;
 	enum code rc;
@@ -173,9 +176,16 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 	TRY(read_bundle(o, cli->arena, &bundle, err));
 	request.bundle = &bundle;
 	request.n_bundle = 1;
+	before = federation_state_of(cli, o->id);
 	rc = cli_call(cli, RPC(BatchSetFederatedBundle, &request, &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to set federated bundle");
+	if (before != NULL && reply->n_results > 0 && reply->results[0]->bundle != NULL) {
+		warn_of_stored_bundle(cli, before, bundle);
+		if (!before->related)
+			terminal_say("Warning: nothing refreshes this bundle, so it works only until the partner's "
+				     "keys rotate. To keep it current, run `" NAME " federation create`");
+	}
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
 	if (reply->n_results == 0 || reply->results[0]->status == NULL)

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/cli.h"
 #include "cli/listing.h"
+#include "cli/terminal.h"
 #include "cmd/admin/federation_data.h"
+#include "cmd/admin/federation_warnings.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/batch_message.h"
@@ -51,14 +53,26 @@ static enum code write_relationships(struct cli *cli, const struct write_options
 				     const ProtobufCMessageDescriptor *request, const char *verb, struct err *err)
 {
 	Pb__FederationRelationship **items;
+	const Pb__ClusterFederation **before;
 	ProtobufCMessage *reply;
 	enum code rc;
-	size_t n;
+	size_t n, n_results;
 
 	TRY(relationships_read(&o->relationship, o->data, cli->arena, &items, &n, err));
+	before = arena_zalloc(cli->arena, n * sizeof(void *));
+	for (size_t i = 0; i < n && (i == 0 || before[i - 1] != NULL); i++) /* a silent server is asked only once */
+		before[i] = federation_state_of(cli, items[i]->trust_domain);
 	rc = cli_call(cli, rpc_with(rpc, batch_request(request, (const void **)items, n, cli->arena), &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "request failed");
+	field_items(reply, &reply->descriptor->fields[0], &n_results);
+	for (size_t i = 0; i < n && i < n_results && before[i] != NULL && batch_status(reply, i) != NULL; i++)
+		if (batch_status(reply, i)->code == CODE_OK)
+			warn_of_relationship(cli, before[i], items[i]);
+		else if (before[i]->related && !before[i]->configured &&
+			 request == &pb__batch_create_federation_relationship_request__descriptor)
+			terminal_say("Note: a relationship with %s exists; change it with `" NAME " federation update`",
+				     printable(before[i]->trust_domain));
 	return cli_json(cli) ? cli_print_json(reply, err) : show_results(reply, items, n, verb, err);
 }
 
@@ -129,6 +143,7 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 	Pb__BatchDeleteFederationRelationshipRequest request = PB__BATCH_DELETE_FEDERATION_RELATIONSHIP_REQUEST__INIT;
 	Pb__BatchDeleteFederationRelationshipResponse *reply;
 	const char *names[] = { o->trust_domain };
+	const Pb__ClusterFederation *left;
 	enum code rc;
 
 	if (o->trust_domain[0] == '\0')
@@ -148,6 +163,11 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 			       go_quoted(cli->arena, reply->results[0]->trust_domain),
 			       reply->results[0]->status->message);
 	printf("federation relationship deleted.\n");
+	left = federation_state_of(cli, o->trust_domain);
+	if (left != NULL && left->has_bundle)
+		terminal_say("Note: its bundle is still trusted. To delete the bundle, run `" NAME
+			     " bundle delete -id %s -mode dissociate`",
+			     printable(left->trust_domain));
 	return CODE_OK;
 }
 

@@ -233,12 +233,40 @@ static void warn_of_delays(struct lines *warnings, const struct rotation_plan *p
 			 name_list_text(&offline, warnings->arena));
 }
 
+/* A link expires with the revoked CA that has signed it. */
+static void warn_of_partners(struct lines *warnings, const struct rotation_plan *plan)
+{
+	const Pb__Authorities *all = plan->all;
+	bool has_links = false, has_upstream = false;
+	int64_t until_s = INT64_MAX;
+	char when[GO_TIME_MAX];
+
+	for (size_t i = 0; i < all->n_nodes; i++)
+		has_links |= all->nodes[i]->links_revoked_cas;
+	for (size_t i = 0; i < all->n_authorities; i++) {
+		const Pb__Authority *a = all->authorities[i];
+
+		has_upstream |= a->upstream_id[0] != '\0';
+		if (!a->jwt && a->replace && a->state == PB__AUTHORITY__STATE__ACTIVE)
+			until_s = MIN(until_s, a->expires_at);
+	}
+	if (has_links && !has_upstream && until_s != INT64_MAX)
+		ADD_LINE(
+			warnings,
+			"a federated partner that does not refresh by %s will need a new file from `federation export`",
+			go_time_rfc3339(until_s, when));
+	if (has_links && plan->policy->emergency)
+		ADD_LINE(warnings, "a thief of the old keys can give a partner a forged bundle. Afterward, compare "
+				   "`bundle show` with each partner's `bundle list`");
+}
+
 static struct lines list_warnings(const struct rotation_plan *plan, struct arena *arena)
 {
 	struct lines warnings = { .arena = arena };
 
 	warn_of_remainder(&warnings, plan);
 	warn_of_delays(&warnings, plan);
+	warn_of_partners(&warnings, plan);
 	if (plan->policy->agent_wait_s != 0)
 		ADD_LINE(&warnings, "an agent that does not sync within %s will need a new trust bundle and token",
 			 duration_rounded(plan->policy->agent_wait_s, arena));

@@ -6,6 +6,7 @@
 #include "cmd/console/sources.h"
 
 #include "bundle.pb-c.h"
+#include "federation/health.h"
 #include "trustdomain.pb-c.h"
 
 #include <stdlib.h>
@@ -62,13 +63,13 @@ static enum code list_bundles(struct cli *cli, struct federation *found, struct 
 
 static void copy_domains(const struct federation *from, struct federation *to, struct arena *arena)
 {
-	to->n = from->n;
-	to->domains = arena_alloc(arena, from->n * sizeof *from->domains);
 	for (size_t i = 0; i < from->n; i++) {
-		to->domains[i] = from->domains[i];
-		to->domains[i].name = arena_strdup(arena, from->domains[i].name);
-		if (from->domains[i].url != NULL)
-			to->domains[i].url = arena_strdup(arena, from->domains[i].url);
+		struct federated_domain copy = from->domains[i];
+
+		copy.name = arena_strdup(arena, copy.name);
+		copy.url = copy.url != NULL ? arena_strdup(arena, copy.url) : NULL;
+		if (copy.has_bundle || copy.url != NULL) /* those of the configuration are added each time */
+			ARENA_PUSH(arena, to->domains, to->n, copy);
 	}
 }
 
@@ -78,24 +79,25 @@ static int by_name(const void *a, const void *b)
 }
 
 static enum code put_domain(struct buf *out, struct session *session, const struct federated_domain *domain,
-			    struct err *err)
+			    const Pb__ClusterFederation *refresh, struct err *err)
 {
 	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
-	const Pb__ClusterFederation *refresh = NULL;
 	struct err denial = { 0 };
 	bool allowed = servers_check_permission(session->servers, PERMIT_CLUSTER_READ, &denial) == CODE_OK;
 	enum code rc;
 
 	request.trust_domain = domain->name;
-	rc = domain->url != NULL && allowed ? cli_call(&session->cli, RPC(Federation, &request, &refresh), err)
-					    : CODE_OK;
+	rc = refresh == NULL && domain->url != NULL && allowed
+		     ? cli_call(&session->cli, RPC(Federation, &request, &refresh), err)
+		     : CODE_OK;
 	if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED)
 		return rc;
 	json_write(out, J_BEGIN_OBJECT(NULL), J_STR("trust_domain", domain->name), J_OPT("url", domain->url),
 		   J_BOOL("has_bundle", domain->has_bundle), J_NUM("x509_authorities", domain->n_x509),
 		   J_NUM("jwt_authorities", domain->n_jwt));
 	if (refresh != NULL)
-		json_write(out, J_NUM("refreshed_ms", refresh->current_at),
+		json_write(out, J_NUM("refreshed_ms", refresh->current_at), J_STR("state", refresh->state),
+			   J_STR("problem", refresh->problem), J_STR("remedy", refresh->remedy),
 			   J_IF(refresh->failed_at != 0, J_STR("error", refresh->error)));
 	json_write(out, J_END_OBJECT);
 	return CODE_OK;
@@ -106,6 +108,8 @@ static enum code fetch_federation(struct session *session, const struct feed_cop
 {
 	struct federation *all = arena_zalloc(next->arena, sizeof *all);
 	OWN_BUF domains = { 0 };
+	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
+	const Pb__ClusterFederation *states;
 	bool changed;
 
 	TRY(source_check_changes(session, SOURCE_TRUST, last, next, &changed, err));
@@ -115,10 +119,17 @@ static enum code fetch_federation(struct session *session, const struct feed_cop
 	} else {
 		copy_domains(last->data, all, next->arena);
 	}
+	request.all = true;
+	if (cli_call(&session->cli, RPC(Federation, &request, &states), err) != CODE_OK)
+		states = NULL; /* an older server is asked about each trust domain */
+	for (size_t i = 0; states != NULL && i < states->n_domains; i++)
+		if (states->domains[i]->configured)
+			find_or_add(all, states->domains[i]->trust_domain, next->arena);
 	if (all->n > 0)
 		qsort(all->domains, all->n, sizeof *all->domains, by_name);
 	for (size_t i = 0; i < all->n; i++)
-		TRY(put_domain(&domains, session, &all->domains[i], err));
+		TRY(put_domain(&domains, session, &all->domains[i],
+			       states != NULL ? federation_find(states, all->domains[i].name) : NULL, err));
 	all->json = json_text(next->arena, J_ARRAY(NULL, J_FROM(&domains)));
 	next->data = all;
 	return CODE_OK;

@@ -162,7 +162,9 @@ static enum code run_drill(struct drill *drill, int64_t rate, struct err *err)
 
 	TRY(start_load(drill, rate, err));
 	drill_list_nodes(drill);
+	drill_watch_endpoint(drill);
 	rc = run_rounds(drill, err);
+	drill_report_endpoint(drill);
 	if (rc == CODE_OK && drill->report.ended[0] == '\0') {
 		drill_load_stop(drill->load);
 	} else {

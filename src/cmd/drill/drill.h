@@ -61,6 +61,8 @@ struct drill_report {
 	int64_t length_ms;
 
 	struct drill_load_result load;
+	const char *endpoint; /* the result for the bundle endpoint; NULL: there is none */
+	uint64_t bundles_fetched, bundles_failed;
 	uint64_t missing;
 	size_t n_unchecked;
 	const char *unchecked;              /* the nodes that could not be read at the end, with the errors; "": none */

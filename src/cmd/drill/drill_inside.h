@@ -27,6 +27,7 @@ struct drill {
 	pid_t signaled;                   /* the process that got the last signal */
 	char run[9];                      /* the random part of the test entries' IDs */
 	struct drill_load *load;
+	struct drill_endpoint *endpoint;
 	const char *leader;              /* the last one seen */
 	uint64_t term;                   /* of that leader */
 	size_t turns[DRILL_TARGETS_MAX]; /* for each of report.nodes: the round of its last turn, or 0 */
@@ -73,6 +74,10 @@ enum code drill_check_spare(const Pb__ClusterStatus *status, struct err *err);
 enum code drill_drop_target(struct drill *drill, const char *name, struct err *err);
 enum code drill_freeze_local(struct drill *drill, struct drill_round *round, struct err *err);
 enum code drill_give_vote_back(struct drill *drill, const struct drill_round *round, struct err *err);
+
+/* drill_endpoint.c: these do nothing without a bundle endpoint */
+void drill_watch_endpoint(struct drill *drill);
+void drill_report_endpoint(struct drill *drill);
 
 /* drill_verify.c: after the load has stopped */
 void drill_verify_and_delete_entries(struct drill *drill);

@@ -151,6 +151,8 @@ static void put_criteria(FILE *out, const struct drill_report *report)
 			c->label, drill_limit_text(report, c), c->measured, c->unit, result);
 	}
 	fputs("</table></div>\n", out);
+	if (report->endpoint != NULL)
+		put_text(out, "<p>Bundle endpoint: ", report->endpoint, ".</p>\n");
 	if (report->n_notes > 0)
 		fputs("<h3>What this drill did not cover</h3>\n", out);
 	for (size_t i = 0; i < report->n_notes; i++)

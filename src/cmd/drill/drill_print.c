@@ -70,7 +70,10 @@ void drill_print_json(FILE *out, const struct drill_report *report)
 		     J_NUM("renewals_refused", report->load.renewals_refused), J_NUM("missing", report->missing),
 		     J_STR("unchecked", report->unchecked), J_STR("ended", report->ended),
 		     J_OPT("failed_voter", report->failed_voter), J_ARRAY("nodes", J_FROM(&nodes)),
-		     J_ARRAY("timeline", J_FROM(&timeline)), J_STRINGS("notes", report->notes, report->n_notes));
+		     J_ARRAY("timeline", J_FROM(&timeline)), J_STRINGS("notes", report->notes, report->n_notes),
+		     J_IF(report->endpoint != NULL, J_OBJECT("bundle_endpoint", J_STR("result", report->endpoint),
+							     J_NUM("fetched", report->bundles_fetched),
+							     J_NUM("failed", report->bundles_failed))));
 }
 
 /* --- text --- */
@@ -178,6 +181,8 @@ void drill_print_pretty(FILE *out, const struct drill_report *report)
 		report->load.renewals_refused);
 	print_line(out, "Failed calls", drill_failed_calls_text(report));
 	fprintf(out, "Missing          : %" PRIu64 "\n", report->missing);
+	if (report->endpoint != NULL)
+		print_line(out, "Bundle endpoint", report->endpoint);
 	for (size_t i = 0; i < report->n_notes; i++)
 		print_line(out, "Note", report->notes[i]);
 }

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
+#include "bundle/bundle_facts.h"
 #include "cli/terminal.h"
 #include "cmd/agent_names.h"
 #include "cmd/explain/chain_steps.h"
@@ -89,9 +90,15 @@ static enum code look_at_refresh(struct chain *chain, const char *td, struct err
 
 	request.trust_domain = td;
 	rc = lookup_call(chain->lookups, RPC(Federation, &request, &looks), err);
-	if (is_unavailable(rc) || (rc == CODE_OK && !looks->related))
+	if (is_unavailable(rc))
 		return CODE_OK;
 	TRY(rc);
+	if (!looks->related && looks->has_bundle && looks->problem[0] != '\0') {
+		SAY(chain, LINK_NOTE, "the federation with %s is %s: %s", td, looks->state, looks->problem);
+		ADVISE(chain, "%s", looks->remedy);
+	}
+	if (!looks->related)
+		return CODE_OK;
 	buf_printf(&text, "the bundle of %s ", td);
 	put_current(&text, looks);
 	buf_puts(&text, "; ");
@@ -99,9 +106,12 @@ static enum code look_at_refresh(struct chain *chain, const char *td, struct err
 	if (looks->failed_at != 0)
 		buf_printf(&text, ". Every refresh since %s has failed: %s",
 			   go_time_utc(looks->failing_since / 1000, time), looks->error);
-	SAY(chain, looks->failed_at != 0 || looks->current_at == 0 ? LINK_NOTE : LINK_OK, "%s", buf_text(&text));
+	SAY(chain, looks->failed_at != 0 || looks->current_at == 0 || looks->problem[0] != '\0' ? LINK_NOTE : LINK_OK,
+	    "%s", buf_text(&text));
 	chain->steps[chain->n - 1].refresh = looks;
-	if (looks->failed_at != 0)
+	if (looks->remedy[0] != '\0')
+		ADVISE(chain, "The state is %s. %s", looks->state, looks->remedy);
+	else if (looks->failed_at != 0)
 		ADVISE(chain,
 		       "After you fix the cause, run `" NAME " federation refresh -id %s` to refresh immediately", td);
 	return CODE_OK;
@@ -132,6 +142,8 @@ static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry,
 			return rc;
 		} else if (bundle->n_x509_authorities == 0) {
 			SAY(chain, LINK_NOTE, "the bundle of %s has no X.509 authority", td);
+		} else if (bundle_facts(bundle, td, NULL, chain->cli->arena).expires_at_s <= clock_wall_s()) {
+			SAY(chain, LINK_NOTE, "all CAs in the bundle of %s have expired", td);
 		} else {
 			SAY(chain, LINK_OK, "the bundle of %s is present, with %zu X.509 and %zu JWT authorities", td,
 			    bundle->n_x509_authorities, bundle->n_jwt_authorities);

@@ -252,14 +252,15 @@ void reader_add_relationship(struct reader *r, Pb__FederationRelationship *relat
 
 	if (id_parse_td(*td, r->scratch, td, err) != CODE_OK)
 		report_invalid(r, reader_member(fields, td_key), "trust domain", *td, err->text);
-	else if (r->input->trust_domain != NULL && strcmp(*td, r->input->trust_domain) == 0)
-		report_invalid(r, reader_member(fields, td_key), "trust domain", *td,
-			       "a server cannot federate with its own trust domain");
 	else
 		bundle = read_first_bundle(r, bundle, *td, start);
 	read_url(r, reader_member(fields, url_key), &relationship->bundle_endpoint_url);
 	if (out->mistakes.total != mistakes)
 		return;
+	if (r->input->trust_domain != NULL && strcmp(*td, r->input->trust_domain) == 0) { /* a mesh shares its files */
+		reader_warn(r, reader_member(fields, td_key), "skipping the server's own trust domain, %s", *td);
+		return;
+	}
 	out->relationships = arena_grow(r->arena, out->relationships, out->n_relationships, sizeof *out->relationships);
 	out->relationships[out->n_relationships++] = (struct desired_relationship){
 		message_copy(relationship, r->arena),

@@ -182,6 +182,8 @@ function backups(status, connected) {
 }
 
 function refreshState(domain) {
+  if (domain.problem) return state(domain.state === "manual" ? "warn" : "bad", domain.state);
+  if (domain.state) return state(domain.state === "ok" ? "good" : "quiet", domain.state);
   if (domain.error) return state("bad", "failing");
   if (!domain.url) return state("quiet", "static bundle");
   if (domain.refreshed_ms === undefined) return state("quiet", "unknown");
@@ -190,14 +192,14 @@ function refreshState(domain) {
 
 function federation(reading) {
   return card("Federation", "", whenLoaded(reading, domains => domains.length === 0
-    ? empty(prose("No trust domain is federated. Add one with `trefoil federation create`."))
+    ? empty(prose("No trust domain is federated. Add one with `trefoil federation add`."))
     : table([
       ["Trust domain", domain => h("strong", {title: domain.url ?? ""}, domain.trust_domain), "name"],
       ["Status", refreshState],
       ["Refreshed", domain => relative(domain.refreshed_ms / 1000)],
       ["Bundle", domain => domain.has_bundle
         ? `${domain.x509_authorities} X.509, ${domain.jwt_authorities} JWT` : state("warn", "missing")],
-    ], domains, domain => domain.error)));
+    ], domains, domain => domain.problem ? `${domain.problem}. ${domain.remedy}.` : domain.error)));
 }
 
 function cas(reading) {

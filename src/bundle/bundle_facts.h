@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef BUNDLE_BUNDLE_FACTS_H
+#define BUNDLE_BUNDLE_FACTS_H
+
+#include "base/arena.h"
+
+#include "types.pb-c.h"
+
+/* What the X.509 authorities of a bundle say about it. */
+struct bundle_facts {
+	int64_t expires_at_s; /* of the last one; 0: there is none */
+	const char *other_td; /* a trust domain other than `td` that one of them names; NULL: none */
+};
+
+/* If several other trust domains are named, `own_td` is preferred. It may be NULL. */
+struct bundle_facts bundle_facts(const Pb__Bundle *bundle, const char *td, const char *own_td, struct arena *arena);
+
+#endif

@@ -1,0 +1,270 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "federation/health.h"
+
+#include "base/clock.h"
+#include "base/gotime.h"
+#include "base/job.h"
+#include "base/metric.h"
+#include "base/string_list.h"
+#include "bundle/bundle_facts.h"
+#include "federation/refresh.h"
+#include "proto/pb.h"
+#include "raft/replica.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { EXPIRES_SOON_S = 30 * 24 * 3600, CHECK_MS = 10 * 1000, ERROR_MAX = 400 };
+
+/* --- the state --- */
+
+static const char *describe(Pb__ClusterFederation *d, int64_t now_s, struct arena *arena)
+{
+	char time[GO_TIME_MAX], error[ERROR_MAX];
+
+	go_time_rfc3339(d->expires_at, time);
+	err_shorten(error, sizeof error, d->error);
+	if (!d->has_bundle) {
+		d->state = "missing";
+		return arena_printf(arena, "no bundle is stored%s%s", d->failed_at != 0 ? ": " : "", error);
+	}
+	if (d->x509_authorities + d->jwt_authorities == 0) {
+		d->state = "revoked";
+		return "the partner has revoked all its keys";
+	}
+	if (d->expires_at != 0 && d->expires_at <= now_s) {
+		d->state = "expired";
+		return arena_printf(arena, "its last CA expired at %s%s%s", time, d->failed_at != 0 ? "; " : "", error);
+	}
+	if (d->related && d->failed_at != 0) {
+		d->state = d->untrusted ? "untrusted" : "failing";
+		return arena_printf(arena, "%s: %s",
+				    d->untrusted ? "the endpoint failed authentication" : "the last refresh failed",
+				    error);
+	}
+	d->state = !d->related ? "manual" : d->current_at == 0 ? "unknown" : "ok";
+	if (!d->related && d->expires_at != 0 && d->expires_at - now_s < EXPIRES_SOON_S)
+		return arena_printf(arena, "nothing refreshes this bundle, and its last CA expires at %s", time);
+	return "";
+}
+
+void federation_assess(Pb__ClusterFederation *domain, int64_t now_s, struct arena *arena)
+{
+	domain->problem = describe(domain, now_s, arena);
+	if (domain->problem[0] == '\0')
+		domain->remedy = "";
+	else if (domain->is_web || strcmp(domain->state, "failing") == 0)
+		domain->remedy = arena_printf(
+			arena, "Check the partner's endpoint, and run `" NAME " federation refresh -id %s`",
+			domain->trust_domain);
+	else
+		domain->remedy =
+			arena_printf(arena,
+				     "Get a current file from the partner over a trusted channel, and run `" NAME
+				     " federation add %s FILE`. For a plain bundle, use `bundle set`",
+				     domain->trust_domain);
+}
+
+/* --- the facts --- */
+
+struct names {
+	struct arena *arena;
+	struct strings list;
+};
+
+static enum code add_bundle_name(uint64_t seq __attribute__((unused)), const char *td,
+				 struct span blob __attribute__((unused)), void *ctx,
+				 struct err *err __attribute__((unused)))
+{
+	struct names *names = ctx;
+
+	ARENA_PUSH(names->arena, names->list.items, names->list.n, arena_strdup(names->arena, td));
+	return CODE_OK;
+}
+
+static enum code add_relationship_name(uint64_t seq, const Pb__FederationRelationship *relationship, void *ctx,
+				       struct err *err)
+{
+	return add_bundle_name(seq, relationship->trust_domain, (struct span){ 0 }, ctx, err);
+}
+
+static enum code list_names(const struct config *config, struct view *view, struct names *names, struct err *err)
+{
+	TRY(view_bundles(view, 0, 0, add_bundle_name, names, err));
+	TRY(view_relationships(view, 0, 0, NULL, add_relationship_name, names, err));
+	for (size_t i = 0; i < config->n_federates_with; i++)
+		ARENA_PUSH(names->arena, names->list.items, names->list.n, config->federates_with[i].trust_domain);
+	names->list.n = strings_sort_unique(names->list.items, names->list.n);
+	return CODE_OK;
+}
+
+static enum code read_stored(const struct config *config, struct view *view, struct arena *arena,
+			     Pb__ClusterFederation *d, struct err *err)
+{
+	const struct config_federates_with *with = refresher_configured(config, d->trust_domain);
+	OWN_STRUCT(arena) scratch = arena_new();
+	Pb__FederationRelationship *relationship = NULL;
+	Pb__Bundle *bundle;
+	enum code rc = view_relationship(view, d->trust_domain, scratch, &relationship, err);
+
+	if (rc != CODE_OK && rc != CODE_NOT_FOUND)
+		return rc;
+	d->configured = with != NULL;
+	d->related = with != NULL || rc == CODE_OK;
+	if (d->related) {
+		d->url = arena_strdup(arena,
+				      with != NULL ? with->bundle_endpoint_url : relationship->bundle_endpoint_url);
+		d->is_web = with != NULL ? with->profile == ENDPOINT_HTTPS_WEB
+					 : relationship->bundle_endpoint_profile_case ==
+						   PB__FEDERATION_RELATIONSHIP__BUNDLE_ENDPOINT_PROFILE_HTTPS_WEB;
+	}
+	rc = view_bundle(view, d->trust_domain, scratch, &bundle, err);
+	if (rc != CODE_OK)
+		return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+	d->has_bundle = true;
+	d->x509_authorities = bundle->n_x509_authorities;
+	d->jwt_authorities = bundle->n_jwt_authorities;
+	d->sequence_number = bundle->sequence_number;
+	d->expires_at = bundle_facts(bundle, d->trust_domain, NULL, scratch).expires_at_s;
+	return CODE_OK;
+}
+
+void federation_read_fetches(const struct server *server, struct arena *arena, Pb__ClusterFederation *domain)
+{
+	const struct config_cluster *cluster = &server->config->cluster;
+	struct refresh_news news;
+
+	if (!refresher_news(server->refresher, domain->trust_domain, arena, &news))
+		return;
+	domain->related = true;
+	domain->current_at = news.current_ms;
+	domain->failing_since = news.failing_ms;
+	domain->failed_at = news.failed_ms;
+	domain->error = news.error;
+	domain->untrusted = news.is_untrusted;
+	domain->configured = refresher_configured(server->config, domain->trust_domain) != NULL;
+	if (!news.leads)
+		return;
+	domain->looks = cluster->enabled ? cluster->name : "";
+	domain->next_at = news.next_ms == 0 ? clock_wall_ms() : news.next_ms;
+}
+
+enum code federation_list(const struct server *server, struct view *view, const char *only, struct arena *arena,
+			  Pb__ClusterFederation *all, struct err *err)
+{
+	struct names names = { arena };
+
+	if (only != NULL)
+		ARENA_PUSH(arena, names.list.items, names.list.n, only);
+	else
+		TRY(list_names(server->config, view, &names, err));
+	for (size_t i = 0; i < names.list.n; i++) {
+		Pb__ClusterFederation *domain = pb_new(&pb__cluster_federation__descriptor, arena);
+
+		domain->trust_domain = names.list.items[i];
+		if (only == NULL && strcmp(domain->trust_domain, server->td) == 0)
+			continue;
+		federation_read_fetches(server, arena, domain);
+		TRY(read_stored(server->config, view, arena, domain, err));
+		federation_assess(domain, clock_wall_s(), arena);
+		ARENA_PUSH(arena, all->domains, all->n_domains, domain);
+	}
+	return CODE_OK;
+}
+
+static int by_name(const void *td, const void *item)
+{
+	return strcmp(td, (*(Pb__ClusterFederation *const *)item)->trust_domain);
+}
+
+Pb__ClusterFederation *federation_find(const Pb__ClusterFederation *all, const char *td)
+{
+	Pb__ClusterFederation **found =
+		all->n_domains == 0 ? NULL : bsearch(td, all->domains, all->n_domains, sizeof(void *), by_name);
+
+	return found != NULL ? *found : NULL;
+}
+
+/* --- the leader's reports --- */
+
+static bool leads(const struct server *server)
+{
+	struct replica_view cluster;
+
+	replica_view(server->replica, &cluster);
+	return cluster.alone || cluster.is_leader;
+}
+
+struct reporter {
+	const struct server *server;
+	struct reader *reader;
+	struct arena *arena;
+	Pb__ClusterFederation last;
+};
+
+static enum code report(void *arg, struct err *err)
+{
+	Pb__ClusterFederation all = PB__CLUSTER_FEDERATION__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	struct reporter *r = arg;
+
+	if (leads(r->server)) {
+		TRY(view_open(r->reader, &view, err));
+		TRY(federation_list(r->server, view, NULL, arena, &all, err));
+	}
+	for (size_t i = 0; i < r->last.n_domains; i++)
+		if (federation_find(&all, r->last.domains[i]->trust_domain) == NULL)
+			job_forget(JOB_FEDERATION, r->last.domains[i]->trust_domain);
+	for (size_t i = 0; i < all.n_domains; i++) {
+		const Pb__ClusterFederation *d = all.domains[i];
+
+		job_report(JOB_FEDERATION, d->trust_domain, d->problem[0] != '\0' ? CODE_UNAVAILABLE : CODE_OK,
+			   arena_printf(arena, "%s: %s", d->state, d->problem));
+	}
+	arena_free(r->arena);
+	r->arena = TAKE(arena);
+	r->last = all;
+	return CODE_OK;
+}
+
+static void free_reporter(void *arg)
+{
+	arena_free(((struct reporter *)arg)->arena);
+	free(arg);
+}
+
+void federation_report_problems(const struct server *server, struct loop *loop, struct reader *reader)
+{
+	struct reporter *r = xmemdup(&(struct reporter){ server, reader }, sizeof *r);
+
+	if (job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "check the federated bundles", report, r,
+						job_time_ms(CHECK_MS), .done = free_reporter }) == NULL)
+		free_reporter(r);
+}
+
+void federation_forget_gauges(void)
+{
+	metric_forget(NAME "_federation_state");
+	metric_forget(NAME "_federated_bundle_expiry_timestamp_seconds");
+}
+
+void federation_fill_gauges(const struct server *server, struct view *view, struct arena *arena)
+{
+	Pb__ClusterFederation all = PB__CLUSTER_FEDERATION__INIT;
+
+	federation_forget_gauges();
+	if (!leads(server) || federation_list(server, view, NULL, arena, &all, &(struct err){ 0 }) != CODE_OK)
+		return;
+	for (size_t i = 0; i < all.n_domains; i++) {
+		const Pb__ClusterFederation *d = all.domains[i];
+		const struct metric_label td = { "trust_domain_id", d->trust_domain };
+
+		metric_set(metric_get(METRIC_GAUGE, NAME "_federation_state", METRIC_LABELS(td, { "state", d->state })),
+			   1);
+		if (d->expires_at != 0)
+			metric_set(metric_get(METRIC_GAUGE, NAME "_federated_bundle_expiry_timestamp_seconds",
+					      METRIC_LABELS(td)),
+				   (double)d->expires_at);
+	}
+}
