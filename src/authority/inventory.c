@@ -284,3 +284,11 @@ enum code inventory_read(const struct server *server, struct view *view, struct 
 	mark_rotation(out, record);
 	return CODE_OK;
 }
+
+bool inventory_has_upstream_keys(const Pb__Authorities *all)
+{
+	for (size_t i = 0; i < all->n_authorities; i++)
+		if (all->authorities[i]->jwt && all->authorities[i]->state == PB__AUTHORITY__STATE__UPSTREAM)
+			return true;
+	return false;
+}

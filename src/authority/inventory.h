@@ -11,4 +11,7 @@
 enum code inventory_read(const struct server *server, struct view *view, struct arena *arena, Pb__Authorities *out,
 			 struct err *err);
 
+/* Only an upstream server adds its JWT keys to the trust bundle. */
+bool inventory_has_upstream_keys(const Pb__Authorities *all);
+
 #endif

@@ -62,7 +62,7 @@ def explained(w):
     same("links", [link for link, _ in explain(s, "/below", issued=True)[0]], ["note"] + ["ok"] * 4)
     s.cli("bundle", "set", "-id", "spiffe://other.org", "-path", w.write("other.pem", s.cli("bundle", "show")))
     create_entry(s, "federated", td + "/service-a", "unix:uid:2", more=("-federatesWith", "spiffe://other.org"))
-    has("bundle", explain(s, "/federated", issued=True)[0][0][1],
+    has("bundle", str(explain(s, "/federated", issued=True)[0][:2]), "nothing refreshes this bundle",
         "the bundle of other.org is present, with 1 X.509 and 0 JWT authorities")
     create_entry(s, "expired", td + "/service-a", "unix:uid:3", more=("-entryExpiry", "1"))
     has("expired", explain(s, "/expired")[0][0][1], "the entry expired at 1970-01-01 00:00:01 +0000 UTC")
@@ -147,7 +147,7 @@ def explained_federation(w):
     has("why", members["error"], "dial tcp 127.0.0.1:%d: connect: connection refused" % other.endpoint)
     has("the log has the same", s.log(mark), members["error"].replace('"', '\\"'))
     has("text", text, "was last refreshed at ", ". Every refresh since ", members["error"],
-        "`trefoil federation refresh -id other.test` to refresh immediately")
+        "`trefoil federation refresh -id other.test`")
     other.start()
     s.cli("federation", "refresh", "-id", other.td)
     same("it is back", (looks(s)[0], "error" in looks(s)[2]), ("ok", False))

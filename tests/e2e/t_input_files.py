@@ -7,6 +7,7 @@ import shutil
 from cluster import Cluster, Node, entries, one_cluster
 from lib import SERVER, STOCK_SERVER, TD, Process, check, has, peer_tool, run, same, test, until
 from pods import Pods
+from sites import Site
 from spire import Host
 
 ID = "spiffe://" + TD
@@ -115,6 +116,8 @@ def like_controller_manager(w):
     }
     for name, spec in specs.items():
         w.write("manifests/%s.yaml" % name, RESOURCE % ("ClusterStaticEntry", name, base % name + spec))
+    site = Site(w, "c").start()
+    w.write("manifests/c.yaml", site.cli("federation", "export", "-url", site.url, "-output", "yaml"))
     w.write("manifests/b.yaml", RESOURCE % ("ClusterFederatedTrustDomain", "b", (
         "  trustDomain: b.test\n  bundleEndpointURL: https://127.0.0.1:1/bundle\n  bundleEndpointProfile:\n"
         "    type: https_spiffe\n    endpointSPIFFEID: spiffe://b.test/spire/server\n  trustDomainBundle: '%s'\n"
@@ -129,7 +132,9 @@ def like_controller_manager(w):
     until("the controller-manager has created the entries", lambda: len(ids(theirs)) == len(specs), 60,
           (lambda: not manager.alive(), manager.log))
     same("the entries", *([dict(e, entry_id="") for e in exported(s)] for s in (ours, theirs)))
-    same("the relationships", *(s.cli("federation", "list", "-output", "json") for s in (ours, theirs)))
+    until("the exported file works", lambda: not theirs.cli("federation", "refresh", "-id", site.td, code=None)[0], 20)
+    for td in "b.test", site.td:
+        same(td, *(s.cli("federation", "show", "-trustDomain", td, "-output", "json") for s in (ours, theirs)))
 
 
 def initial(path):

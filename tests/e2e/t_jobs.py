@@ -340,7 +340,7 @@ def outside_services(w):
     has("the gauge of PodsAreNotSeen", metrics(port), "trefoil_registrar_seen_timestamp_seconds{")
     check("remote network connections" not in s.log(), "a warning about metrics on a loopback address")
     pods.forbidden = False
-    partner.web.serve("/bundle", {"keys": []})
+    partner.web.serve("/bundle", json.loads(s.cli("bundle", "show", "-format", "spiffe")))
     s.cli("federation", "refresh", "-id", "partner.test")
     with socket.socket(type=socket.SOCK_DGRAM) as sink:
         sink.bind(("127.0.0.1", collector))

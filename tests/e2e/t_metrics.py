@@ -64,6 +64,7 @@ def metrics_of_a_cluster(w):
     rules = set(re.findall(r"\btrefoil_\w+", open(ROOT + "/deploy/alerts.yml").read()))
     rules -= {"trefoil_pod_certificates_pending", "trefoil_pod_certificates_api_failing"}  # in t_pod_certificates.py
     rules -= {"trefoil_oidc_keys_failing"}  # in t_exchange.py
+    rules -= {"trefoil_federation_state", "trefoil_federated_bundle_expiry_timestamp_seconds"}  # in t_partners.py
     check(rules <= names, lambda: "alert rules of series that there are not: %s" % sorted(rules - names))
 
     for link in links:

@@ -12,7 +12,8 @@ from t_help import commands
 HOST = "spiffe://example.org/host"
 WITH_NOTE = """agent ban, agent evict, agent purge, agent token, apply, bundle delete, bundle set, ca rotate,
 cluster demote, cluster leave, cluster promote, cluster remove, cluster replace, entry create, entry delete, entry edit,
-entry update, federation create, federation delete, federation update, history undo, login revoke, login token, logout,
+entry update, federation add, federation create, federation delete, federation update,
+history undo, login revoke, login token, logout,
 role delete, role set, settings import, settings set, settings unset, snapshot restore, snapshot schedule,
 token generate, upstreamauthority use"""
 

@@ -342,7 +342,7 @@ def revoke_stock_agent(w):
 @test("root-removed-member")
 def removed_member(w):
     """A removed member has a CA from the intermediate CA. The status names the root, and RootEnds stays silent.
-    A taint of the root needs a new CA on each current member, and a revocation needs that CA to be active."""
+    A taint of the root needs a new CA on each current member, and activates that CA."""
     pki = Pki(w)
     cluster = Cluster(w, plugins=pki.plugin, metrics=True, steady=True)
     until("all members have an active CA", lambda: all(
@@ -372,13 +372,6 @@ def removed_member(w):
     third.cli("localauthority", "x509", "prepare")
     succeeds("taint")
     third.wait_log("forcing rotation of the Server SVID", 30)
-    is_refused("revoke")
-    # Preparing a CA revokes a tainted root, but not one that this or another member still depends on.
-    for node in first, third:
-        prepared = json.loads(node.cli("localauthority", "x509", "prepare", "-output", "json"))["prepared_authority"]
-        roots = json.loads(node.cli("bundle", "show", "-output", "json"))["x509_authorities"]
-        same("taints after a prepare on " + node.name, sorted(root["tainted"] for root in roots), [False, True])
-    third.cli("localauthority", "x509", "activate", "-authorityID", prepared["authority_id"])
     until("the member has a TLS certificate below the new root", lambda: "Verification: OK" in run(
         ["openssl", "s_client", "-connect", "127.0.0.1:%d" % third.port, "-alpn", "h2", "-CAfile", new_root],
         stdin="")[1], 30)

@@ -88,6 +88,8 @@ def adds(w):
     for file in w.dir + "/b.yaml", path:
         has("add", said(a, "federation", "add", b.td, file, "-fingerprint", fingerprint, "-entry", "/web"), "works")
     same("the states", states(a), {b.td: "ok"})
+    again = json.loads(a.cli("federation", "add", b.td, path, "-yes", "-output", "json"))
+    same("the JSON output", (again["fingerprint"], again["x509_authorities"]), (fingerprint, 1))
     has("the entry", a.cli("entry", "show"), b.td)
     a.cli("history", "undo", re.search(r"(?m)^ *(\d+) ", a.cli("history"))[1], "-yes")
     same("after the undo", (states(a), b.td in a.cli("entry", "show")), ({}, False))
@@ -117,7 +119,7 @@ def warnings(w):
     store = "bundle", "set", "-id", b.td, "-path"
     has("create", said(a, *create), "cannot work until a bundle of b.test")
     has("create again", said(a, *create, code=1), "federation update")
-    has("the own bundle", said(a, *store, a.save()), "has a CA of a.test", "history undo")
+    has("the local bundle", said(a, *store, a.save()), "has a CA of a.test", "history undo")
     a.refresh(b.td, code=1)
     shows(a, "federation", "untrusted")
     has("status", said(a, "federation", "status", "-check", code=3), "federation add b.test")
@@ -252,7 +254,8 @@ def failover(w):
         for node in c.nodes:
             until("failing", lambda: states(node) == {b.td: "failing"}, 20)
             shows(node, "federation", "connection refused")
-        same("who exports the state", [n for n in c.nodes if n.gauges("trefoil_federation_state")], [c.leader()])
+        for gauge in "trefoil_federation_state", "trefoil_federated_bundle_expiry_timestamp_seconds":
+            same("who exports " + gauge, [n for n in c.nodes if n.gauges(gauge)], [c.leader()])
         until("the verdict is healthy", lambda: c.leader().cli("status", "-check", code=None)[0] == 0, 20)
         c.leader().cli("cluster", "transfer", c.follower().name)
     b.start()
@@ -267,6 +270,16 @@ def failover(w):
     add(node, other)
     same("the state", states(node)[other.td], "ok")
     has("the note", said(node, "federation", "status"), leader.name)
+
+
+@test("partners-many", slow=True)
+def many(w):
+    """One reply of the leader has the errors of 200 trust domains."""
+    c, url = Cluster(w, 2, steady=True), "https://127.0.0.1:%d/" % free_port()
+    items = [dict(trustDomain="t%d.test" % i, bundleEndpointURL=url, bundleEndpointProfile="https_web")
+             for i in range(200)]
+    c.leader().cli("federation", "create", "-data", "-", stdin=json.dumps({"federationRelationships": items}))
+    until("all errors", lambda: c.follower().cli("federation", "status").count("connection refused") == 200, 20)
 
 
 @test("partners-older-member", needs="0.4.0")

@@ -43,6 +43,9 @@ CASES = {
     "agent token": ("-spiffeID %s/team/host{n}" % ID, "agent1."),
     "x509 mint": ("-spiffeID %s/team/minted" % ID, "MII"),
     "jwt mint": ("-spiffeID %s/team/minted -audience a" % ID, "eyJ"),
+    "federation status": ("{related}", PARTNER),
+    "federation export": ("-url https://a.test", "no bundle endpoint"),
+    "federation add": ("%s {exported} -yes" % PARTNER, "the relationship is stored"),
     "federation list": ("{related}", PARTNER),
     "federation show": ("{related} -trustDomain " + PARTNER, PARTNER),
     "federation create": ("{unrelated} " + ENDPOINT, PARTNER),
@@ -61,7 +64,7 @@ CASES = {
     "localauthority jwt show": ("", ""),
 }
 # The files differ from the server, the entry's parent is no agent, and nothing listens at the partner's URL.
-EXIT_CODES = {"diff": 3, "explain": 1, "federation refresh": 1}
+EXIT_CODES = {"diff": 3, "explain": 1, "federation refresh": 1, "federation export": 1, "federation add": 2}
 
 
 def manual():
@@ -115,6 +118,10 @@ class Objects:
     def bundle(self):
         return self.world.write("bundle.json", bundle_of(self.node))
 
+    def exported(self):
+        keys = [key for key in json.loads(bundle_of(self.node))["keys"] if key["use"] == "jwt-svid"]
+        return self.world.write("exported.yaml", relationship(bundle=json.dumps({"keys": keys})))
+
     def trusted(self):
         self.run("bundle set " + CASES["bundle set"][0])
 
@@ -139,6 +146,8 @@ def check_allowed(caller, objects, command, form):
     arguments, result = CASES[command]
     words = (command + " " + arguments.format_map(objects)).split()
     what, code = "%s with %s as %s" % (" ".join(words), objects.permission, form), EXIT_CODES.get(command, 0)
+    if command == "federation export" and form == "pretty":
+        form = "yaml"
     if form == "terminal":
         shown = Terminal(caller, *words, *(["-output", "table"] if command in TABLES else [])).ends(code)
     else:

@@ -11,6 +11,7 @@ from cluster import Cluster, Node
 from issuers import AUDIENCE, OWNER, Issuer, endpoint, exchange_server, rule, web_files, x509
 from lib import SERVER, TD, Process, check, create_entry, free_port, has, peer_tool, run, same, test, tool, until
 from problems import FAST, clears, shows
+from t_attest_oidc import attest, await_keys
 from t_jobs import edit
 from t_settings import RESTART, UPSTREAM, Apart, give_upstream, make_pki, problems, refused, restarts, running, stored
 from t_setup import Site
@@ -79,6 +80,23 @@ def import_and_unset(w):
     same("afterwards", (answers([s], ours), restarts(s)), ([401], 0))
     s.cli("snapshot", "save", w.dir + "/snapshot")
     check(issuer.ca not in tool(SERVER, "snapshot", "inspect", w.dir + "/snapshot"), "a restore would add the issuer")
+
+
+@test("settings-attestor-issuer-leaves")
+def attestor_issuer(w):
+    issuer, s, csr = Issuer(w), w.server(server="ratelimit { attestation = false }").start(), w.csr("agent")[0]
+    key = "plugins.NodeAttestor.oidc.plugin_data.issuer.github"
+    share(s, issuer, key + ".path=/{instance}", key=key)
+    await_keys(s, issuer, csr)
+    before = restarts(s)
+    same("an attestation", attest(s, issuer.token(instance="a"), csr)[0], 0)
+    s.cli("settings", "set", key + ".require.repository_owner_id=1")
+    check(attest(s, issuer.token(instance="b"), csr)[0] != 0, "the former owner is admitted")
+    other = issuer.token(instance="c", repository_owner_id="1")
+    until("the remaining owner is admitted", lambda: attest(s, other, csr)[0] == 0, 10)
+    s.cli("settings", "unset", "plugins.NodeAttestor.oidc")
+    check(attest(s, issuer.token(instance="d", repository_owner_id="1"), csr)[0] != 0, "a removed issuer is admitted")
+    same("restarts", restarts(s), before)
 
 
 @test("settings-access-never-waits", slow=True)
@@ -262,3 +280,14 @@ def both_versions(w):
     nodes[2].start()
     until("n3 has the settings", lambda: stored(nodes[2]) == before and not problems(nodes[2]), 10)
     same("restarts of n3", restarts(nodes[2]), 2)
+
+
+@test("exchange-selector-advice")
+def selector_advice(w):
+    issuer = Issuer(w)
+    s = exchange_server(w, issuer.block()).start()
+    rule(s, "job", "groups:deploy")
+    path = w.write("token", issuer.token(groups=["deploy"]))
+    until("advice on lists", lambda: "lists and objects" in s.cli("explain", "-tokenFile", path, code=None)[1], 20)
+    rule(s, "tags", "ref:refs/tags/*")
+    has("explain", s.cli("explain", "/tags", code=None)[1], "no wildcards")

@@ -43,7 +43,7 @@ enum code strays_list(struct call *call, const char *name, Pb__StrayAuthority **
 		stray->kind = a->jwt ? "jwt" : "x509";
 		stray->authority_id = a->id;
 		stray->upstream_authority_id = trust_anchor_id(&all, a);
-		stray->published_upstream = a->jwt && !a->revocable;
+		stray->published_upstream = a->jwt && inventory_has_upstream_keys(&all);
 		stray->expires_at = a->expires_at;
 		stray->tainted = a->tainted;
 	}

@@ -148,6 +148,8 @@ enum code cluster_federation(struct call *call, const void *request, void *reply
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse trust domain");
 	if (!in.all && !roles_see(roles, PERMIT_FEDERATION_READ, in.trust_domain))
 		TRY(auth_role_require(call, &(struct role_request){ PERMIT_CLUSTER_READ }));
+	if (in.all && roles != NULL && !roles_have(roles, PERMIT_FEDERATION_READ)) /* an empty list would look fine */
+		TRY(auth_role_require(call, &(struct role_request){ PERMIT_FEDERATION_READ, .name = "" }));
 	TRY(read_own(call, in.all ? NULL : in.trust_domain, &all));
 	if (!asked->local)
 		TRY(add_members(call, &in, &all));

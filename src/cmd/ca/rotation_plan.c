@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/ca/rotation_plan.h"
 
+#include "authority/inventory.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
 #include "cli/terminal.h"
@@ -157,14 +158,6 @@ static struct lines list_steps(const struct rotation_plan *plan, bool jwt, struc
 /* --- warnings --- */
 
 /* What stays trusted although the rotation covers its kind. */
-static bool is_nested(const Pb__Authorities *all)
-{
-	for (size_t i = 0; i < all->n_authorities; i++)
-		if (all->authorities[i]->jwt && all->authorities[i]->state == PB__AUTHORITY__STATE__UPSTREAM)
-			return true;
-	return false;
-}
-
 static void warn_of_remainder(struct lines *warnings, const struct rotation_plan *plan)
 {
 	const Pb__Authorities *all = plan->all;
@@ -179,8 +172,8 @@ static void warn_of_remainder(struct lines *warnings, const struct rotation_plan
 			continue;
 		if (a->state == PB__AUTHORITY__STATE__FOREIGN && !a->replace)
 			name_list_add(&foreign, a->id, warnings->arena);
-		else if ((!a->revocable || (a->jwt && is_nested(all))) && a->state != PB__AUTHORITY__STATE__UPSTREAM &&
-			 (a->replace || !authority_is_in_use(a)))
+		else if ((!a->revocable || (a->jwt && inventory_has_upstream_keys(all))) &&
+			 a->state != PB__AUTHORITY__STATE__UPSTREAM && (a->replace || !authority_is_in_use(a)))
 			valid_until_s[a->jwt] = MAX(valid_until_s[a->jwt], a->expires_at);
 	}
 	if (valid_until_s[false] != 0)

@@ -11,7 +11,6 @@
 #include "cmd/commands.h"
 #include "cmd/federation/partner.h"
 #include "cmd/input/desired.h"
-#include "cmd/short_forms.h"
 #include "federation/health.h"
 #include "store/codec.h"
 #include "store/object.h"
@@ -36,7 +35,7 @@ struct addition {
 	const struct add_options *o;
 	struct partner partner;
 	const Pb__FederationRelationship *relationship;
-	struct strings ids; /* of -entry, expanded */
+	struct strings ids; /* of -entry, each once */
 	struct plan plan;
 };
 
@@ -93,8 +92,8 @@ static enum code confirm(const struct addition *a, struct err *err)
 	const struct partner *partner = &a->partner;
 	const char *fingerprint = partner_fingerprint(partner, a->cli->arena);
 
-	printf("Trust domain : %s\nEndpoint     : %s (%s)\nFingerprint  : %s\n", partner->td, printable(partner->url),
-	       partner_profile(partner), fingerprint);
+	fprintf(cli_json(a->cli) ? stderr : stdout, "Trust domain : %s\nEndpoint     : %s (%s)\nFingerprint  : %s\n",
+		partner->td, printable(partner->url), partner_profile(partner), fingerprint);
 	if (a->o->fingerprint[0] != '\0' && strcasecmp(a->o->fingerprint, fingerprint) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "the file has another fingerprint, so it is another export or was "
@@ -127,7 +126,6 @@ static enum code plan_entries(struct addition *a, struct err *err)
 		struct strings domains = { 0 };
 		Pb__Entry *before, *after;
 
-		TRY(short_form_expand(a->cli, FORM_ID, "-entry", &id, err));
 		if (strings_have(&a->ids, id))
 			continue;
 		ARENA_PUSH(arena, a->ids.items, a->ids.n, id);
@@ -222,12 +220,20 @@ static enum code run_add(struct cli *cli, const void *options, struct err *err)
 			       " federation add partner.example partner.json`");
 	TRY(read_file(&a, cli->rest.argv[0], cli->rest.argv[1], err));
 	TRY(store(&a, err));
-	for (size_t i = 0; i < a.ids.n; i++)
+	for (size_t i = 0; i < a.ids.n && !cli_json(cli); i++)
 		printf("%s now receives this bundle.\n", printable(a.ids.items[i]));
 	if (refresh(&a, err) != CODE_OK || read_bundle(&a, &bundle, err) != CODE_OK) {
 		cli->exit_code = EXIT_NOT_FETCHED;
 		return err_wrap(err, err->code,
 				"the relationship is stored and the server keeps trying, but the first fetch failed");
+	}
+	if (cli_json(cli)) {
+		print_object(stdout, J_STR("trust_domain", a.partner.td),
+			     J_STR("fingerprint", partner_fingerprint(&a.partner, cli->arena)),
+			     J_NUM("x509_authorities", bundle->n_x509_authorities),
+			     J_NUM("jwt_authorities", bundle->n_jwt_authorities),
+			     J_STRINGS("entries", a.ids.items, a.ids.n));
+		return CODE_OK;
 	}
 	printf("Fetched the bundle: %zu %s and %zu JWT %s.\n", bundle->n_x509_authorities,
 	       cli_plural(bundle->n_x509_authorities, "CA", "CAs"), bundle->n_jwt_authorities,
@@ -237,10 +243,9 @@ static enum code run_add(struct cli *cli, const void *options, struct err *err)
 }
 
 static const struct flag flags[] = {
-	CLI_SOCKET_FLAG(struct add_options),
-	CLI_NOTE_FLAG(struct add_options),
-	FLAG_STRINGS(struct add_options, entries, "entry",
-		     "SPIFFE ID or path of an entry that also gets the partner's bundle; repeatable"),
+	CLI_CHANGE_FLAGS(struct add_options),
+	{ "entry", FLAG_TYPE_STRINGS, offsetof(struct add_options, entries), .form = FORM_ID,
+	  .help = "SPIFFE ID of an entry that also gets the partner's bundle" FORM_ID_HELP ". Can be repeated" },
 	FLAG_STRING(struct add_options, fingerprint, "fingerprint", "",
 		    "Fingerprint that the partner's export printed; replaces the question"),
 	FLAG_BOOL(struct add_options, yes, "yes", "Trust the file without a question"),
