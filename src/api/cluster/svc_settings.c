@@ -113,8 +113,10 @@ static enum code add_members(struct call *call, const Pb__SettingsRequest *in, c
 	for (size_t i = 0; i < round.n; i++) {
 		Pb__MemberSettings *member = settings_progress(&round.members[i], round.reports[i], text, call->arena);
 		const Pb__SettingsChecked *checked = round.answers[i].reply;
+		const Pb__SettingsReport *report = round.reports[i];
+		bool is_on_trial = report == NULL || (report->restarts && report->ticket == 0);
 
-		member->compared = checked != NULL;
+		member->compared = checked != NULL && !is_on_trial; /* it may not serve yet, and can still fall back */
 		member->differences = checked != NULL ? checked->differences : NULL;
 		member->n_differences = checked != NULL ? checked->n_differences : 0;
 		ARENA_PUSH(call->arena, out->members, out->n_members, member);
