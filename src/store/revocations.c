@@ -5,6 +5,7 @@
 #include "proto/pb.h"
 #include "store/state.h"
 
+#include <assert.h>
 #include <openssl/sha.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,10 +16,12 @@ enum { KEPT_S = 24 * 3600 }; /* beyond the expiry, as in the bundle */
 static Pb__Revocations__Authority *describe(const Pb__X509Certificate *cert, const Pb__JWTKey *key, struct arena *arena)
 {
 	Pb__Revocations__Authority *out = pb_new(&pb__revocations__authority__descriptor, arena);
-	struct span public_key =
-		cert != NULL ? cert_public_key(pb_span(cert->asn1), arena, &out->expires_at) : pb_span(key->public_key);
 	uint8_t digest[SHA256_DIGEST_LENGTH];
+	struct span public_key;
 
+	assert(cert != NULL || key != NULL);
+	public_key =
+		cert != NULL ? cert_public_key(pb_span(cert->asn1), arena, &out->expires_at) : pb_span(key->public_key);
 	if (cert == NULL)
 		out->expires_at = key->expires_at ?: INT64_MAX;
 	out->key_digest = arena_hex(arena, digest, digest_of(DIGEST_SHA256, public_key.data, public_key.len, digest));

@@ -140,7 +140,7 @@ static enum trust chain_trust(const struct rotation *r, struct cached_trust *cac
 		return cache->trust;
 	anchor = anchors_of_chain(&r->anchors, chain, n);
 	*cache = (struct cached_trust){ sum, anchor != NULL ? anchor->trust : TRUST_ABSENT };
-	if (cache->trust == TRUST_GOOD && strings_have(&r->leaving, anchor->id))
+	if (anchor != NULL && anchor->trust == TRUST_GOOD && strings_have(&r->leaving, anchor->id))
 		cache->trust = TRUST_LEAVING;
 	return cache->trust;
 }
