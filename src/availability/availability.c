@@ -19,6 +19,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 
 enum {
@@ -32,6 +33,7 @@ enum {
 	STALE_GRACE_MS = 1500, /* the next read may end the staleness, so the port stays open meanwhile */
 	LEADER_GAP_MS = 5000,  /* a lossy link interrupts the contact with the leader */
 	OUTDATED_MS = 3000,    /* longer than an election */
+	NO_COMMIT_MS = 7500,   /* shorter than STALE_MS, so that signing does not pause */
 	CUT_OFF_MS = 1000,     /* V3: a leader was there for others so long after this node last heard one */
 };
 
@@ -58,6 +60,7 @@ void availability_machine_fresh(struct availability_machine *m, int64_t boot_ms,
 		return; /* an older round that came back later */
 	m->fresh_boot_ms = boot_ms;
 	m->fresh_wall_ms = wall_ms;
+	m->cannot_commit = false;
 }
 
 int64_t availability_machine_age_ms(const struct availability_machine *m, int64_t boot_ms, int64_t wall_ms)
@@ -152,10 +155,31 @@ static void note_staleness(struct availability_machine *m, const struct availabi
 		m->stale_since_ms = facts->mono_ms;
 }
 
-void availability_machine_step(struct availability_machine *m, const struct availability_facts *facts)
+/* V2: over a link that drops large packets, voters can elect a leader and yet commit nothing. Then no member is more
+ * current than this node, and if all of them closed their ports, agents would have no server. */
+static void note_progress(struct availability_machine *m, const struct availability_facts *facts, bool was_paused)
 {
+	int64_t own_ms = m->fresh_boot_ms == 0 ? 0 : m->fresh_boot_ms - facts->boot_ms + facts->mono_ms;
+
+	m->progress_ms = was_paused || !m->begun ? facts->mono_ms : MAX(m->progress_ms, facts->others_led_ms);
+	m->progress_ms = MAX(m->progress_ms, own_ms);
+	if (facts->mono_ms - m->progress_ms < OUTDATED_MS)
+		m->futile_since_ms = 0;
+	else if (facts->hears_leader && m->futile_since_ms == 0)
+		m->futile_since_ms = facts->mono_ms;
+	m->cannot_commit = m->futile_since_ms != 0 && facts->mono_ms - m->futile_since_ms >= CONFIRM_MS &&
+			   facts->mono_ms - m->progress_ms >= NO_COMMIT_MS;
+	if (m->cannot_commit)
+		m->heard_ms = MIN(m->heard_ms, m->progress_ms);
+}
+
+void availability_machine_step(struct availability_machine *m, const struct availability_facts *observed)
+{
+	struct availability_facts effective = *observed, *facts = &effective;
 	bool wanted, was_paused = facts->mono_ms - m->stepped_ms >= STALE_GRACE_MS;
 
+	note_progress(m, facts, was_paused);
+	facts->hears_leader &= !m->cannot_commit;
 	if (facts->hears_leader || !m->begun)
 		m->heard_ms = facts->mono_ms;
 	else if (was_paused) /* a node that did not run has no reason to believe that there was no leader */
@@ -370,9 +394,9 @@ static void look(struct availability *self)
 	};
 	if (settings != NULL && facts.hears_leader && availability_now(self) == NODE_OUT)
 		facts.awaits_settings = settings->is_pending(settings->ctx);
-	if (!facts.hears_leader && !self->stopped)
+	if ((!facts.hears_leader || machine_of(self).futile_since_ms != 0) && !self->stopped)
 		leader_poll_request(self->leader_poll);
-	if (!facts.hears_leader && replica_others_confirmed_ms(self->server->replica) > facts.others_led_ms)
+	if (replica_others_confirmed_ms(self->server->replica) > facts.others_led_ms)
 		facts.others_led_ms = replica_others_confirmed_ms(self->server->replica);
 	pthread_mutex_lock(&self->lock);
 	before = self->machine;
@@ -445,16 +469,21 @@ bool has_no_cluster(const struct availability *self)
 	return self == NULL;
 }
 
-bool availability_is_leaderless(const struct availability *self)
+bool availability_has_leader(const struct server *server)
 {
 	struct replica_view view;
 
+	replica_view(server->replica, &view);
+	return view.hears_leader && (server->availability == NULL || !machine_of(server->availability).cannot_commit);
+}
+
+bool availability_is_leaderless(const struct availability *self)
+{
 	if (self == NULL || !machine_of(self).leaderless)
 		return false;
 	if (self->loop == NULL) /* set by hand */
 		return true;
-	replica_view(self->server->replica, &view);
-	return !view.hears_leader; /* one that has come since the machine looked counts at once */
+	return !availability_has_leader(self->server); /* one that has come since the machine looked counts at once */
 }
 
 bool availability_is_led(const struct availability *self, int64_t *ago_ms)

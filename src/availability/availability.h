@@ -50,6 +50,9 @@ struct availability_machine {
 	int64_t stale_since_ms;    /* see availability_machine_is_stale; -1: it is not */
 	int64_t unusable_since_ms; /* without authority or budget; -1: it is not */
 	int64_t closed_ms;         /* when the port was last closed; -1: never */
+	int64_t progress_ms;       /* when a leader last confirmed any member, as far as this node knows */
+	int64_t futile_since_ms;   /* since when it has had a leader that confirms no member; 0: it has not */
+	bool cannot_commit;        /* that has lasted, so the leader counts as absent */
 	bool begun;
 	bool leaderless; /* no leader for 10 s: not worth waiting for */
 	bool others_led; /* another member has had contact with a leader since this node lost it */
@@ -121,5 +124,8 @@ bool availability_awaits_leader(const struct availability *self);
 
 struct availability *availability_for_test(struct server *server, enum node_state now); /* stays so; availability_close */
 void availability_force(struct availability *self, enum node_state now);
+
+/* Whether the node has contact with a leader that can commit. From any thread. */
+bool availability_has_leader(const struct server *server);
 
 #endif

@@ -47,13 +47,14 @@ static void begin_to_count(void)
 	atomic_store(&count, first);
 }
 
-void serial_make(const char *authority_id, int64_t not_before_s, struct span spki, uint8_t out[SERIAL_LEN])
+void serial_make(const char *authority_id, uint16_t tag, int64_t not_before_s, struct span spki,
+		 uint8_t out[SERIAL_LEN])
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	unsigned n;
 
 	pthread_once(&once, begin_to_count);
-	n = atomic_fetch_add_explicit(&count, 1, memory_order_relaxed);
+	n = tag != 0 ? tag : atomic_fetch_add_explicit(&count, 1, memory_order_relaxed);
 	begin_of(authority_id, out);
 	out[AUTHORITY_LEN] = (uint8_t)(n >> 8);
 	out[AUTHORITY_LEN + 1] = (uint8_t)n;
@@ -96,4 +97,11 @@ bool serial_is_by(const char *serial, const char *authority_id)
 
 	begin_of(authority_id, begin);
 	return read_decimal(serial, have) && memcmp(have, begin, AUTHORITY_LEN) == 0;
+}
+
+bool serial_has_tag(const char *serial, uint16_t tag)
+{
+	uint8_t have[SERIAL_LEN];
+
+	return read_decimal(serial, have) && (have[AUTHORITY_LEN] << 8 | have[AUTHORITY_LEN + 1]) == tag;
 }

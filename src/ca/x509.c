@@ -375,7 +375,7 @@ static enum code draft_svid(const struct x509_authority *authority, const struct
 	TRY(build_subject(request, arena, &draft.subject, err));
 	TRY(compose(&request->composing, request->kind == NULL ? "workload" : request->kind, &draft, arena, err));
 	TRY(check_dns_names(&draft, err));
-	serial_make(authority->id, draft.not_before_s, draft.spki, draft.serial);
+	serial_make(authority->id, request->serial_tag, draft.not_before_s, draft.spki, draft.serial);
 	*out = draft;
 	return CODE_OK;
 }

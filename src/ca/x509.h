@@ -45,6 +45,7 @@ struct x509_request {
 	int64_t not_before_least_s; /* but notBefore is not below this; 0: no such thing */
 	bool unique_id; /* CredentialComposer "uniqueid": x500UniqueIdentifier in the subject */
 	struct x509_composing composing;
+	uint16_t serial_tag; /* see ca/serial.h; lost if another member signs */
 };
 
 /* A leaf for a workload, an agent or the server: they differ in id, names and TTL alone. INTERNAL: no authority (NULL),

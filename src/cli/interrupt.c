@@ -6,19 +6,21 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdatomic.h>
-#include <stddef.h>
+#include <string.h>
 #include <unistd.h>
 
 enum { LOOK_MS = 100 }; /* another thread may get the signal */
 
 static atomic_bool deferred;
 static atomic_int noted;
-static const char *_Atomic unfinished;
+static const char *_Atomic unfinished, *_Atomic farewell;
 
 static void end_by(int number)
 {
-	const char *path = unfinished;
+	const char *path = unfinished, *text = farewell;
 
+	if (text != NULL)
+		(void)!write(STDERR_FILENO, text, strlen(text));
 	if (path != NULL)
 		unlink(path);
 	signal(number, SIG_DFL);
@@ -68,5 +70,11 @@ void interrupt_deliver(void)
 void interrupt_removes(const char *path)
 {
 	unfinished = path;
+	listen_for_signals();
+}
+
+void interrupt_prints(const char *text)
+{
+	farewell = text;
 	listen_for_signals();
 }

@@ -16,4 +16,7 @@ void interrupt_deliver(void);     /* ends the process by the signal, if one was 
 /* A file that goes when a signal ends the process. NULL: none any more. */
 void interrupt_removes(const char *path);
 
+/* A text for standard error if a signal terminates the process. NULL: none any more. */
+void interrupt_prints(const char *text);
+
 #endif

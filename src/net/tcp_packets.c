@@ -15,6 +15,7 @@ void tcp_packets_add(struct tcp_packets *sum, int fd)
 	if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0 ||
 	    len < offsetof(struct tcp_info, tcpi_dsack_dups) + sizeof info.tcpi_dsack_dups)
 		return;
+	sum->largest = info.tcpi_snd_mss > sum->largest ? info.tcpi_snd_mss : sum->largest;
 	sum->sent += info.tcpi_data_segs_out;
 	sum->lost += (int64_t)info.tcpi_total_retrans - info.tcpi_dsack_dups;
 }

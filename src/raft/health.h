@@ -59,6 +59,7 @@ struct health_link {
 	enum health_problem problem;
 	int64_t measured_ms;
 	struct health_loss loss; /* of the packets that this member sent */
+	int64_t unproven_ms;     /* since full packets last passed in both directions */
 };
 
 /* Members that stop at the same time tell each other whether they still count toward the quorum. The numbers are part

@@ -14,6 +14,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
 	LOOP_BLOCKED_MS = 5000,
@@ -125,6 +126,7 @@ static void measure_links(const struct replica *r, int64_t now_ms, struct health
 		if (!is_connected(r, id))
 			continue;
 		link->silent_ms = silent_ms(r, report, now_ms);
+		link->unproven_ms = MIN(now_ms - report->proven_ms, HEALTH_NEVER_MS);
 		link->rtt_ms = samples_typical_ms(&report->rtt);
 		link->rtt_peak_ms = samples_peak_ms(&report->rtt);
 		link->loss = loss_window_sum(&report->loss);
@@ -197,6 +199,7 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 		pb__link_health__init(link);
 		link->member = report.links[i].member;
 		link->silent_ms = (uint32_t)report.links[i].silent_ms;
+		link->unproven_ms = (uint32_t)report.links[i].unproven_ms;
 		link->rtt_ms = (uint32_t)report.links[i].rtt_ms;
 		link->rtt_peak_ms = (uint32_t)report.links[i].rtt_peak_ms;
 		link->problem = report.links[i].problem;
@@ -253,6 +256,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 		out->links[out->n_links++] = (struct health_link){
 			.member = link->member,
 			.silent_ms = link->silent_ms,
+			.unproven_ms = link->unproven_ms,
 			.rtt_ms = link->rtt_ms,
 			.rtt_peak_ms = link->rtt_peak_ms,
 			.problem = link->problem < HEALTH_LINK_DOWN ? (enum health_problem)link->problem : HEALTH_OK,

@@ -4,6 +4,7 @@
 #include "raft/leader_requests.h"
 
 #include "base/cond.h"
+#include "base/rand.h"
 #include "base/reason.h"
 #include "raft/autopilot.h"
 #include "raft/member_reports.h"
@@ -19,6 +20,7 @@ enum {
 	AUTHOR_MAX = 2560,    /* room for a SPIFFE ID of 2048 bytes and a note */
 	RETRY_MS = 10 * 1000, /* for a leader to be elected */
 	SETTLE_MS = 2000,     /* for this node to catch up, or for an election */
+	CALLER_POLL_MS = 20,  /* a caller that leaves wakes no task on this loop */
 	LAST_TRY_MS = 500,    /* a later attempt would replace the leader's reason with "deadline passed" */
 };
 
@@ -28,6 +30,17 @@ static const enum peer_method methods[] = {
 	[REQUEST_TRANSFER] = METHOD_TRANSFER, [REQUEST_STEP_DOWN] = METHOD_STEP_DOWN,
 	[REQUEST_STOP] = METHOD_MAY_STOP,
 };
+
+static bool is_orphaned(void *request)
+{
+	return link_request_is_orphaned(request);
+}
+
+enum code leader_requests_withdraw(struct replica *r, struct peer_rpc *rpc, struct err *err __attribute__((unused)))
+{
+	member_task_withdraw(r, ((const Pb__NameRequest *)rpc->in)->ticket);
+	return CODE_OK;
+}
 
 /* A signer may only remove or stop itself. */
 enum code leader_requests_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
@@ -44,7 +57,9 @@ enum code leader_requests_handle(struct replica *r, struct peer_rpc *rpc, struct
 			       "'%s' is a signer and cannot manage the cluster's members: run the command on a voter, "
 			       "such as '%s' at %s",
 			       from->name, r->cluster->name, r->cluster->api_advertise);
-	return member_task_run(r, kind, in, rpc->request->deadline_ms, &rpc->response, err);
+	return member_task_run(r, kind, in,
+			       (struct member_caller){ is_orphaned, rpc->request, rpc->request->deadline_ms },
+			       &rpc->response, err);
 }
 
 /* A copy of struct cluster_request, because the request can outlive its caller. */
@@ -96,14 +111,59 @@ static enum code decide_here(struct replica *r, const struct routed_request *rou
 	return membership_error(cluster.membership, request, step, err);
 }
 
+struct forwarded {
+	struct link_call call; /* first */
+	struct wait answered;
+	struct buf *response;
+	struct err *err;
+	enum code code;
+};
+
+static void take_answer(struct link_call *call, const struct link_answer *answer)
+{
+	struct forwarded *f = (struct forwarded *)call;
+
+	if (answer->code == CODE_OK)
+		buf_append(f->response, answer->body.data, answer->body.len);
+	else
+		f->code = err_because(f->err, answer->code, answer->reason, "%s", answer->text ?: "");
+	wait_done(&f->answered);
+}
+
+/* Stops waiting when the caller leaves, or when another member leads, because a frozen leader never answers. */
+static enum code forward(struct replica *r, struct routed_request *routed, Pb__NameRequest *in, struct arena *arena,
+			 struct buf *response, struct err *err)
+{
+	struct forwarded f = { { take_answer }, .response = response, .err = err };
+	uint64_t leader = r->role.leader;
+	int64_t led_ms = clock_mono_ms();
+	struct span body;
+
+	in->ticket = rand_u64();
+	body = message_pack_arena(in, arena);
+	link_call(r->links, leader, methods[routed->kind], body, routed->deadline_ms, &f.call);
+	while (task_wait(&f.answered, clock_mono_ms() + CALLER_POLL_MS) == CODE_DEADLINE_EXCEEDED &&
+	       !raft_call_is_abandoned(routed) && clock_mono_ms() - led_ms < SETTLE_MS)
+		if (r->role.leader == leader || r->role.leader == 0)
+			led_ms = clock_mono_ms();
+	if (f.answered.done)
+		return f.code;
+	link_call_forget(&f.call);
+	if (!task_cancelled()) {
+		link_call(r->links, leader, METHOD_WITHDRAW, body, clock_mono_ms() + RETRY_MS, &f.call);
+		link_call_forget(&f.call);
+	}
+	return err_because(err, CODE_UNAVAILABLE, REASON_IN_DOUBT, "outcome unknown: the leader has not answered");
+}
+
 static enum code attempt(struct replica *r, struct routed_request *routed, bool *again, struct err *err)
 {
 	const struct member_report *leader = member_reports_get(r, r->role.leader);
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__NameRequest in = PB__NAME_REQUEST__INIT;
 	OWN_BUF chosen = { 0 };
+	struct member_caller caller = { raft_call_is_abandoned, routed, routed->deadline_ms };
 	struct replica_view view;
-	struct span response;
 
 	in.name = routed->name;
 	in.successor = routed->successor;
@@ -119,13 +179,12 @@ static enum code attempt(struct replica *r, struct routed_request *routed, bool 
 		if (routed->kind == REQUEST_STOP)
 			return CODE_OK;
 	}
-	if (r->role.leader == r->id || r->role.leader == 0 || r->links == NULL) {
-		TRY(member_task_run(r, routed->kind, &in, routed->deadline_ms, &chosen, err));
-	} else {
-		TRY(peer_rpc_ask(r, r->role.leader, methods[routed->kind], &in, routed->deadline_ms, arena, &response,
-				 err));
-		buf_append(&chosen, response.data, response.len);
-	}
+	if (raft_call_is_abandoned(routed))
+		return err_set(err, CODE_CANCELLED, "the caller has left");
+	if (r->role.leader == r->id || r->role.leader == 0 || r->links == NULL)
+		TRY(member_task_run(r, routed->kind, &in, caller, &chosen, err));
+	else
+		TRY(forward(r, routed, &in, arena, &chosen, err));
 	snprintf(routed->chosen, sizeof routed->chosen, "%s", buf_text(&chosen));
 	return CODE_OK;
 }

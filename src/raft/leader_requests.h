@@ -27,4 +27,7 @@ enum code replica_request(struct replica *replica, struct cluster_request *reque
 struct peer_rpc;
 enum code leader_requests_handle(struct replica *replica, struct peer_rpc *rpc, struct err *err);
 
+/* METHOD_WITHDRAW. It runs as a task, so that it cannot overtake the request that it withdraws. */
+enum code leader_requests_withdraw(struct replica *replica, struct peer_rpc *rpc, struct err *err);
+
 #endif

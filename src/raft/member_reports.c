@@ -26,7 +26,10 @@ enum {
 	JITTER_MS = 100,      /* keeps the rounds from falling into step with a CPU quota's period */
 	FORGET_RTT_MS = 4000, /* round trips from before so long a silence say nothing about the link now */
 	ANSWER_MS = 900,
-	REPORTS_MAX = 64 /* removed members keep their slots until the array is full */
+	PROOF_MS = 5000,
+	PADDING_MAX = 9000, /* a jumbo frame */
+	PROBE_MARK = 1,     /* the first byte of a probe's padding */
+	REPORTS_MAX = 64    /* removed members keep their slots until the array is full */
 };
 
 /* Under the lock. Only the Raft loop writes `others`. */
@@ -34,6 +37,7 @@ struct member_reports {
 	struct member_report others[REPORTS_MAX + 1]; /* the last slot absorbs writes when all others are in use */
 	size_t n;
 	uint64_t requests;
+	int64_t probed_ms;
 
 	struct digest_mark digests[JUDGE_HISTORY]; /* of this node, by index modulo the size */
 	struct member_report self;
@@ -101,6 +105,9 @@ enum code member_reports_handle(struct replica *r, struct peer_rpc *rpc, struct 
 	Pb__AboutAnswer out = PB__ABOUT_ANSWER__INIT;
 	Pb__Signing x509, jwt;
 
+	out.padding = pb_bytes(rpc->request->body);
+	if (out.padding.len > 0 && out.padding.data[0] == PROBE_MARK)
+		r->reports->probed_ms = clock_mono_ms();
 	out.commit = status_core(r)->commit;
 	out.term = status_core(r)->now.term;
 	out.leader = status_core(r)->now.leader;
@@ -302,19 +309,40 @@ static void poll_answered(struct replica *r, const struct peer_call *call, const
 	pthread_mutex_lock(&r->lock);
 	if (answer->outcome == LINK_ANSWERED || rtt_ms >= ANSWER_MS)
 		samples_add(&slot_of(r, call->member)->rtt, rtt_ms);
-	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
+	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK) {
 		slot_of(r, call->member)->sequence = call->sequence;
+		if (call->is_padded)
+			slot_of(r, call->member)->proven_ms = call->sent_ms;
+	}
 	pthread_mutex_unlock(&r->lock);
 	member_table_notify(r);
 }
 
-uint64_t member_reports_request(struct replica *r, uint64_t member)
+/* A link with a wrong MTU carries reports, but no large log entry. So every few seconds, requests and their answers
+ * fill a packet, until one is answered. Such a link then counts as down. */
+struct span member_reports_padding(const struct replica *r, uint64_t member, bool is_probe)
 {
+	static const uint8_t bytes[1 + PADDING_MAX] = { PROBE_MARK };
+	const struct member_report *report = member_reports_get(r, member);
+	unsigned len;
+
+	if (!is_probe && report != NULL && report->proven_ms > r->reports->probed_ms &&
+	    clock_mono_ms() - report->proven_ms < PROOF_MS)
+		return (struct span){ 0 };
+	len = link_packets(r->links, member).largest;
+	return (struct span){ bytes + !is_probe, len == 0 || len > PADDING_MAX ? PADDING_MAX : len };
+}
+
+uint64_t member_reports_request(struct replica *r, uint64_t member, bool is_probe)
+{
+	struct span padding = member_reports_padding(r, member, is_probe);
 	uint64_t sequence = ++r->reports->requests;
 	int64_t now_ms = clock_mono_ms();
 
-	peer_rpc_start(r, member, METHOD_ABOUT, (struct span){ 0 }, now_ms + ANSWER_MS,
-		       (struct peer_call){ .done = poll_answered, .sequence = sequence, .sent_ms = now_ms });
+	peer_rpc_start(
+		r, member, METHOD_ABOUT, padding, now_ms + ANSWER_MS,
+		(struct peer_call){
+			.done = poll_answered, .sequence = sequence, .sent_ms = now_ms, .is_padded = padding.len > 0 });
 	return sequence;
 }
 
@@ -347,7 +375,7 @@ static void poll_members(void *arg)
 
 			if (!member->removed && member->id != r->id && peers_is_up(r, member->id, NULL)) {
 				count_packets(r, member->id);
-				member_reports_request(r, member->id);
+				member_reports_request(r, member->id, false);
 			}
 		}
 		pause_ms = HEALTH_REPORT_MS - JITTER_MS / 2 + (int64_t)(rand_u64() % JITTER_MS);

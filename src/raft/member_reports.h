@@ -25,6 +25,7 @@ struct member_report {
 	struct digest_mark marks[JUDGE_MARKS];
 	unsigned n_marks;
 	int64_t election_timeout_ms;
+	int64_t proven_ms; /* when this node sent the latest padded request that it has answered */
 	int64_t led_ms; /* when it last followed the same leader as this node */
 	struct samples rtt;
 	struct loss_window loss;
@@ -49,7 +50,10 @@ struct member_report {
 void member_reports_init(struct replica *replica);
 void member_reports_close(struct replica *replica);
 void member_reports_start(struct replica *replica); /* starts polling; the core must be running */
-uint64_t member_reports_request(struct replica *replica, uint64_t member); /* returns a rising sequence number */
+/* Returns a rising sequence number. After a probe, the member tests all its links with full packets. */
+uint64_t member_reports_request(struct replica *replica, uint64_t member, bool is_probe);
+/* The body of a METHOD_ABOUT request. */
+struct span member_reports_padding(const struct replica *replica, uint64_t member, bool is_probe);
 /* Records the response to a METHOD_ABOUT call, if the call has succeeded. */
 void member_reports_receive(struct replica *replica, const struct peer_call *call, const struct link_answer *answer);
 void member_reports_mark_disconnected(struct replica *replica, uint64_t member);

@@ -36,6 +36,8 @@ struct job {
 	struct link link;
 	const Pb__NameRequest *in;
 	struct membership_request request;
+	struct member_caller caller;
+	bool is_withdrawn;
 	int64_t patience_ms;
 	struct buf *response;
 	struct err result; /* at any time, what the caller reports if it must give up */
@@ -80,7 +82,7 @@ static void start_probe(struct replica *r, const struct replica_cluster *cluster
 	*probe = (struct probe){ core_append_noop(r->core), UINT64_MAX, clock_mono_ms() };
 	for (size_t i = 0; i < cluster->n && probe->index != 0; i++) {
 		if (cluster->members[i].up && !cluster->members[i].self) {
-			uint64_t sequence = member_reports_request(r, cluster->members[i].id);
+			uint64_t sequence = member_reports_request(r, cluster->members[i].id, true);
 
 			probe->sequence = MIN(probe->sequence, sequence);
 		}
@@ -103,10 +105,11 @@ static unsigned unconfirmed_links(const struct replica *r, const struct health *
 	unsigned set = 0;
 
 	for (unsigned i = 0; report != NULL && i < report->health.n_links; i++) {
-		int other = health_index(health, report->health.links[i].member);
+		const struct health_link *link = &report->health.links[i];
+		int other = health_index(health, link->member);
 
 		if (other >= 0 && !health->members[other].self &&
-		    report->heard_ms - report->health.links[i].silent_ms < r->member_task->probe.began_ms)
+		    report->heard_ms - MAX(link->silent_ms, link->unproven_ms) < r->member_task->probe.began_ms)
 			set |= 1u << other;
 	}
 	return set;
@@ -199,8 +202,11 @@ static struct membership_step advance(struct replica *r, const struct membership
 {
 	struct membership_step step = { STEP_REFUSE };
 	enum code rc = member_task_resolve(r, job->in, &job->request, &job->result);
-	bool waits;
+	bool waits,
+		has_left = job->is_withdrawn || (job->caller.has_left != NULL && job->caller.has_left(job->caller.ctx));
 
+	if (has_left && !job->request.started)
+		rc = err_set(&job->result, CODE_CANCELLED, "the caller has left: nothing was changed");
 	if (rc == CODE_OK) {
 		step = membership_decide(state, job->request);
 		rc = membership_error(state, job->request, step, &job->result);
@@ -311,18 +317,18 @@ int64_t member_task_patience_ms(int64_t deadline_ms)
 	return clock_sooner(deadline_ms - REPLY_MS, fault_number("member.patience_ms", PATIENCE_MS));
 }
 
-enum code member_task_run(struct replica *r, enum request_kind kind, const Pb__NameRequest *in, int64_t deadline_ms,
-			  struct buf *response, struct err *err)
+enum code member_task_run(struct replica *r, enum request_kind kind, const Pb__NameRequest *in,
+			  struct member_caller caller, struct buf *response, struct err *err)
 {
-	struct job job = { .in = in, .request.kind = kind, .response = response };
-	int64_t last_ms = clock_sooner(deadline_ms - REPLY_MS, WAIT_MS);
+	struct job job = { .in = in, .request.kind = kind, .caller = caller, .response = response };
+	int64_t last_ms = clock_sooner(caller.deadline_ms - REPLY_MS, WAIT_MS);
 	char differs[512];
 
 	if (!leads(r))
 		return err_set(err, CODE_UNAVAILABLE, "this node is not the leader");
 	if (kind == REQUEST_REPLACE && replica_differs(r, differs))
 		return err_set(err, CODE_FAILED_PRECONDITION, "%s", differs);
-	job.patience_ms = member_task_patience_ms(deadline_ms);
+	job.patience_ms = member_task_patience_ms(caller.deadline_ms);
 	err_set(&job.result, CODE_UNAVAILABLE, "the leader is waiting for an earlier change: nothing was changed");
 	list_push(&r->member_task->jobs, &job.link);
 	r->member_task->probe.index = 0;
@@ -336,6 +342,15 @@ enum code member_task_run(struct replica *r, enum request_kind kind, const Pb__N
 	return job.result.code;
 }
 
+void member_task_withdraw(struct replica *r, uint64_t ticket)
+{
+	LIST_FOR (item, &r->member_task->jobs) {
+		struct job *job = LIST_ITEM(item, struct job, link);
+
+		job->is_withdrawn |= ticket != 0 && job->in->ticket == ticket;
+	}
+}
+
 void member_task_hand_over(void *replica)
 {
 	const Pb__NameRequest any = PB__NAME_REQUEST__INIT;
@@ -344,7 +359,9 @@ void member_task_hand_over(void *replica)
 
 	departure_announce(r, DEPARTURE_EXITING);
 	if (leads(r) && conf_voters(&status_core(r)->conf) > 1 &&
-	    member_task_run(r, REQUEST_TRANSFER, &any, clock_mono_ms() + HAND_OVER_MS, NULL, &err) != CODE_OK)
+	    member_task_run(r, REQUEST_TRANSFER, &any,
+			    (struct member_caller){ .deadline_ms = clock_mono_ms() + HAND_OVER_MS }, NULL,
+			    &err) != CODE_OK)
 		log_info("Failed to transfer leadership before exiting", KV("subsystem_name", "raft"),
 			 KV("error", err.text));
 }

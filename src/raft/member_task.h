@@ -12,10 +12,18 @@ void member_task_init(struct replica *replica);
 void member_task_start(struct replica *replica);
 void member_task_check_probe(struct replica *replica); /* after each iteration of the Raft loop */
 
+/* A request that has changed nothing yet is dropped once `has_left` returns true. */
+struct member_caller {
+	bool (*has_left)(void *ctx); /* NULL: never */
+	void *ctx;
+	int64_t deadline_ms;
+};
+
 /* In a task of the Raft loop: submits a request, and waits for its end. Appends the successor's name to `response`
  * for REQUEST_REPLACE. UNAVAILABLE: this node is not the leader any more, so ask the next one. */
 enum code member_task_run(struct replica *replica, enum request_kind kind, const Pb__NameRequest *in,
-			  int64_t deadline_ms, struct buf *response, struct err *err);
+			  struct member_caller caller, struct buf *response, struct err *err);
+void member_task_withdraw(struct replica *replica, uint64_t ticket); /* the caller of that request has left */
 
 /* Looks up the request's names in the member table. */
 enum code member_task_resolve(const struct replica *replica, const Pb__NameRequest *in,

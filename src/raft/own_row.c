@@ -276,6 +276,8 @@ static enum code rotate(struct replica *r, void *args, struct err *err)
 
 	if (!rotation->force)
 		TRY(former_is_gone(r, end_ms, err));
+	if (raft_call_is_abandoned(args))
+		return err_set(err, CODE_CANCELLED, "the caller has left");
 	TRY(begin_writing(r, end_ms, err));
 	rc = !rotation->force && has_former(r)
 		     ? err_set(err, CODE_UNAVAILABLE, "another key rotation has just started: nothing was changed")

@@ -108,6 +108,7 @@ static const struct method {
 	[METHOD_TRANSFER] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
 	[METHOD_STEP_DOWN] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
 	[METHOD_MAY_STOP] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
+	[METHOD_WITHDRAW] = { leader_requests_withdraw, &pb__name_request__descriptor, LEADER_TASK },
 	[REPLICA_SIGN] = { .take = call_service },
 	[REPLICA_AUTHORITY] = { .take = call_service },
 	[REPLICA_FEDERATION] = { .take = call_service },

@@ -22,6 +22,7 @@ enum peer_method {
 	METHOD_MEMBERS = 17,
 	METHOD_REPLACE = 30,
 	METHOD_MAY_STOP,
+	METHOD_WITHDRAW,
 };
 
 /* An incoming RPC. peer_dispatch.c sends `response`, or the error, when the handler returns. */
@@ -43,9 +44,10 @@ enum code peer_rpc_ask(struct replica *replica, uint64_t member, enum peer_metho
 struct peer_call {
 	void (*done)(struct replica *replica, const struct peer_call *call, const struct link_answer *answer);
 	uint64_t member;
-	void *ctx; /* these three are for the caller */
+	void *ctx; /* the remaining fields are for the caller */
 	uint64_t sequence;
 	int64_t sent_ms;
+	bool is_padded;
 };
 void peer_rpc_start(struct replica *replica, uint64_t member, enum peer_method method, struct span body,
 		    int64_t deadline_ms, struct peer_call call);

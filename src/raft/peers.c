@@ -150,7 +150,7 @@ static void on_up(void *ctx, uint64_t member, uint64_t epoch __attribute__((unus
 	*features_of(r->peers, member) = peer->features;
 	status_invalidate(r);
 	if (r->core != NULL)
-		member_reports_request(r, member);
+		member_reports_request(r, member, false);
 	notify_core(r, core_link_changed, member);
 }
 

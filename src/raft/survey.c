@@ -40,7 +40,8 @@ static void ask_all(struct replica *r, void *args)
 			continue;
 		asked++;
 		raft_call_hold(survey);
-		peer_rpc_start(r, member->id, METHOD_ABOUT, (struct span){ 0 }, survey->deadline_ms,
+		peer_rpc_start(r, member->id, METHOD_ABOUT, member_reports_padding(r, member->id, false),
+			       survey->deadline_ms,
 			       (struct peer_call){ .done = answered, .ctx = survey, .sent_ms = clock_mono_ms() });
 	}
 }

@@ -7,12 +7,16 @@ import tcp_table
 from lib import Process, check, free_port, until
 
 
-def pump(source, target, passes=lambda: True):
+def pump(source, target, passes=lambda: True, fits=lambda data: True):
     """Bytes from one to the other until either ends. What comes while `passes` says no is never handed on."""
     try:
         while True:
             data = source.recv(65536)
             if not data or not passes():
+                break
+            if not fits(data):  # TCP delivers nothing after a packet that never arrives
+                while source.recv(65536):
+                    pass
                 break
             target.sendall(data)
     except OSError:
@@ -116,18 +120,21 @@ class Cuts:
         except OSError:
             return client.close()
         upstream.settimeout(None)
-        in_background(pump, upstream, client, passes)
-        pump(client, upstream, passes)
+
+        def fits(data):
+            return len(data) < 4000 or kind != "peer" or self.is_open("large", dialler, node)
+        in_background(pump, upstream, client, passes, fits)
+        pump(client, upstream, passes, fits)
 
     def off(self, node, kinds=("peer", "api")):
         """Cuts a node from the others: in whole, or its peer links alone."""
         with self.changed:
             self.cut |= {(kind, node.name, other.name) for kind in kinds for other in self.nodes if other is not node}
 
-    def between(self, a, b):
-        """Cuts the peer link between two nodes."""
+    def between(self, a, b, kind="peer"):
+        """Cuts the peer link between two nodes. With kind="large", only large packets are lost."""
         with self.changed:
-            self.cut.add(("peer", a.name, b.name))
+            self.cut.add((kind, a.name, b.name))
 
     def heal(self):
         with self.changed:

@@ -244,7 +244,7 @@ def renew(w, n, name, who):
 
 @test("alone-late", limit=300, slow=True)
 def late(w):
-    """V4: what a node that is cut off has given out is no denial elsewhere: UNAVAILABLE until it has been replayed. It outlives the node's death,
+    """V4: what a node that is cut off has given out is no denial elsewhere. It outlives the node's death,
     is given only in the last third of an SVID's life, and a leaf that nobody has given out is denied all the while."""
     cuts, clock = Cuts(), Clock(w)
     c = cluster_of_three(w, gate=cuts.gate, server='agent_ttl = "15m"', env=clock.env, metrics=True)
@@ -277,9 +277,6 @@ def late(w):
     not_before = [tool("openssl", "x509", "-in", who[0], "-noout", "-startdate") for who in (first, second)]
     check(not_before[0] != not_before[1], str(not_before))
     for node in (leader, other):
-        code, text = ask(node, second)
-        same("elsewhere", code, UNAVAILABLE)
-        has("elsewhere", text, "may have been renewed by member '%s'" % n.name)
         same("who is not attested", ask(node, gone)[0], DENIED)
     same("here", ask(n, second)[0], 0)
     same("the first one is over here, and nobody says so", ask(n, first)[0], UNAVAILABLE)
@@ -289,7 +286,7 @@ def late(w):
     n.wait_log("state=alone", 30, since)
     until("it serves", n.listens, 10)
     same("after a restart", ask(n, second)[0], 0)
-    same("elsewhere", ask(leader, second)[0], UNAVAILABLE)
+    same("elsewhere", ask(leader, second)[0], 0)
     cuts.heal()
     for node in (leader, other, n):
         until("it is known on " + node.name, lambda: ask(node, second)[0] == 0, 40,

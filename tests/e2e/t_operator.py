@@ -140,7 +140,7 @@ def followers_cut_apart(w):
     await_healthy(c.nodes)
     leader = c.leader()
     cuts.between(*[n for n in c.nodes if n is not leader])
-    wait_fails(leader, "-may-stop", "they cannot reach each other")
+    wait_fails(leader, "-may-stop", "no working link between")
     cuts.heal()
     leader.cli("cluster", "wait", "-may-stop", "-timeout", "2m")
 

@@ -11,7 +11,8 @@ enum { S = 1000 };
 struct course {
 	struct availability_machine machine;
 	struct availability_facts facts;
-	bool lags; /* no round is confirmed */
+	bool lags;    /* no round is confirmed */
+	bool all_lag; /* nor is a round of another member */
 };
 
 static struct course begin(int64_t staleness_s, int64_t fresh_wall_ms)
@@ -34,6 +35,8 @@ static void pass(struct course *course, int64_t ms)
 		course->facts.wall_ms += 200;
 		if (course->facts.hears_leader && !course->lags)
 			availability_machine_fresh(&course->machine, course->facts.boot_ms, course->facts.wall_ms);
+		else if (course->facts.hears_leader && !course->all_lag)
+			course->facts.others_led_ms = course->facts.mono_ms;
 		availability_machine_step(&course->machine, &course->facts);
 	}
 }
@@ -445,4 +448,29 @@ TEST(v3_whose_word_counts)
 	answer.cluster_id = "d";
 	CHECK_NUM(leader_poll_evaluate(&here, &answer, 5000, text), 0);
 	CHECK_STR(text, "it belongs to another cluster (d)");
+}
+
+TEST(a_leader_that_confirms_no_member_counts_as_absent)
+{
+	for (int flaps = 0; flaps < 2; flaps++) {
+		struct course course = begin(3600, 0);
+
+		pass(&course, S);
+		course.lags = course.all_lag = true;
+		for (int i = 0; i < 300; i++) {
+			course.facts.hears_leader = !flaps || i % 10 < 3;
+			pass(&course, 200);
+			CHECK(course.machine.open);
+			CHECK(!availability_machine_is_stale(&course.machine, course.facts.boot_ms,
+							     course.facts.wall_ms));
+		}
+		CHECK_IN(course, NODE_ALONE, true);
+		course.facts.hears_leader = true;
+		course.all_lag = false;
+		pass(&course, 2 * S);
+		CHECK_IN(course, NODE_OUT, false);
+		course.lags = false;
+		pass(&course, 200);
+		CHECK_IN(course, NODE_LED, true);
+	}
 }

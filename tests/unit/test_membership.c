@@ -44,7 +44,7 @@ TEST(each_request_gets_its_step_and_a_refusal_names_its_cause)
 		{ "VVV", ".d.", { REQUEST_REMOVE, 3 }, STEP_WAIT, "would have no quorum: it is down" },
 		{ "VVV", ".X.", { REQUEST_REMOVE, 3 }, STEP_WAIT, "would have no quorum: n2 is stopping" },
 		{ "VVV", ".?.", { REQUEST_REMOVE, 3 }, STEP_PROBE, "n2 has not confirmed" },
-		{ "VVV", ".CC", { REQUEST_REMOVE, 1 }, STEP_WAIT, "they cannot reach each other" },
+		{ "VVV", ".CC", { REQUEST_REMOVE, 1 }, STEP_WAIT, "no working link between n2 and n3" },
 		{ "VVV", ".CC", { REQUEST_REMOVE, 2 }, STEP_TAKE_VOTE, "n2" },
 		{ "VVVV", ".HH.", { REQUEST_REMOVE, 2 }, STEP_TAKE_VOTE, "n2" }, /* this restores the quorum */
 		{ "VVVVV", ".DH..", { REQUEST_REMOVE, 5 }, STEP_REFUSE, "it is down; its disk hangs" },

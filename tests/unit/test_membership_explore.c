@@ -29,12 +29,19 @@ enum sickness {
 	DOWN,
 	STOPPING,
 	ISOLATED, /* it reaches only the leader */
+	NARROW,   /* its links to the other followers carry no writes, and the health model does not know yet */
 	SICKNESSES
+};
+
+enum fault {
+	NO_FAULT,
+	COUNTS_CONNECTED, /* of release 0.3.0: every connected voter counts toward the quorum */
+	TRUSTS_LINKS,     /* of release 0.4.0: a link counts after any small answer */
 };
 
 struct search {
 	unsigned n;
-	bool counts_connected; /* the fault of release 0.3.0: every connected voter counts toward the quorum */
+	enum fault fault;
 
 	struct layout *queue;
 	size_t n_layouts;
@@ -73,21 +80,22 @@ static unsigned count_voters(const struct layout *layout)
 
 static bool are_linked(const struct search *s, unsigned a, unsigned b)
 {
-	return a == b || a == 0 || b == 0 || (s->health[a] != ISOLATED && s->health[b] != ISOLATED);
+	return a == b || a == 0 || b == 0 || (s->health[a] < ISOLATED && s->health[b] < ISOLATED);
 }
 
 static bool really_works(const struct search *s, const struct layout *layout, unsigned i)
 {
-	return layout->rows[i].role != ROLE_REMOVED && (s->health[i] == WELL || s->health[i] == ISOLATED);
+	return layout->rows[i].role != ROLE_REMOVED && (s->health[i] == WELL || s->health[i] >= ISOLATED);
 }
 
-/* The truth, without the code under test. `stopped` is a member that has exited, or MAX. */
+/* The truth, without the code under test. `stopped` is the set of members that have exited. */
 static bool has_quorum(const struct search *s, const struct layout *layout, unsigned stopped)
 {
 	unsigned working = 0, majority = count_voters(layout) / 2 + 1;
 
 	for (unsigned i = 0; i < MAX; i++)
-		working |= (unsigned)(i != stopped && layout->rows[i].seat == SEAT_VOTER && really_works(s, layout, i))
+		working |= (unsigned)((stopped >> i & 1) == 0 && layout->rows[i].seat == SEAT_VOTER &&
+				      really_works(s, layout, i))
 			   << i;
 	for (unsigned leader = 0; leader < MAX; leader++) {
 		unsigned votes = 0;
@@ -120,7 +128,7 @@ static void show_health(struct search *s, int64_t sick_ms)
 	s->state.leader = &s->state.members[0];
 	for (unsigned i = 0; i < s->n; i++) {
 		enum sickness health = s->health[i];
-		bool has_failed = health == DOWN || (health == STALLED && !s->counts_connected);
+		bool has_failed = health == DOWN || (health == STALLED && s->fault != COUNTS_CONNECTED);
 		struct member_state *member = &s->state.members[i];
 
 		*member = (struct member_state){ .id = i + 1, .name = names[i], .zone = "", .problem = "it is sick" };
@@ -129,11 +137,15 @@ static void show_health(struct search *s, int64_t sick_ms)
 						     : CONDITION_STALLED;
 		member->stopping = health == STOPPING;
 		member->may_recover = health != DOWN;
-		member->unconfirmed = has_failed || (health == UNNOTICED && !s->counts_connected);
+		member->unconfirmed = has_failed || (health == UNNOTICED && s->fault != COUNTS_CONNECTED);
 		member->timers = has_failed ? (struct member_timers){ .failed_ms = sick_ms, .silent_ms = sick_ms }
 					    : (struct member_timers){ .healthy_ms = LONG_MS };
-		for (unsigned other = 0; other < s->n; other++)
-			member->cut_from |= (unsigned)!are_linked(s, i, other) << other;
+		for (unsigned other = 0; other < s->n; other++) {
+			unsigned bad = (unsigned)!are_linked(s, i, other) << other;
+
+			member->cut_from |= health == ISOLATED || s->health[other] == ISOLATED ? bad : 0;
+			member->unconfirmed_links |= s->fault == TRUSTS_LINKS ? 0 : bad;
+		}
 	}
 }
 
@@ -331,7 +343,9 @@ static void require(struct search *s, bool holds, const char *invariant, const s
 					     "step down", "stop",    "align",  "maintain" };
 	static const char *const roles[] = { "voter", "spare", "signer", "removed" };
 	static const char *const seats[] = { "no seat", "no vote", "votes" };
-	static const char *const health[] = { "well", "unnoticed", "stalled", "down", "stopping", "isolated" };
+	static const char *const health[] = {
+		"well", "unnoticed", "stalled", "down", "stopping", "isolated", "narrow"
+	};
 	int at;
 
 	if (holds || s->violation[0] != '\0')
@@ -358,6 +372,32 @@ static bool core_gives_up(const struct search *s, struct membership_step step)
 	       (s->health[i] == UNNOTICED || s->health[i] == STALLED || s->health[i] == DOWN);
 }
 
+static int tolerance(const struct search *s, const struct layout *layout)
+{
+	int most = MAX;
+
+	for (unsigned stopped = 0; stopped < 1u << s->n; stopped++)
+		if (__builtin_popcount(stopped) <= most && !has_quorum(s, layout, stopped))
+			most = __builtin_popcount(stopped) - 1;
+	return most < 0 ? 0 : most;
+}
+
+/* `after` is the layout after the step. A swap is judged by its result. */
+static bool keeps_tolerance(const struct search *s, struct layout after, struct membership_step step)
+{
+	struct layout before = after;
+
+	if (step.kind == STEP_GIVE_VOTE) {
+		before.rows[place_of(s, step.member)].seat = SEAT_NONVOTER;
+	} else if (step.kind == STEP_PLAN && step.other != NULL && step.other->seat == SEAT_VOTER) {
+		after.rows[place_of(s, step.member)].seat = SEAT_VOTER;
+		after.rows[place_of(s, step.other)].seat = SEAT_NONVOTER;
+	} else {
+		return true;
+	}
+	return tolerance(s, &after) >= tolerance(s, &before);
+}
+
 /* Follows the request for as long as it acts under this leader. */
 static void check_request(struct search *s, const struct layout *start, bool had_quorum,
 			  struct membership_request request)
@@ -367,13 +407,14 @@ static void check_request(struct search *s, const struct layout *start, bool had
 
 	if (request.kind == REQUEST_STOP && step.kind == STEP_DONE && had_quorum)
 		require(s,
-			has_quorum(s, start, (unsigned)request.member - 1) ||
+			has_quorum(s, start, 1u << (request.member - 1)) ||
 				(request.accepts_outage && count_voters(start) <= 2),
 			"a stop costs the quorum", start, request);
 	while (step_is_action(step) && !core_gives_up(s, step)) {
 		require(s, apply(s, &layout, step), "an action is refused", start, request);
-		require(s, !had_quorum || has_quorum(s, &layout, MAX), "an action costs the quorum", start, request);
-		if (step.kind == STEP_TRANSFER && !s->counts_connected)
+		require(s, !had_quorum || has_quorum(s, &layout, 0), "an action costs the quorum", start, request);
+		require(s, keeps_tolerance(s, layout, step), "a vote lowers the tolerance", start, request);
+		if (step.kind == STEP_TRANSFER && s->fault != COUNTS_CONNECTED)
 			require(s, really_works(s, &layout, place_of(s, step.member)), "a sick voter gets leadership",
 				start, request);
 		if (s->violation[0] != '\0' || step.kind >= STEP_TRANSFER)
@@ -521,7 +562,7 @@ static void visit(struct search *s, const struct layout *layout)
 
 	reach_by_events(s, layout);
 	do {
-		bool had_quorum = has_quorum(s, layout, MAX);
+		bool had_quorum = has_quorum(s, layout, 0);
 
 		s->n_states++;
 		show_health(s, LONG_MS);
@@ -544,12 +585,12 @@ static void visit(struct search *s, const struct layout *layout)
 }
 
 /* Returns the first violation, or "". */
-static const char *explore(unsigned n, bool counts_connected)
+static const char *explore(unsigned n, enum fault fault)
 {
 	static struct search s;
 	struct layout first = { { { ROLE_VOTER, SEAT_VOTER }, free_place, free_place, free_place, free_place } };
 
-	s = (struct search){ .n = n, .counts_connected = counts_connected };
+	s = (struct search){ .n = n, .fault = fault };
 	s.state.settings = (struct config_autopilot){ .replace_after_ms = 60000, .remove_after_ms = LONG_MS };
 	s.seen = calloc(1 << TABLE_BITS, sizeof *s.seen);
 	s.queue = calloc((1 << TABLE_BITS) / 24, sizeof *s.queue);
@@ -569,13 +610,20 @@ TEST(no_state_violates_an_invariant)
 {
 	const char *members = getenv("MEMBERS");
 
-	CHECK_STR(explore(members != NULL && strcmp(members, "5") == 0 ? 5 : 4, false), "");
+	CHECK_STR(explore(members != NULL && strcmp(members, "5") == 0 ? 5 : 4, NO_FAULT), "");
 }
 
 TEST(the_search_finds_a_quorum_check_that_counts_every_connected_voter)
 {
-	const char *violation = explore(3, true);
+	const char *violation = explore(3, COUNTS_CONNECTED);
 
 	printf("%s\n", violation);
 	CHECK(strstr(violation, "costs the quorum") != NULL);
+}
+
+TEST(the_search_finds_a_probe_that_trusts_a_narrow_link)
+{
+	const char *violation = explore(3, TRUSTS_LINKS);
+
+	CHECK(strstr(violation, "costs the quorum") != NULL && strstr(violation, "narrow") != NULL);
 }

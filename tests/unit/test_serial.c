@@ -29,7 +29,7 @@ TEST(a_serial_number_is_of_one_key_and_one_time)
 	uint8_t serial[SERIAL_LEN], again[SERIAL_LEN];
 	const char *text;
 
-	serial_make("04a3ff", 1000, one, serial);
+	serial_make("04a3ff", 0, 1000, one, serial);
 	text = decimal(serial);
 	CHECK(serial_is_for(text, 1000, one));
 	CHECK(!serial_is_for(text, 1001, one));
@@ -37,7 +37,7 @@ TEST(a_serial_number_is_of_one_key_and_one_time)
 	CHECK(serial_is_by(text, "04a3000000"));
 	CHECK(!serial_is_by(text, "14a3ff"));
 	for (int i = 0; i < 65535; i++) { /* the same key in the same second: another certificate */
-		serial_make("04a3ff", 1000, one, again);
+		serial_make("04a3ff", 0, 1000, one, again);
 		CHECK(memcmp(serial, again, SERIAL_LEN) != 0);
 	}
 }

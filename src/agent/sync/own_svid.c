@@ -96,12 +96,14 @@ static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool c
 	return origin == ATTESTED ? persist_svid(agent, &agent->own, err) : CODE_OK;
 }
 
-static enum code new_request(struct agent *agent, struct arena *arena, Pb__AgentX509SVIDParams **out, struct err *err)
+/* `pair` NULL selects a new key. */
+static enum code new_request(struct agent *agent, EVP_PKEY *pair, struct arena *arena, Pb__AgentX509SVIDParams **out,
+			     struct err *err)
 {
 	OWN_BUF csr = { 0 };
-	EVP_PKEY *pair;
 
-	TRY(svid_key_next(agent, &pair, err));
+	if (pair == NULL)
+		TRY(svid_key_next(agent, &pair, err));
 	TRY(request_for_pair(pair, &csr, err));
 	*out = pb_new(&pb__agent_x509_svidparams__descriptor, arena);
 	(*out)->csr = (ProtobufCBinaryData){ csr.len, arena_memdup(arena, csr.data, csr.len) };
@@ -166,7 +168,7 @@ static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgent
 	request->params->data = pb_new(&pb__attestation_data__descriptor, arena);
 	request->params->data->type = agent->attestor.name;
 	request->params->data->payload = pb_bytes(payload);
-	TRY(new_request(agent, arena, &request->params->params, err));
+	TRY(new_request(agent, NULL, arena, &request->params->params, err));
 	TRY(store_pending_key(agent, err));
 	return uplink_open(agent->stranger, &attest, &a->stream, err);
 }
@@ -292,10 +294,20 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 
 /* --- renewing, and the end --- */
 
+/* A leaderless server renews only in the last third of the lifetime. If that server is then lost and revoked, the key
+ * is the agent's only proof (availability.md V4). The margin allows for a difference between the clocks. */
+static EVP_PKEY *key_to_keep(const struct agent *agent)
+{
+	const struct node_svid *own = &agent->own;
+	bool is_late = 5 * (own->not_after_s - clock_wall_s()) < 2 * (own->not_after_s - own->not_before_s);
+
+	return is_late ? key_table_find(&agent->keys, own->key_id)->key : NULL;
+}
+
 enum code own_svid_request(struct agent *agent, struct arena *arena, Pb__RenewAgentRequest **out, struct err *err)
 {
 	*out = pb_new(&pb__renew_agent_request__descriptor, arena);
-	return new_request(agent, arena, &(*out)->params, err);
+	return new_request(agent, key_to_keep(agent), arena, &(*out)->params, err);
 }
 
 /* A fleet that returns together would otherwise make its second handshakes while others wait for their first. */

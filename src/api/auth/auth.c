@@ -249,17 +249,19 @@ static enum code adopt(struct call *call, const struct verdict *verdict, bool *a
 	if (*again)
 		CALL_LOG(call, LOG_INFO, "Agent presented an SVID that is newer than its record; updated the record",
 			 KV("svid_serial_num", call->caller->serial),
-			 KV("reason", verdict->late.went_back   ? "the data directory was restored from an older copy"
-				      : verdict->late.overtaken ? "an abandoned renewal was committed later"
-				      : verdict->late.lost_ca   ? "the upstream CA issued its CA after the backup"
-								: NULL));
+			 KV("reason", verdict->late.went_back    ? "the data directory was restored from an older copy"
+				      : verdict->late.leaderless ? "a member renewed it without a leader"
+				      : verdict->late.overtaken  ? "an abandoned renewal was committed later"
+				      : verdict->late.lost_ca    ? "the upstream CA issued its CA after the backup"
+								 : NULL));
 	return CODE_OK;
 }
 
 /* A no that the leader has confirmed. */
 static enum code late_or_denied(struct call *call, const struct verdict *verdict, const char *elsewhere, bool *again)
 {
-	if (verdict->late.adopt || verdict->late.went_back || (verdict->late.overtaken && elsewhere == NULL))
+	if (verdict->late.adopt || verdict->late.leaderless || verdict->late.went_back ||
+	    (verdict->late.overtaken && elsewhere == NULL))
 		TRY(adopt(call, verdict, again));
 	if (*again || elsewhere == NULL)
 		return CODE_OK;
@@ -453,7 +455,7 @@ static enum code check_authority(struct call *call)
 		caller->tainted = true;
 		break;
 	}
-	if (is_on_record(call))
+	if (is_on_record(call) || (caller->peer->has_recorded_key && (call->route->who & (WHO_AGENT | WHO_ANY))))
 		return CODE_OK;
 	call->hang_up = true;
 	if (call->route->who & WHO_ANY)

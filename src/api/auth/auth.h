@@ -38,6 +38,7 @@ struct auth_peer {                    /* of an accepted client certificate */
 	 * auth_verify_deferred has run, the peer has no signers and no anchor. */
 	STACK_OF(X509) * deferred;
 	int64_t handshake_s;
+	bool has_recorded_key; /* see leaderless_svid_has_recorded_key */
 };
 void auth_peer_done(struct auth_peer *peer); /* frees the deferred chain */
 

@@ -5,6 +5,7 @@
 #include "api/auth/auth_late.h"
 
 #include "api/auth/auth_upstream.h"
+#include "api/auth/leaderless_svid.h"
 #include "api/auth/signers.h"
 #include "availability/availability.h"
 #include "availability/renewals.h"
@@ -76,7 +77,7 @@ struct whose {
 	bool own;                                 /* and this is one of its authorities */
 };
 
-/* Members that have been removed, and the SPIRE servers of before, count for `adopt` alone. */
+/* Also finds removed members, and the SPIRE servers from before a migration. */
 static enum code whose(struct call *call, struct view *view, struct whose *out)
 {
 	Pb__Member **members;
@@ -103,9 +104,10 @@ enum code auth_late(struct call *call, struct view *view, const struct agent_rec
 	const struct caller *caller = call->caller;
 	int64_t latest_s = record->new_not_before > record->not_before ? record->new_not_before : record->not_before;
 	struct whose whose_is;
-	bool tainted;
+	bool tainted, fits = caller->peer != NULL && leaderless_svid_fits(call->server, record, caller->peer);
 
 	*out = (struct late){ 0 };
+	out->possible = out->leaderless = fits && caller->peer->has_recorded_key;
 	if (caller->peer == NULL || caller->peer->n_signers == 0 || caller->not_before_s <= record->not_before ||
 	    caller->tainted)
 		return CODE_OK;
@@ -127,6 +129,7 @@ enum code auth_late(struct call *call, struct view *view, const struct agent_rec
 		out->elsewhere = whose_is.member->name;
 	out->overtaken = record->new_serial[0] != '\0' && whose_is.member != NULL && !whose_is.member->removed &&
 			 out->elsewhere == NULL;
-	out->possible = out->adopt || out->went_back || out->overtaken || out->elsewhere != NULL;
+	out->leaderless = fits && whose_is.member != NULL;
+	out->possible = out->adopt || out->leaderless || out->went_back || out->overtaken || out->elsewhere != NULL;
 	return CODE_OK;
 }

@@ -12,6 +12,7 @@ struct late {
 	const char *elsewhere; /* that member, if it is cut off or has renewals to replay: it may know the SVID; NULL:
 				  not so */
 	bool adopt;            /* the record was brought back from a copy: it may take the SVID over, once */
+	bool leaderless;       /* a leaderless member has issued it (leaderless_svid.h): the record may adopt it */
 	bool lost_ca;          /* with `adopt`: its CA is in no journal (auth_upstream.h) */
 	bool went_back;        /* this server alone gives out SVIDs, and notes them first: its disk is an older copy */
 	bool overtaken;        /* an unused renewal has replaced it in the record: a slow node can sign and commit a

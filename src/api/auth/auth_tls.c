@@ -10,6 +10,7 @@
 #include "api/auth/auth.h"
 
 #include "api/auth/auth_login.h"
+#include "api/auth/leaderless_svid.h"
 #include "api/auth/signers.h"
 #include "base/clock.h"
 #include "base/id.h"
@@ -404,8 +405,10 @@ static enum code identify(struct api_loop *api, const struct spiffe_id *id, X509
 	TRY(leaf_check(leaf, err));
 	TRY(current_trust(api, id->td, arena, &trust, err));
 	rc = check_peer(api, trust, leaf, chain, peer, err);
+	peer->has_recorded_key = !on_record && (rc != CODE_OK || peer->tainted) &&
+				 leaderless_svid_has_recorded_key(api, id->text, leaf, peer);
 	if (rc == CODE_OK || !on_record)
-		return rc;
+		return peer->has_recorded_key ? CODE_OK : rc;
 	peer->not_after_s = end_s;
 	return CODE_OK;
 }

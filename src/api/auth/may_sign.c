@@ -33,12 +33,10 @@ static bool is_under(const char *path, const char *prefix)
 enum code call_check_fail_closed(struct call *call, const char *id, const char *path, struct err *err)
 {
 	const struct strings *prefixes = &call->server->config->cluster.fail_closed;
-	struct replica_view view;
 
-	if (prefixes->n == 0 || has_no_cluster(call->server->availability))
+	if (prefixes->n == 0 || has_no_cluster(call->server->availability) || availability_has_leader(call->server))
 		return CODE_OK;
-	replica_view(call->server->replica, &view);
-	for (size_t i = 0; !view.hears_leader && i < prefixes->n; i++)
+	for (size_t i = 0; i < prefixes->n; i++)
 		if (is_under(path, prefixes->items[i]))
 			return err_set(err, CODE_UNAVAILABLE,
 				       "cannot sign '%s': the ID matches fail_closed, and this node has no contact "

@@ -143,12 +143,12 @@ Pb__ClusterMember *cluster_describe_member(struct call *call, const struct repli
 }
 
 /* How long this node continues to sign without a leader (availability.md V2). */
-static int64_t budget_s(struct call *call, const struct replica_view *view)
+static int64_t budget_s(struct call *call)
 {
 	const struct server *server = call->server;
 
-	return view->hears_leader ? server->config->cluster.max_staleness_s
-				  : availability_budget_left_s(server->availability);
+	return availability_has_leader(server) ? server->config->cluster.max_staleness_s
+					       : availability_budget_left_s(server->availability);
 }
 
 static const char *differs(struct call *call)
@@ -251,7 +251,7 @@ static enum code describe_cluster(struct call *call, struct replica_cluster clus
 	out->voters = cluster.voters;
 	out->survives = cluster.survives;
 	out->revision = cluster.applied;
-	out->signing_budget_s = budget_s(call, &now);
+	out->signing_budget_s = budget_s(call);
 	out->differs = differs(call);
 	out->cut_off = cluster.leader == 0 && availability_others_are_led(call->server->availability);
 	out->members = arena_alloc(call->arena, (cluster.n + 1) * sizeof *out->members);

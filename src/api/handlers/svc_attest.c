@@ -3,6 +3,7 @@
  * one command: it takes the token, writes the record and its selectors, or nothing of it (availability.md V5). */
 #include "agent.pb-c.h"
 #include "api/attest/repeat.h"
+#include "api/auth/leaderless_svid.h"
 #include "api/auth/replay.h"
 #include "api/call/cached.h"
 #include "api/handlers/convert.h"
@@ -24,10 +25,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum {
-	ALONE_SHARE = 3, /* without a leader an SVID is renewed in the last third of its life */
-	CLOCK_OFF_MS = 60 * 1000,
-};
+enum { CLOCK_OFF_MS = 60 * 1000 };
 
 #define ATTESTED_BEFORE                                                                                                \
 	"nodeattestor(%s): this instance has already attested, and may attest only once; if its agent's SVID was "     \
@@ -35,7 +33,8 @@ enum {
 	"agent instead; if machines share this ID, correct the issuer's path"
 
 /* Not valid before `least_s`. */
-static enum code agent_svid(struct call *call, const char *agent_id, ProtobufCBinaryData csr_der, int64_t least_s, struct signed_x509 *svid)
+static enum code agent_svid(struct call *call, const char *agent_id, ProtobufCBinaryData csr_der, int64_t least_s,
+			    uint16_t tag, struct signed_x509 *svid)
 {
 	OWN_STRUCT(keyring) keyring = NULL;
 	struct x509_request request = { .kind = "agent", .spiffe_id = agent_id, .ttl_s = call->server->config->agent_ttl_s, .now_s = call_now_s(call),
@@ -44,6 +43,7 @@ static enum code agent_svid(struct call *call, const char *agent_id, ProtobufCBi
 
 	if (csr_parse(csr_der.data, csr_der.len, call->arena, &csr, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse CSR");
+	request.serial_tag = tag;
 	request.spki = csr.spki; /* all else is ignored, the signature too: 5.5 */
 	keyring = sign_own(call->server, AUTHORITY_X509);
 	if (sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, svid, call->err) != CODE_OK)
@@ -322,7 +322,7 @@ static enum code verify_and_sign(struct call *call, const Pb__AttestAgentRequest
 	TRY(give_way_if_new(call, who));
 	rc = check_agent(call, who);
 	if (rc == CODE_OK)
-		rc = agent_svid(call, who->id.text, request->params->params->csr, 0, svid);
+		rc = agent_svid(call, who->id.text, request->params->params->csr, 0, 0, svid);
 	return rc == CODE_OK ? rc : spend_token(call, who, rc);
 }
 
@@ -337,7 +337,7 @@ static enum code renew_lost_svid(struct call *call, struct repeat *repeat, Proto
 	TRY(repeat_verify(call, repeat));
 	TRY(id_parse(record->id, call->arena, &who->id, call->err));
 	/* Only a later SVID is adopted if an abandoned repeat commits after this one (auth_late.c). */
-	TRY(agent_svid(call, record->id, csr, record->not_before + 1, svid));
+	TRY(agent_svid(call, record->id, csr, record->not_before + 1, 0, svid));
 	svid_command(&svid->svid, &written);
 	CALL_LOG(call, LOG_INFO, "Agent repeated its attestation with the same key", KV("agent_id", record->id));
 	return write_renewal(call, record->id, record->serial, &written);
@@ -418,7 +418,7 @@ static enum code check_due(struct call *call)
 			       "no leader, and this node's CA has not propagated to agents yet");
 	if (sign_is_stalled(AUTHORITY_X509))
 		return err_set(call->err, CODE_UNAVAILABLE, "no leader, and a signing plugin is not responding");
-	if (left_s * ALONE_SHARE < life_s)
+	if (left_s * LEADERLESS_SHARE < life_s)
 		return CODE_OK;
 	availability_no_leader(call->server, call->err);
 	return err_wrap(call->err, CODE_UNAVAILABLE,
@@ -447,7 +447,8 @@ enum code agent_renew(struct call *call, const void *request, void *reply)
 	CALL_LOG(call, LOG_INFO, "Renewing agent SVID");
 	TRY(id_parse(call->caller->id, call->arena, &id, call->err));
 	/* alone it is later than what it renews: so others see that they do not know it yet (auth_late.c) */
-	TRY(agent_svid(call, id.text, req->params->csr, call->caller->not_before_s + alone, &svid));
+	TRY(agent_svid(call, id.text, req->params->csr, call->caller->not_before_s + alone,
+		       alone ? leaderless_tag(&record) : 0, &svid));
 	svid_command(&svid.svid, &written);
 	rc = alone ? replay_note_renewal(call, &record, &written)
 		   : write_renewal(call, call->caller->id, call->caller->serial, &written);

@@ -75,7 +75,7 @@ static void fill_raft(struct server *server)
 	gauge(NAME "_raft_term", (double)now.term);
 	gauge(NAME "_raft_commit_index", (double)now.commit);
 	gauge(NAME "_raft_applied_index", (double)now.applied);
-	gauge(NAME "_cluster_quorum", now.hears_leader);
+	gauge(NAME "_cluster_quorum", availability_has_leader(server));
 }
 
 static void set_seconds(const char *name, const struct metric_label *labels, int64_t ms)
@@ -160,8 +160,8 @@ static void fill_budget(struct server *server, struct view *view)
 
 	replica_view(server->replica, &now);
 	gauge(NAME "_signing_budget_seconds",
-	      (double)(now.hears_leader ? server->config->cluster.max_staleness_s
-					: availability_budget_left_s(server->availability)));
+	      (double)(availability_has_leader(server) ? server->config->cluster.max_staleness_s
+						       : availability_budget_left_s(server->availability)));
 	if (view_reattestable(view, clock_wall_s(), &n, &end_s, NULL) != CODE_OK)
 		return;
 	gauge(NAME "_reattestable_agents", (double)n);

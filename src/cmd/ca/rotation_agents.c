@@ -28,7 +28,8 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const ch
 					     contact != NULL ? contact->bundle_sequence : 0,
 					     contact != NULL && contact->connected,
 					     contact,
-					     name[0] != '\0' ? name : NULL };
+					     name[0] != '\0' ? name : NULL,
+					     agent->can_reattest };
 
 	if (agent->banned || !rotation_agent_counts(&item, now_s))
 		return;
@@ -51,7 +52,7 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
 	const char **names = NULL;
 
 	TRY(agent_contacts_fetch(cli, &contacts, err));
-	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
+	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = mask.can_reattest = true;
 	mask.selectors = mask.attestation_type = earlier == NULL;
 	request.output_mask = &mask;
 	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));

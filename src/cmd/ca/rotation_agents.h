@@ -14,6 +14,7 @@ struct rotation_agent {
 	bool connected;
 	const Pb__AgentContact *contact; /* NULL: it has not called any member that answers */
 	const char *name;                /* NULL: none is known */
+	bool can_reattest;
 };
 
 struct rotation_agents {

@@ -26,8 +26,12 @@ enum { EXIT_UNKNOWN_OUTCOME = 2 };
 /* A change that was asked for and of which no refusal has come may have been made. */
 static enum code change(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	enum code rc = cli_call(cli, rpc, err);
+	enum code rc;
 
+	interrupt_prints("\nInterrupted. The cluster drops the request, unless the change has begun. Check with `" NAME
+			 " cluster status`.\n");
+	rc = BUSY("Waiting for the voters to confirm; `" NAME " status` shows which is slow", cli_call(cli, rpc, err));
+	interrupt_prints(NULL);
 	if (rc == CODE_OK || !cli->sent)
 		return rc;
 	if (rc == CODE_DEADLINE_EXCEEDED || rc == CODE_CANCELLED || rc == CODE_UNKNOWN ||
@@ -230,7 +234,7 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	Pb__ClusterRemoved *removed;
 
 	TRY(one_name(cli, "remove", false, &request.name, err));
-	TRY(stranded_agents_warn(cli, request.name, o->yes, err));
+	TRY(stranded_agents_warn(cli, request.name, o->revoke, o->yes, err));
 	TRY(change(cli, RPC(Remove, &request, &removed), err));
 	print_removed(cli, removed);
 	if (o->revoke && removed->is_self)
@@ -248,7 +252,7 @@ static enum code run_leave(struct cli *cli, const void *options, struct err *err
 	Pb__ClusterLeaveRequest request = PB__CLUSTER_LEAVE_REQUEST__INIT;
 	Pb__ClusterRemoved *removed;
 
-	TRY(stranded_agents_warn(cli, NULL, ((const struct remove_options *)options)->yes, err));
+	TRY(stranded_agents_warn(cli, NULL, false, ((const struct remove_options *)options)->yes, err));
 	TRY(change(cli, RPC(Leave, &request, &removed), err));
 	print_removed(cli, removed);
 	advise_removed_self(cli, removed);

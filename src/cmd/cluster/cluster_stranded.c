@@ -69,27 +69,49 @@ static void print_group(const struct agent_group *group, const char *text)
 		terminal_say("  and %zu more", group->n - NAMED_MAX);
 }
 
+/* Trefoil's agent survives the revocation, because it keeps its key in such a renewal (availability.md V4). */
+static bool warn_of_revocation(struct cli *cli, const struct rotation_agents *agents, const Pb__ClusterMember *leaving)
+{
+	int64_t lost_s = leaving->last_contact_ms < 0 ? 0 : clock_wall_s() - leaving->last_contact_ms / 1000;
+	struct agent_group absent = { 0 };
+
+	for (const struct rotation_agent *agent = agents->items; agent < agents->items + agents->n; agent++)
+		if (!agent->connected && !agent->can_reattest && agent->expires_at_s > lost_s)
+			add(&absent, agent);
+	print_group(&absent, arena_printf(cli->arena, "may have renewed at %s while it was cut off", leaving->name));
+	if (absent.n > 0)
+		terminal_say(
+			"After -revoke, such an agent needs a new token if it is SPIRE's agent, or older than "
+			"Trefoil 0.5.0.\nUnless the keys were stolen, omit -revoke until these agents have connected.");
+	return absent.n > 0;
+}
+
 /* Returns whether an agent will be cut off. A doubt is no reason to ask, because any offline agent raises one. */
-static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__ClusterMember *leaving)
+static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__ClusterMember *leaving, bool revoke)
 {
 	struct agent_group stranded = { 0 }, unknown = { 0 };
 	struct rotation_agents agents;
 	struct err why = { 0 };
+	bool may_lock_out;
 
 	cli->replies = cli->replies ?: cli->arena;
-	if (rotation_agents_fetch(cli, clock_wall_s(), NULL, &agents, &why) != CODE_OK) {
+	if (rotation_agents_fetch(cli, 0, NULL, &agents, &why) != CODE_OK) {
 		terminal_say("Note: cannot check whether agents depend on %s: %s", printable(leaving->name),
 			     printable(cli_reason(&why)));
 		return false;
 	}
+	may_lock_out = revoke && agents.n > 0 && member_state_of(leaving) == STATE_UNREACHABLE &&
+		       warn_of_revocation(cli, &agents, leaving);
 	for (size_t i = 0; i < agents.n; i++) {
+		if (!rotation_agent_counts(&agents.items[i], clock_wall_s()))
+			continue;
 		if (agents.items[i].contact == NULL)
 			add(&unknown, &agents.items[i]);
 		else if (agent_depends_on(agents.items[i].contact, leaving, status))
 			add(&stranded, &agents.items[i]);
 	}
 	if (stranded.n + unknown.n == 0)
-		return false;
+		return may_lock_out;
 	print_group(&stranded,
 		    arena_printf(cli->arena, "will be cut off, because %s (%s) is the last member that %s known to use",
 				 leaving->name, leaving->api_address, cli_plural(stranded.n, "it is", "they are")));
@@ -99,10 +121,10 @@ static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__Clu
 					   leaving->name, cli_plural(unknown.n, "it", "them")));
 	terminal_say("On each of these machines, put a remaining member or a DNS name into server_address, and restart "
 		     "the agent.\nAn agent with follow_members only needs to connect once before the removal.");
-	return stranded.n > 0;
+	return may_lock_out || stranded.n > 0;
 }
 
-enum code stranded_agents_warn(struct cli *cli, const char *name, bool yes, struct err *err)
+enum code stranded_agents_warn(struct cli *cli, const char *name, bool revoke, bool yes, struct err *err)
 {
 	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	const Pb__ClusterStatus *status;
@@ -116,7 +138,7 @@ enum code stranded_agents_warn(struct cli *cli, const char *name, bool yes, stru
 		const Pb__ClusterMember *member = status->members[i];
 
 		if (member_state_of(member) != STATE_REMOVED && strcmp(member->name, name ?: status->node) == 0 &&
-		    warn(cli, status, member) && !yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
+		    warn(cli, status, member, revoke) && !yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
 			return cli_confirm(cli, "The removal cannot be undone.", err);
 	}
 	return CODE_OK;

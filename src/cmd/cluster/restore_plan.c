@@ -2,12 +2,15 @@
 /* A plan can have millions of changes, so they are printed and sent while they are read. */
 #include "cmd/cluster/restore_plan.h"
 
+#include "cli/listing.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
+#include "cmd/agent_names.h"
 #include "cmd/batch_message.h"
 #include "cmd/changes/plan.h"
 #include "store/codec.h"
 
+#include "agent.pb-c.h"
 #include "bundle.pb-c.h"
 #include "entry.pb-c.h"
 #include "trustdomain.pb-c.h"
@@ -271,6 +274,48 @@ bool restore_warn_bundles(const struct partners *partners, bool missing_only)
 			     "store it with " BUNDLE_SET,
 			     buf_text(&outdated));
 	return outdated.len > 0;
+}
+
+struct aliases {
+	struct arena *arena;
+	const Pb__Entry **items;
+	size_t n;
+};
+
+static enum code note_alias(void *ctx, const struct snapshot_change *change, struct err *err __attribute__((unused)))
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__Entry *entry = change->action == SNAPSHOT_DELETE ? entry_of(change, arena) : NULL;
+	struct aliases *aliases = ctx;
+
+	if (entry != NULL && agent_name_in_alias(entry) != NULL)
+		ARENA_PUSH(aliases->arena, aliases->items, aliases->n, entry_of(change, aliases->arena));
+	return CODE_OK;
+}
+
+void restore_warn_agent_names(struct cli *cli, const struct snapshot_diff *plan)
+{
+	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__ListAgentsResponse *page;
+	struct list_reader list = { cli, RPC(ListAgents, &request, &page) };
+	struct aliases aliases = { cli->arena };
+	struct err ignored = { 0 };
+
+	if (snapshot_diff_each(plan, note_alias, &aliases, &ignored) != CODE_OK || aliases.n == 0)
+		return;
+	while (listing_next(&list, &ignored)) {
+		const char *id = spiffe_id_text(page->agents[list.index]->id, list.scratch);
+
+		for (size_t i = 0; i < aliases.n; i++)
+			if (strcmp(aliases.items[i]->selectors[0]->value, id) == 0)
+				terminal_say(
+					"Warning: the restore keeps the agent %s, but deletes its name. To give the "
+					"name back, run this afterward:\n  " NAME
+					" entry create -spiffeID %s -parentID %s -selector spiffe_id:%s",
+					printable(agent_name_in_alias(aliases.items[i])),
+					printable(aliases.items[i]->spiffe_id->path), printable(id), printable(id));
+	}
+	(void)!listing_end(&list);
 }
 
 void restore_warn_other_cluster(const struct snapshot_file *file)

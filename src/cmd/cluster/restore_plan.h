@@ -31,4 +31,7 @@ void restore_warn_other_cluster(const struct snapshot_file *file);
  * is reported on standard error and removed from the plan. *refused counts those that do not exist afterwards. */
 enum code restore_plan_create(struct cli *cli, struct snapshot_diff *plan, size_t *refused, struct err *err);
 
+/* Warns about each agent that stays, but whose alias the plan deletes. */
+void restore_warn_agent_names(struct cli *cli, const struct snapshot_diff *plan);
+
 #endif

@@ -187,11 +187,13 @@ static enum code restore_missing(struct cli *cli, struct snapshot_diff *plan, bo
 }
 
 /* Returns whether the operator should confirm a warning. */
-static bool warn(const struct restore_options *o, const struct snapshot_file *file, const struct snapshot_diff *plan,
-		 bool other_cluster)
+static bool warn(struct cli *cli, const struct restore_options *o, const struct snapshot_file *file,
+		 const struct snapshot_diff *plan, bool other_cluster)
 {
 	bool outdated = restore_warn_bundles(snapshot_diff_partners(plan), o->missing_only);
 
+	if (!o->missing_only)
+		restore_warn_agent_names(cli, plan);
 	if (other_cluster)
 		restore_warn_other_cluster(file);
 	return outdated || other_cluster;
@@ -228,7 +230,7 @@ static enum code restore_online(struct cli *cli, const void *options, const stru
 		TRY(restore_plan_print(stdout, plan, cli_json(cli), other_cluster, err));
 	else if (loses || (asks && !o->missing_only))
 		TRY(restore_plan_print(stderr, plan, false, other_cluster, err));
-	warned = warn(o, file, plan, other_cluster); /* after the list, which can be long */
+	warned = warn(cli, o, file, plan, other_cluster); /* after the list, which can be long */
 	if (o->dry_run)
 		return CODE_OK;
 	if (o->missing_only)

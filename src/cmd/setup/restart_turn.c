@@ -194,6 +194,7 @@ struct progress {
 	const char *summary; /* of the last snapshot */
 	int64_t changed_ms;  /* when it last differed from the one before */
 	int64_t clear_ms;    /* since when no member has been expected back; 0: one is */
+	int64_t began_ms;
 };
 
 /* Sets *wait to the reason for waiting, or to NULL if this node may restart now. Fails if waiting is useless. */
@@ -210,8 +211,13 @@ static enum code decide(const struct restart_turn *turn, struct progress *progre
 	*wait = NULL;
 	if (now.single)
 		return CODE_OK;
+	/* A member that has never answered is down since the wait began, whatever the other members do meanwhile. */
+	for (size_t i = 0; now.self != NULL && i < now.status->n_members; i++)
+		if (now.status->members[i]->last_contact_ms < 0)
+			now.status->members[i]->last_contact_ms = now_ms - progress->began_ms;
 	if (strcmp(now.summary, progress->summary) != 0)
-		*progress = (struct progress){ arena_strdup(turn->unit->setup->arena, now.summary), now_ms, 0 };
+		*progress = (struct progress){ arena_strdup(turn->unit->setup->arena, now.summary), now_ms, 0,
+					       progress->began_ms };
 	if (now.self == NULL) {
 		*wait = arena_printf(arena, "cannot get the cluster status: %s", now.error);
 		if (now_ms - progress->changed_ms < SILENT_MS)
@@ -229,7 +235,7 @@ static enum code decide(const struct restart_turn *turn, struct progress *progre
 
 enum code restart_await_turn(const struct restart_turn *turn, struct err *err)
 {
-	struct progress progress = { .summary = "", .changed_ms = clock_mono_ms() };
+	struct progress progress = { .summary = "", .changed_ms = clock_mono_ms(), .began_ms = clock_mono_ms() };
 	WAITER(waiter, "a safe time to restart", turn->timeout_ms);
 
 	for (;;) {

@@ -219,6 +219,8 @@ void link_call(struct links *links, uint64_t member, uint8_t method, struct span
 	       struct link_call *call);
 void link_call_forget(struct link_call *call); /* `done` will not be called; the request may take effect all the same */
 
+bool link_request_is_orphaned(const struct link_request *request); /* its connection has closed */
+
 /* From any thread. `request` is gone afterwards. OK: `body`; else err's text and reason go with the code. */
 void link_answer(struct link_request *request, enum code code, struct span body, const struct err *err);
 

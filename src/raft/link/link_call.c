@@ -240,6 +240,11 @@ static void answered(struct message *message)
 	incoming_free(incoming);
 }
 
+bool link_request_is_orphaned(const struct link_request *request)
+{
+	return ((const struct incoming *)((const char *)request - offsetof(struct incoming, pub)))->wire == NULL;
+}
+
 void link_answer(struct link_request *request, enum code code, struct span body, const struct err *err)
 {
 	struct incoming *incoming = (struct incoming *)((char *)request - offsetof(struct incoming, pub));

@@ -75,8 +75,10 @@ static unsigned voters_beside(const struct membership_state *state, const struct
 static unsigned rank(const struct membership_state *state, const struct member_state *candidate,
 		     const struct member_state *out)
 {
-	return 4 * voters_beside(state, candidate, out) + 2 * (candidate->role == ROLE_SPARE) +
-	       (candidate->zone[0] == '\0');
+	bool lacks_link = (candidate->cut_from & quorum_voters(state) & ~membership_failed_voters(state)) != 0;
+
+	return 4 * CONF_MAX * lacks_link + 4 * voters_beside(state, candidate, out) +
+	       2 * (candidate->role == ROLE_SPARE) + (candidate->zone[0] == '\0');
 }
 
 const struct member_state *autopilot_candidate(const struct membership_state *state, const struct member_state *out,
@@ -157,6 +159,7 @@ static struct membership_step begin_swap(const struct membership_state *state, e
 {
 	struct membership_step step = quorum_guard_without(state, out, STEP(STEP_PLAN, cause, in, out));
 
+	step = quorum_guard_tolerance(state, in, out, step);
 	return step.kind == STEP_PLAN || step.kind == STEP_PROBE ? step : STEP(STEP_DONE);
 }
 

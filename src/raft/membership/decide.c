@@ -2,6 +2,7 @@
 /* The steps of each request. tests/unit/test_membership_explore.c checks these invariants in every state:
  *
  * - A vote is given or taken only if the resulting voters have a quorum.
+ * - A vote or a swap never lowers the number of failures that the cluster survives.
  * - A voter loses its vote before its row says "removed" or "signer". The other members reject a removed member at
  *   once, so the opposite order would leave a voter that cannot vote.
  * - All refusals come before a request's first change.
@@ -107,7 +108,8 @@ static struct membership_step give_vote(const struct membership_state *state, co
 		answering += voter->seat == SEAT_VOTER && voter->condition != CONDITION_UNREACHABLE;
 	if (answering <= (quorum_count_voters(state) + 1) / 2)
 		return STEP(STEP_WAIT, CAUSE_VOTER_DOWN, member, .blamed = membership_failed_voters(state));
-	return quorum_guard(state, voters, voters, STEP(STEP_GIVE_VOTE, CAUSE_NONE, member));
+	return quorum_guard_tolerance(state, member, NULL,
+				      quorum_guard(state, voters, voters, STEP(STEP_GIVE_VOTE, CAUSE_NONE, member)));
 }
 
 static struct membership_step next_seat(const struct membership_state *state, const struct member_state *member,
@@ -252,7 +254,8 @@ static struct membership_step replace(const struct membership_state *state, cons
 	step = check_successor(state, successor);
 	if (step.kind != STEP_DONE)
 		return step;
-	return take_vote(state, old, STEP(STEP_PLAN, CAUSE_NONE, successor, old));
+	return quorum_guard_tolerance(state, successor, old,
+				      take_vote(state, old, STEP(STEP_PLAN, CAUSE_NONE, successor, old)));
 }
 
 /* Two members that ask at the same time each see that the other is stopping, so neither may wait for the other. */

@@ -154,6 +154,7 @@ enum step_cause {
 	CAUSE_SWAPPING,   /* `other`, if it is not NULL, loses its vote first */
 	CAUSE_VOTER_DOWN, /* R11 */
 	CAUSE_RESERVED,   /* the learner is kept as the replacement for a failed voter */
+	CAUSE_TOLERANCE,  /* with a vote for `member`, the cluster would survive fewer failures */
 	CAUSE_RETRYING,   /* see member->error */
 
 	/* why the autopilot acts */

@@ -17,6 +17,9 @@ struct membership_step quorum_guard(const struct membership_state *state, unsign
 /* The same for the voters that remain if `member` loses its vote. */
 struct membership_step quorum_guard_without(const struct membership_state *state, const struct member_state *member,
 					    struct membership_step step);
+/* Returns `step`, unless the cluster would survive fewer failures once `in` has a vote and `out` (or NULL) has none. */
+struct membership_step quorum_guard_tolerance(const struct membership_state *state, const struct member_state *in,
+					      const struct member_state *out, struct membership_step step);
 
 /* autopilot.c */
 struct membership_step autopilot_decide(const struct membership_state *state); /* STEP_DONE: nothing to do */

@@ -57,15 +57,39 @@ static bool is_quorum(const struct membership_state *state, unsigned alive, unsi
 }
 
 /* Tries every set of failures. There are at most 512. */
-unsigned membership_survives(const struct membership_state *state)
+static unsigned survives(const struct membership_state *state, unsigned voters, bool confirmed)
 {
-	unsigned voters = quorum_voters(state), working = voters & ~membership_failed_voters(state);
-	unsigned fewest_fatal = count(working);
+	unsigned working = 0, fewest_fatal;
 
+	EACH_MEMBER (member, state)
+		if (member_works(member) && !(confirmed && member->unconfirmed))
+			working |= voters & member_bit(state, member);
+	fewest_fatal = count(working);
 	for (unsigned alive = working; alive != 0; alive = (alive - 1) & working)
-		if (count(working & ~alive) < fewest_fatal && !is_quorum(state, alive, voters, false))
+		if (count(working & ~alive) < fewest_fatal && !is_quorum(state, alive, voters, confirmed))
 			fewest_fatal = count(working & ~alive);
 	return fewest_fatal > 0 ? fewest_fatal - 1 : 0;
+}
+
+unsigned membership_survives(const struct membership_state *state)
+{
+	return survives(state, quorum_voters(state), false);
+}
+
+struct membership_step quorum_guard_tolerance(const struct membership_state *state, const struct member_state *in,
+					      const struct member_state *out, struct membership_step step)
+{
+	unsigned others = quorum_voters(state) & ~(out != NULL ? member_bit(state, out) : 0);
+	unsigned voters = others | member_bit(state, in), now, between, needed;
+
+	if (!step_is_action(step) && step.kind != STEP_PROBE)
+		return step;
+	now = membership_survives(state);
+	between = survives(state, others, false);
+	needed = now > between ? now : between;
+	if (survives(state, voters, false) < needed)
+		return STEP(STEP_WAIT, CAUSE_TOLERANCE, in);
+	return survives(state, voters, true) < needed ? STEP(STEP_PROBE, CAUSE_TOLERANCE, in) : step;
 }
 
 struct membership_step quorum_guard(const struct membership_state *state, unsigned voters, unsigned counted,

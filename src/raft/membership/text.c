@@ -21,6 +21,7 @@ static const char *const causes[] = {
 	[CAUSE_SWAPPING] = "a swap is in progress; see `cluster status`",
 	[CAUSE_VOTER_DOWN] = "another voter cannot be added while a voter is down",
 	[CAUSE_RESERVED] = "it is reserved as the replacement for a failed voter",
+	[CAUSE_TOLERANCE] = "the cluster would survive fewer failures",
 	[CAUSE_RETRYING] = "",
 	[CAUSE_FAILED] = "the member cannot replicate",
 	[CAUSE_ZONE_MAJORITY] = "one zone holds a majority of the voters",
@@ -53,6 +54,27 @@ static const char *append_problems(const struct membership_state *state, const c
 	return text;
 }
 
+/* Names the links between working voters, and those of the step's member, that are down or have not passed the
+ * probe. */
+static const char *append_links(const struct membership_state *state, const char *text, struct membership_step step,
+				struct arena *arena)
+{
+	unsigned set = quorum_voters(state) & ~membership_failed_voters(state);
+	const char *separator = ": no working link between ";
+
+	set |= step.member != NULL ? member_bit(state, step.member) : 0;
+	EACH_MEMBER (a, state)
+		for (const struct member_state *b = a + 1; b < state->members + state->n; b++) {
+			unsigned bad = a->cut_from | (step.kind == STEP_PROBE ? a->unconfirmed_links : 0);
+
+			if ((set & member_bit(state, a)) == 0 || (set & bad & member_bit(state, b)) == 0)
+				continue;
+			text = arena_printf(arena, "%s%s%s and %s", text, separator, a->name, b->name);
+			separator = ", or between ";
+		}
+	return text;
+}
+
 const char *membership_cause(const struct membership_state *state, struct membership_step step, struct arena *arena)
 {
 	if (step.cause == CAUSE_RETRYING)
@@ -61,8 +83,10 @@ const char *membership_cause(const struct membership_state *state, struct member
 		return problem_of(step.member, arena);
 	if (step.cause == CAUSE_SWAPPING && step.other != NULL)
 		return arena_printf(arena, "the leader is demoting %s first", step.other->name);
-	if (step.cause == CAUSE_QUORUM && step.blamed == 0)
-		return arena_printf(arena, "%s: they cannot reach each other", causes[step.cause]);
+	if (step.cause == CAUSE_TOLERANCE && step.kind == STEP_PROBE)
+		return "the voters have not confirmed their links yet";
+	if (step.cause == CAUSE_TOLERANCE || (step.cause == CAUSE_QUORUM && step.blamed == 0))
+		return append_links(state, causes[step.cause], step, arena);
 	if (step.cause >= CAUSE_IS_LEADER && step.cause <= CAUSE_IS_SIGNER)
 		return arena_printf(arena, "'%s' %s", step.member->name, causes[step.cause]);
 	return append_problems(state, causes[step.cause], step.blamed, arena);
