@@ -18,6 +18,7 @@
 #include "debug.pb-c.h"
 #include "diagnostics.pb-c.h"
 #include "entry.pb-c.h"
+#include "entry_checks.pb-c.h"
 #include "exchange.pb-c.h"
 #include "health.pb-c.h"
 #include "history.pb-c.h"
@@ -199,6 +200,7 @@ const struct route routes[] = {
 	      change_counts_request, change_counts),
 	UNARY(CLUSTER, "ExplainToken", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, exchange_explain,
 	      explain_token_request, token_explanation),
+	UNARY(CLUSTER, "CheckParent", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, cluster_check_parent, check_parent_request, parent_check),
 	UNARY(CLUSTER, "CallerRoles", ONLOOKERS | ROLE(ANY_ROLE), TCP, AUDIT_NOT, cluster_caller_roles,
 	      caller_roles_request, caller_roles),
 	UNARY(CLUSTER, "ListAuthorities", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_list_authorities,

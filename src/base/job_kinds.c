@@ -104,6 +104,11 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"Put the issuer's current keys into jwks_file. The next valid token clears this "
 		"problem.",
 	},
+	[JOB_ISSUER_RULES] = {
+		"issuer_rules", JOB_CONDITION, "unsafe rules of issuer",
+		"Correct the issuer with `" NAME " settings set`, or in the file. Until then, its tokens "
+		"get SVIDs only through entries that name your organization or project.",
+	},
 	[JOB_KUBERNETES] = {
 		"kubernetes_failing", JOB_RETRIED, "cannot use the Kubernetes API for",
 		"Check the API server, the kubeconfig, and the permissions of the server's "

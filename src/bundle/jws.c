@@ -286,3 +286,8 @@ enum code jws_verify(const char *token, const struct json *keys, struct arena *a
 	}
 	return err_set(err, CODE_PERMISSION_DENIED, "the token is not signed by any known key");
 }
+
+const char *jws_algorithm_name(const struct jws *jws)
+{
+	return jws->algorithm->name;
+}

@@ -26,6 +26,7 @@ enum code jws_read(const char *token, struct arena *arena, struct jws *out, stru
 /* Also accepts another `typ`, such as the "at+jwt" of an OAuth access token (RFC 9068). */
 enum code jws_read_as(const char *token, const char *other_type, struct arena *arena, struct jws *out, struct err *err);
 enum code jws_claims(const struct jws *jws, struct arena *arena, const struct json **out, struct err *err);
+const char *jws_algorithm_name(const struct jws *jws);
 bool jws_is_signed_by(const struct jws *jws, struct evp_pkey_st *key);
 
 #endif

@@ -440,6 +440,18 @@ enum code pubkey_check_size(const struct pubkey *key, struct err *err)
 	return check_rsa_size(pkey, err);
 }
 
+enum code pubkey_require_rsa_bits(const struct pubkey *key, int bits, struct err *err)
+{
+	OWN(EVP_PKEY) pkey = NULL;
+
+	if (key->kind != PUBKEY_RSA)
+		return CODE_OK;
+	TRY(pkey_of(key->der, &pkey, err));
+	return EVP_PKEY_get_bits(pkey) >= bits
+		       ? CODE_OK
+		       : err_set(err, CODE_INVALID_ARGUMENT, "an RSA key needs at least %d bits", bits);
+}
+
 static enum code verify_rsa(EVP_PKEY *pkey, const struct algorithm *algorithm, int salt, const uint8_t *digest,
 			    size_t digest_len, struct span signature, struct err *err)
 {

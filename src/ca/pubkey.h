@@ -26,6 +26,7 @@ enum code pubkey_parse(struct span der, struct arena *arena, struct pubkey *out,
 
 /* Rejects an RSA key that is too short, as pubkey_verify does. For a key that comes without a signature. */
 enum code pubkey_check_size(const struct pubkey *key, struct err *err);
+enum code pubkey_require_rsa_bits(const struct pubkey *key, int bits, struct err *err); /* other kinds pass */
 
 /* The BIT STRING content of a SubjectPublicKeyInfo that is known to be well-formed. */
 struct span pubkey_bits_of(struct span der);

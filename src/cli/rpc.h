@@ -132,6 +132,7 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_AgentContacts CLUSTER_API, AgentContactsRequest, AgentContacts, agent_contacts
 #define RPC_Diagnostics CLUSTER_API, DiagnosticsRequest, Diagnostics, diagnostics
 #define RPC_ChangeCounts CLUSTER_API, ChangeCountsRequest, ChangeCounts, change_counts
+#define RPC_CheckParent CLUSTER_API, CheckParentRequest, ParentCheck, parent_check
 #define RPC_ExplainToken CLUSTER_API, ExplainTokenRequest, TokenExplanation, token_explanation
 #define RPC_CallerRoles CLUSTER_API, CallerRolesRequest, CallerRoles, caller_roles
 #define RPC_ListAuthorities CLUSTER_API, ListAuthoritiesRequest, Authorities, authorities

@@ -51,6 +51,9 @@ const char *agent_name_in_selectors(const Pb__Agent *agent)
 		for (size_t i = 0; i < agent->n_selectors; i++) {
 			const char *value = without_issuer(agent, agent->selectors[i]->value);
 
+			/* The value of a token's claim must not complete a prefix. */
+			if (value != agent->selectors[i]->value && strchr(prefixes[k], ':')[1] != '\0')
+				continue;
 			if (strncmp(value, prefixes[k], strlen(prefixes[k])) == 0)
 				return value + strlen(prefixes[k]);
 		}
@@ -235,6 +238,36 @@ enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, s
 		       found.n, buf_text(&list));
 }
 
+/* Fails if an attestor gives the name to an agent that the alias does not include. */
+static enum code check_alias_is_unique(struct cli *cli, const char *name, const Pb__ListEntriesResponse *aliases,
+				       struct err *err)
+{
+	Pb__CountAgentsRequest__Filter filter = PB__COUNT_AGENTS_REQUEST__FILTER__INIT;
+	Pb__CountAgentsRequest request = PB__COUNT_AGENTS_REQUEST__INIT;
+	Pb__CountAgentsResponse *all, *with_token;
+	struct named_agents found = { 0 };
+
+	TRY(cli_call(cli, RPC(CountAgents, &request, &all), err));
+	filter.by_attestation_type = "join_token";
+	request.filter = &filter;
+	TRY(cli_call(cli, RPC(CountAgents, &request, &with_token), err));
+	if (all->count != with_token->count) /* this reads all agents */
+		TRY(agents_named(cli, name, &found, err));
+	for (size_t i = 0; i < found.n; i++) {
+		const char *id = spiffe_id_text(found.items[i]->id, cli_replies(cli));
+		bool is_excused = found.items[i]->banned;
+
+		for (size_t k = 0; k < aliases->n_entries; k++)
+			is_excused |= is_alias_of(aliases->entries[k], found.items[i], id);
+		if (!is_excused)
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "the name is ambiguous, so pass " AGENT_NAME_PREFIX "%s or %s; `" NAME
+				       " agent list -output table` shows the agents' addresses",
+				       name, printable(id));
+	}
+	return CODE_OK;
+}
+
 enum code agent_parent_of_name(struct cli *cli, const char *name, const char **id, struct err *err)
 {
 	Pb__ListEntriesResponse *aliases = NULL;
@@ -249,6 +282,8 @@ enum code agent_parent_of_name(struct cli *cli, const char *name, const char **i
 		TRY(entries_with_spiffe_id(cli, alias, &aliases, err));
 	if ((aliases == NULL || aliases->n_entries == 0) && caller_may(roles, PERMIT_AGENTS_READ))
 		TRY(agents_named(cli, name, &found, err));
+	else if (caller_may(roles, PERMIT_AGENTS_READ))
+		TRY(check_alias_is_unique(cli, name, aliases, err));
 	if (found.n > 0)
 		return agent_id_of_name(cli, name, id, err);
 	*id = alias;

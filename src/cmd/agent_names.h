@@ -43,7 +43,7 @@ enum code agents_named(struct cli *cli, const char *name, struct named_agents *o
 /* The ID of the only such agent. NOT_FOUND: there is none. FAILED_PRECONDITION: there are or may be several. */
 enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, struct err *err);
 /* The parent ID for the entries of the agent with this name. That is the alias /host/NAME, even before it exists,
- * unless only an attestor gives this name. */
+ * unless only an attestor gives this name. FAILED_PRECONDITION: the name is ambiguous. */
 enum code agent_parent_of_name(struct cli *cli, const char *name, const char **id, struct err *err);
 
 enum code entries_with_spiffe_id(struct cli *cli, const char *id, Pb__ListEntriesResponse **out, struct err *err);

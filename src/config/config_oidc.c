@@ -110,6 +110,32 @@ static bool limits_tenants(const struct claim_list *require)
 	return require != NULL;
 }
 
+static const char *find_flaw(const struct config_issuer *issuer, struct arena *arena)
+{
+	const char *const *claims = issuer_customer_claims(issuer);
+
+	for (const struct claim_list *rule = issuer->require; rule != NULL; rule = rule->next)
+		if (issuer_claim_names_customer(issuer, rule->claim))
+			return NULL;
+	return claims == NULL
+		       ? NULL
+		       : arena_printf(arena, "all customers of %s share this issuer, so require must name your %s",
+				      issuer->url, claims[0]);
+}
+
+bool issuer_template_covers(const char *template, const char *path)
+{
+	while (*template == '/' && *path == '/') {
+		size_t wanted = 1 + strcspn(template + 1, "/"), len = 1 + strcspn(path + 1, "/");
+
+		if (template[1] != '{' && (wanted != len || strncmp(template, path, len) != 0))
+			return false;
+		template += wanted;
+		path += len;
+	}
+	return *template == '\0' && *path == '\0';
+}
+
 static enum code check_issuer(struct check *c, struct config_issuer *issuer, struct err *err)
 {
 	apply_initial(&section_issuer, issuer);
@@ -122,6 +148,9 @@ static enum code check_issuer(struct check *c, struct config_issuer *issuer, str
 		return INVALID(err, "audience is required; choose a value that no other service accepts");
 	TRY(read_map(c, "require", &issuer->raw_require, &issuer->require, err));
 	TRY(read_map(c, "claims", &issuer->raw_claims, &issuer->claims, err));
+	issuer->flaw = find_flaw(issuer, c->arena);
+	if (!limits_tenants(issuer->require) && issuer->single_tenant != TRI_TRUE && issuer->flaw != NULL)
+		return INVALID(err, "%s", issuer->flaw);
 	if (!limits_tenants(issuer->require) && issuer->single_tenant != TRI_TRUE)
 		return INVALID(err, "require must name a claim that only your organization's tokens have, such as "
 				    "{ repository_owner_id = [\"4711\"] }, because other customers of the issuer can "

@@ -30,6 +30,9 @@ struct config_issuer {
 	const struct claim_list *require, *claims;
 	struct strings segments; /* of `path`; one that begins with '{' is a placeholder without its '}' */
 	int64_t max_age_s;
+	/* Why the rules are unsafe, or NULL. Release 0.4.0 accepted such rules, so the server still starts. But a token
+	 * then gets an SVID only through an entry that names the customer. */
+	const char *flaw;
 };
 
 struct config_exchange {
@@ -42,6 +45,12 @@ extern const struct section section_issuer, section_exchange; /* the first is fo
 /* Validates the blocks, and sets their derived values. An error begins with "issuer". */
 enum code check_issuers(struct check *c, struct blocks *issuers, struct err *err);
 enum code check_exchange(struct check *c, struct err *err);
+
+/* The claims that identify a customer of a known shared issuer, followed by NULL. NULL for other issuers. */
+const char *const *issuer_customer_claims(const struct config_issuer *issuer);
+const char *issuer_claim_key(const struct config_issuer *issuer, const char *name); /* resolves a name of `claims` */
+bool issuer_claim_names_customer(const struct config_issuer *issuer, const char *name);
+bool issuer_template_covers(const char *template, const char *path); /* can an issuer's `path` produce this path? */
 
 /* The names and a checksum of the rules, in no order and without the paths of files. `issuers` may be NULL. */
 const char *issuers_summary(const struct blocks *issuers, struct arena *arena);

@@ -326,10 +326,17 @@ static enum code check_issuers_of(struct preflight *preflight, const char *block
 	OWN_STRUCT(oidc) oidc = oidc_new(issuers, "");
 
 	for (size_t i = 0; issuers != NULL && i < issuers->n; i++) {
-		const char *name = ((const struct config_issuer *)issuers->items)[i].name;
+		const struct config_issuer *issuer = (const struct config_issuer *)issuers->items + i;
+		const char *key = setting_labelled(block, issuer->name, preflight->arena);
 
-		TRY(preflight_feature(preflight, setting_labelled(block, name, preflight->arena),
-				      oidc_read_files(oidc, i, err), err));
+		TRY(preflight_feature(preflight, key, oidc_read_files(oidc, i, err), err));
+		if (issuer->flaw == NULL)
+			continue;
+		if (preflight->old_settings != NULL &&
+		    settings_differ_in(preflight->old_settings, preflight->config->settings, key))
+			return err_set(err, CODE_INVALID_ARGUMENT, "issuer \"%s\": %s", issuer->name, issuer->flaw);
+		preflight_warn(preflight, PREFLIGHT_MINOR, "An issuer has unsafe rules, so its tokens may be refused",
+			       "issuer", issuer->name, issuer->flaw);
 	}
 	return CODE_OK;
 }

@@ -30,7 +30,19 @@ struct issuance {
 	struct kube_asking asking;
 	struct spiffe_id id;
 	const Pb__Entry *entry; /* may be NULL */
+	const char *version;    /* of the API that shows the request's key */
+	const char *public_key; /* in base64, if the request has no CSR */
 };
+
+static const char *request_path(const struct issuance *is, const char *prefix, const char *suffix)
+{
+	OWN_BUF name = { 0 };
+
+	url_escape(&name, is->field[PCR_NAME], "");
+	return arena_printf(is->call->arena,
+			    "/apis/" CERTIFICATES_GROUP "/%s/namespaces/%s/podcertificaterequests%s%s%s", is->version,
+			    is->field[PCR_NAMESPACE], prefix, buf_text(&name), suffix);
+}
 
 static enum code prepare_client(struct issuance *is)
 {
@@ -49,13 +61,20 @@ static enum code prepare_client(struct issuance *is)
 struct entry_search {
 	struct arena *arena;
 	const Pb__Entry **out;
+	int64_t now_s;
 };
 
 static enum code take_entry(const struct entry_row *row, void *ctx, struct err *err)
 {
 	struct entry_search *search = ctx;
+	const Pb__Entry *entry;
 
-	return pb_parse(&pb__entry__descriptor, row->blob, search->arena, (void **)search->out, err);
+	if (*search->out != NULL)
+		return CODE_OK;
+	TRY(pb_parse(&pb__entry__descriptor, row->blob, search->arena, (void **)&entry, err));
+	if (entry->expires_at == 0 || entry->expires_at > search->now_s)
+		*search->out = entry;
+	return CODE_OK;
 }
 
 enum code pod_identity_check(struct call *call, const struct signer_cluster *cluster, const char *id,
@@ -68,7 +87,8 @@ enum code pod_identity_check(struct call *call, const struct signer_cluster *clu
 	*entry = NULL;
 	TRY(call_view(call, &view));
 	TRY(account_identity_check(call, view, id, NULL));
-	TRY(view_entries(view, &filter, 0, 1, take_entry, &(struct entry_search){ call->arena, entry }, call->err));
+	TRY(view_entries(view, &filter, 0, 0, take_entry,
+			 &(struct entry_search){ call->arena, entry, call_now_s(call) }, call->err));
 	if (*entry != NULL && (*entry)->x509_svid_ttl > 0 && (*entry)->x509_svid_ttl < POD_CERTIFICATE_MIN_S)
 		return err_set(call->err, CODE_UNAUTHENTICATED,
 			       "entry %s has a TTL of %d s, but Kubernetes requires an hour; raise its -x509SVIDTTL",
@@ -98,11 +118,33 @@ static enum code check_state(struct issuance *is)
 	return node_bans_check(bans, &origin, &is->asking, call->err);
 }
 
+/* A kubelet of 1.35 sends a bare key through v1beta1. The API v1 lacks that field, and shows no key. */
+static enum code find_public_key(struct issuance *is)
+{
+	const struct json *object;
+
+	is->public_key = is->field[PCR_PUBLIC_KEY];
+	if (is->field[PCR_CSR][0] != '\0' || is->public_key[0] != '\0')
+		return CODE_OK;
+	TRY(prepare_client(is));
+	is->version = "v1beta1";
+	/* The role allows lists, but not `get`. */
+	if (kube_get(&is->asking, request_path(is, "?fieldSelector=metadata.name%3D", ""), &object, is->call->err) !=
+	    CODE_OK)
+		return err_wrap(is->call->err, CODE_UNAVAILABLE, "cannot read an older kubelet's key through v1beta1");
+	object = json_first(object, "items", JSON_ARRAY);
+	is->public_key = json_text_of(json_get(object, "spec"), "pkixPublicKey");
+	if (is->public_key[0] == '\0' ||
+	    strcmp(json_text_of(json_get(object, "metadata"), "uid"), is->field[PCR_UID]) != 0)
+		return err_set(is->call->err, CODE_UNAVAILABLE, "no version of the API shows the request's key");
+	return CODE_OK;
+}
+
 /* The API server has verified that the requester holds the private key. */
 static bool read_public_key(const struct issuance *is, struct span *out)
 {
 	bool has_csr = is->field[PCR_CSR][0] != '\0';
-	const char *text = is->field[has_csr ? PCR_CSR : PCR_PUBLIC_KEY];
+	const char *text = has_csr ? is->field[PCR_CSR] : is->public_key;
 	struct call *call = is->call;
 	struct span der;
 	struct csr csr;
@@ -152,16 +194,12 @@ static enum code write_status(struct issuance *is, const char *type, const char 
 	struct kube_request request = {
 		.method = "PATCH", .type = "application/merge-patch+json", .keep = true, .timeout_ms = KUBE_TIMEOUT_MS
 	};
-	OWN_BUF path = { 0 }, body = { 0 };
+	OWN_BUF body = { 0 };
 	struct call *call = is->call;
 	enum code rc;
 	int status;
 
 	TRY(prepare_client(is));
-	buf_printf(&path, "/apis/" CERTIFICATES_GROUP "/%s/namespaces/%s/podcertificaterequests/",
-		   is->cluster->apis[API_REQUESTS].version, is->field[PCR_NAMESPACE]);
-	url_escape(&path, is->field[PCR_NAME], "");
-	buf_puts(&path, "/status");
 	json_write(more, J_ARRAY("conditions", J_OBJECT(NULL, J_STR("type", type), J_STR("status", "True"),
 							J_STR("reason", reason), J_STR("message", message),
 							J_STR("lastTransitionTime", time_text(is, call_now_s(call))))));
@@ -169,7 +207,7 @@ static enum code write_status(struct issuance *is, const char *type, const char 
 			  J_OBJECT("metadata", J_STR("uid", is->field[PCR_UID]),
 				   J_STR("resourceVersion", is->field[PCR_VERSION])),
 			  J_OBJECT("status", J_FROM(more)));
-	request.path = buf_text(&path);
+	request.path = request_path(is, "/", "/status");
 	request.body = buf_span(&body);
 	rc = kube_ask(is->asking.fetcher, is->asking.kube, &request, call->arena, NULL, &status, call->err);
 	if (rc == CODE_OK)
@@ -245,6 +283,8 @@ enum code pod_request_answer(struct call *call, const struct signer_cluster *clu
 			       "namespace %s is not listed in pod_certificates (Helm: podCertificates.namespaces)",
 			       account.namespace);
 	TRY(account_identity(call, &account, &is.id));
+	is.version = cluster->apis[API_REQUESTS].version;
+	TRY(find_public_key(&is));
 	if (request->has_annotations)
 		return deny(&is, "InvalidUnverifiedUserAnnotations",
 			    "this signer accepts no annotations; remove userAnnotations from the volume");

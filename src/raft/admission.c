@@ -43,6 +43,8 @@ static enum code check_feature(struct replica *r, uint64_t feature, struct err *
 
 void admission_enable_features(struct replica *r, Pb__Command *command)
 {
+	command->resets_hint_age =
+		command->right == PB__COMMAND__RIGHT__ROLE && check_feature(r, FEATURE_HINT_AGE, NULL) == CODE_OK;
 	switch (command->kind_case) {
 	case PB__COMMAND__KIND_ENTRY_DELETE:
 	case PB__COMMAND__KIND_ENTRY_PRUNE:

@@ -90,7 +90,7 @@ static uint64_t written_features(const Pb__CompareAndSet *command)
 uint64_t store_features(void)
 {
 	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | FEATURE_SETTINGS |
-	       FEATURE_ROTATION_HISTORY | FEATURE_REVOCATIONS | field_features(NULL);
+	       FEATURE_ROTATION_HISTORY | FEATURE_REVOCATIONS | FEATURE_HINT_AGE | field_features(NULL);
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
@@ -123,6 +123,7 @@ uint64_t command_needs(const Pb__Command *command)
 	uint64_t features = command_feature(command->kind_case) | (command->unique_versions ? FEATURE_THIRD : 0);
 	const Pb__Entry *entry = NULL;
 
+	features |= command->resets_hint_age ? FEATURE_HINT_AGE : 0;
 	if (command->kind_case == PB__COMMAND__KIND_RESTORE) /* the entries of the snapshot may set any field */
 		return features | field_features(NULL);
 	if (command->kind_case == PB__COMMAND__KIND_COMPARE_AND_SET)

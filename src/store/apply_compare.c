@@ -77,8 +77,9 @@ static enum code raise_restored_revision(struct store *store, const Pb__Entry *r
 	return CODE_OK;
 }
 
-static enum code write_entry(struct store *store, const Pb__ObjectWrite *write, struct err *err)
+static enum code write_entry(struct apply *a, const Pb__ObjectWrite *write, struct err *err)
 {
+	struct store *store = a->store;
 	const Pb__Entry *given = object_message(PB__OBJECT_KIND__ENTRY, write->value);
 	bool is_undo = write->record != 0;
 	Pb__Entry *old = NULL, *new;
@@ -97,15 +98,14 @@ static enum code write_entry(struct store *store, const Pb__ObjectWrite *write, 
 		TRY(entry_first_revision(store, new, &new->revision_number, err));
 		new->created_at = is_undo ? given->created_at : entry_creation_s(store);
 	}
+	entry_reset_hint_age(a, old, new);
 	if (is_undo)
 		TRY(raise_restored_revision(store, given, new, err));
 	return old != NULL ? entry_replace(store, at.key, old, new, err) : entry_bring(store, new, err);
 }
 
-static enum code write_value(struct store *store, const Pb__ObjectWrite *write, struct err *err)
+static enum code write_federation(struct store *store, const Pb__ObjectWrite *write, struct err *err)
 {
-	if (write->kind == PB__OBJECT_KIND__ENTRY)
-		return write_entry(store, write, err);
 	if (write->kind == PB__OBJECT_KIND__BUNDLE)
 		return write->value == NULL
 			       ? bundle_drop(store, write->name, err)
@@ -121,7 +121,8 @@ static enum code write_object(struct apply *a, const struct compared_write *w, s
 	enum code rc;
 
 	a->store->arena = scratch;
-	rc = write_value(a->store, w->write, err);
+	rc = w->write->kind == PB__OBJECT_KIND__ENTRY ? write_entry(a, w->write, err)
+						      : write_federation(a->store, w->write, err);
 	a->store->arena = a->arena;
 	return rc;
 }

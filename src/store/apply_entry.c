@@ -270,10 +270,26 @@ enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, s
 }
 
 /* A parent that both entries have keeps its number. */
+static bool has_same_selectors(const Pb__Entry *a, const Pb__Entry *b)
+{
+	bool same = a->n_selectors == b->n_selectors;
+
+	for (size_t i = 0; same && i < a->n_selectors; i++)
+		same = selector_compare(a->selectors[i], b->selectors[i]) == 0;
+	return same;
+}
+
+void entry_reset_hint_age(const struct apply *a, const Pb__Entry *old, Pb__Entry *new)
+{
+	if (a->command->resets_hint_age && new->hint[0] != '\0' &&
+	    (old == NULL || strcmp(old->hint, new->hint) != 0 || !has_same_selectors(old, new) ||
+	     strcmp(old->parent_id->path, new->parent_id->path) != 0))
+		new->created_at = entry_creation_s(a->store);
+}
+
 enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err)
 {
 	struct span blob = message_pack_arena(new, store->arena);
-	bool same_selectors = old->n_selectors == new->n_selectors;
 	struct entry_keys keys;
 
 	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, new->id, old, new, err));
@@ -281,9 +297,7 @@ enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, 
 	TRY(parent_take(store, &keys, err));
 	TRY(rows_drop(store, key, old, err));
 	TRY(rows_put(store, &keys, (uint32_t)key, new, blob, err));
-	for (size_t i = 0; same_selectors && i < new->n_selectors; i++)
-		same_selectors = selector_compare(old->selectors[i], new->selectors[i]) == 0;
-	if (!same_selectors)
+	if (!has_same_selectors(old, new))
 		TRY(selector_index_update(store, (uint32_t)key, blob, err));
 	return keys.parent == key >> 32 ? CODE_OK : parent_release(store, key >> 32, err);
 }
@@ -572,6 +586,7 @@ enum code apply_entry_update(struct apply *a, struct err *err)
 	if (!ok)
 		return CODE_OK;
 	new->revision_number++;
+	entry_reset_hint_age(a, old, new);
 	TRY(entry_replace(a->store, at.key, old, new, err));
 	a->out->entry = entry_sorted(new, a->arena);
 	a->out->changed = true;

@@ -250,4 +250,8 @@ bool cert_all_active(struct span chain, int64_t now_s);
 bool cert_has_subject_key_id(struct span chain, const char *hex);
 struct span cert_public_key(struct span chain, struct arena *arena, int64_t *end_s); /* or else all the bytes */
 
+/* Of a workload's entries with one hint, agents serve only the oldest. So if a role gives a hint to other workloads,
+ * the entry counts as new, and cannot displace another team's entry. `old` may be NULL. */
+void entry_reset_hint_age(const struct apply *a, const Pb__Entry *old, Pb__Entry *new);
+
 #endif

@@ -92,6 +92,7 @@ enum {
 	FEATURE_SETTINGS = 1 << 5,
 	FEATURE_ROTATION_HISTORY = 1 << 6,
 	FEATURE_REVOCATIONS = 1 << 7,
+	FEATURE_HINT_AGE = 1 << 8,
 };
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);

@@ -125,6 +125,12 @@ enum code view_agents(struct view *view, const struct agent_filter *filter, uint
 		      agent_fn *each, void *ctx, struct err *err);
 enum code view_agent_count(struct view *view, const struct agent_filter *filter, uint64_t *out, struct err *err);
 
+/* The reverse of view_authorized_blobs: up to `max` agents that receive the entries of this parent, and are neither
+ * banned nor expired. An ID may occur twice. */
+struct strings;
+enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_t now_s, size_t max,
+				struct arena *arena, struct strings *out, struct err *err);
+
 /* Agents that can re-attest and whose SVID ends after `now_s`: how many, and the earliest end (0: none). */
 enum code view_reattestable(struct view *view, int64_t now_s, uint64_t *n, int64_t *end_s, struct err *err);
 

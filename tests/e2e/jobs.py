@@ -22,9 +22,9 @@ def ci_job(server, token):
 
 def give_role(server):
     set_role(server, "payments", "-member", JOB, "-allow", "entries:write", "-path", "/ns/payments/",
-             "-parent", "/host")
+             "-parent", "/host/")
 
 
 def entry_file(path):
-    return json.dumps({"entries": [{"spiffe_id": path, "parent_id": "/host",
+    return json.dumps({"entries": [{"spiffe_id": path, "parent_id": "/host/web1",
                                     "selectors": [{"type": "unix", "value": "uid:1"}]}]})

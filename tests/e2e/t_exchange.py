@@ -49,8 +49,8 @@ def invalid_tokens(w):
     for token, reason in (
             (issuer.token(repository_owner_id="4712"), 'the claim repository_owner_id is "4712"'),
             (issuer.token(repository_owner_id=None), "repository_owner_id is missing"),
-            (issuer.token(repository_owner_id=["4711"]), "no single value"),
-            (issuer.token(repository_owner_id="4711\0x"), "no single value"),
+            (issuer.token(repository_owner_id=["4712"]), "lacks such a value"),
+            (issuer.token(repository_owner_id="4711\0x"), "lacks such a value"),
             (other.token(), "no configured issuer"),
             (issuer.token(iss=issuer.url + "/"), "no configured issuer"),
             (other.token({"jku": other.url + "/keys", "jwk": other.jwks["keys"][0]}, iss=issuer.url), "is invalid"),
@@ -157,7 +157,7 @@ def keys(w):
     issuer.rotate("second")
     ready(s, issuer.token())
     hits = len(issuer.web.hits)
-    same("a withdrawn key", {x509(s, old)[0] for _ in range(20)}, {401})
+    same("an unknown key during the pause", {x509(s, old)[0] for _ in range(20)}, {503})
     same("fetches during the pause", len(issuer.web.hits), hits)
 
 

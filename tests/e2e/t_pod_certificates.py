@@ -132,6 +132,7 @@ def check_certificates(api, server):
     has("explain", explain(server, "ns/prod/sa/web", "-output", "json"), '"pod_certificates":')
     has("explain for an agent's workload", explain(server, "ns/prod/sa/web", "-selector", "a:b"), "exit status 1")
 
+    create_entry(server, "ns/prod/sa/web", PARENT, "a:old", more=("-dns", "old.prod.svc", "-entryExpiry", "1"))
     create_entry(server, "ns/prod/sa/web", PARENT, "a:b", more=("-dns", "web.prod.svc", "-x509SVIDTTL", "7200"))
     path = api.request(web)
     svid, status = api.issued(path), api.answer(path)
@@ -323,8 +324,12 @@ class Mock(http.server.ThreadingHTTPServer):
         if "watch=1" in path:
             time.sleep(0.2)
             return 200, {"type": "BOOKMARK", "object": {}}
+        if method == "GET" and "metadata.name%3D" in path:
+            return 200, {"items": [self.objects[path.split("%3D")[1]]]}
         if method == "GET":
             items = [o for o in list(self.objects.values()) if o["kind"].lower() in path]
+            if version == "v1":
+                items = [{**o, "spec": {k: v for k, v in o["spec"].items() if k != "pkixPublicKey"}} for o in items]
             return 200, {"kind": "List", "metadata": {"resourceVersion": "1"}, "items": items}
         name = body["metadata"].get("name", rest[-1])
         changed = {**self.objects.get(name, {}), "apiVersion": "certificates.k8s.io/" + version, **body}
@@ -376,8 +381,13 @@ def versions(w):
     mock.versions = []
     mock.add("stable", stubPKCS10Request=csr)
     del mock.objects[LOCAL]
+    mock.add("old-kubelet", pkixPublicKey=public)
+    await_problem(server, "the API server does not serve")
     mock.versions = ["v1"]
     check_issued("stable", "v1")
+    await_problem(server, "older kubelet's key")
+    mock.versions = ["v1", "v1beta1"]
+    check_issued("old-kubelet", "v1beta1")
     for message in mock.written:
         code, _, err = run([peer_tool("podcert"), "decode"], json.dumps(message))
         check(code == 0, "%s: %s" % (message, err))

@@ -171,7 +171,6 @@ def cost(w):
 
     def cpu_ns():
         return time.clock_gettime_ns(~files.pid << 3 | 2)  # as from clock_getcpuclockid(3)
-    until("the worker thread exits", lambda: len(os.listdir("/proc/%d/task" % files.pid)) == 1, 20)
     before = cpu_ns()
     time.sleep(60)
     idle_ns, began = cpu_ns() - before, time.monotonic()

@@ -151,6 +151,12 @@ csiDriver:
   registrarImage: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.15.0
   resources: # Requests and limits of these two containers.
     requests: { cpu: 10m, memory: 32Mi }
+  # For nodes with enforcing SELinux: an image that has chcon. The driver's pod then relabels the agent's socket, so
+  # that workloads may connect. Untested.
+  selinuxImage: ""
+
+# Creates SecurityContextConstraints for the agents and the CSI driver. Also set csiDriver.selinuxImage. Untested.
+openshift: false
 
 monitoring:
   # true, false or auto. auto creates the PodMonitor if the Prometheus Operator's custom resource definition exists.

@@ -4,11 +4,15 @@
 #include "base/blocking.h"
 #include "base/clock.h"
 #include "base/fault.h"
-#include "plugin_host/process.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "base/systemd.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/wait.h>
@@ -16,7 +20,9 @@
 
 enum {
 	RELOAD_MS = 30 * 1000,
-	STARTUP_MS = 3000, /* -signal would kill a program that has not yet installed its handler */
+	STARTUP_MS = 3000, /* a language's runtime may catch a signal before the program has a handler */
+	STARTUP_MAX_MS = 120 * 1000,
+	POLL_MS = 200,
 	EXIT_CANNOT_RUN = 126,
 	EXIT_NOT_FOUND = 127,
 	EXIT_SIGNAL = 128,
@@ -24,21 +30,39 @@ enum {
 
 /* --- signals --- */
 
-/* As a container's first process, this command also inherits orphans. process_end reaps the reload command. */
+static int exit_code_of(int status)
+{
+	return WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_SIGNAL + WTERMSIG(status);
+}
+
+static void note_program_exit(struct files *files, int status, bool has_orphans)
+{
+	if (WIFSIGNALED(status) && WTERMSIG(status) == files->options->signal)
+		log_warn("The -signal has terminated the program; use a signal that the program handles");
+	if (status == 0 && has_orphans)
+		log_warn("The program has left processes in the background, and the files are no longer renewed; keep "
+			 "the program in the foreground");
+	files->program = 0;
+	files_stop(files, exit_code_of(status), NULL);
+}
+
+/* This command also inherits orphans. */
 static void reap_children(struct files *files)
 {
-	for (;;) {
-		siginfo_t child = { 0 };
+	int status, program_status = -1;
+	pid_t pid;
 
-		if (waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) != 0 || child.si_pid == 0 ||
-		    child.si_pid == files->reload_command)
-			return;
-		waitpid(child.si_pid, NULL, WNOHANG);
-		if (child.si_pid == files->program) {
-			files->program = 0;
-			files_stop(files, child.si_status + (child.si_code == CLD_EXITED ? 0 : EXIT_SIGNAL), NULL);
+	while ((pid = waitpid(-1, &status, WNOHANG)) > 0) {
+		if (pid == files->program)
+			program_status = status;
+		if (pid == files->hook) {
+			files->hook = 0;
+			files->hook_status = status;
+			wait_done(&files->hook_exited);
 		}
 	}
+	if (program_status != -1)
+		note_program_exit(files, program_status, pid == 0 && files->hook == 0);
 }
 
 static void on_signal(uv_poll_t *poll, int status __attribute__((unused)), int events __attribute__((unused)))
@@ -74,6 +98,7 @@ enum code files_catch_signals(struct files *files, struct loop *loop, struct err
 		sigaddset(&set, numbers[i]);
 	if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler == SIG_IGN) /* nohup */
 		sigdelset(&set, SIGHUP);
+	prctl(PR_SET_CHILD_SUBREAPER, files->cli->rest.argc > 0);
 	signal(SIGCHLD, SIG_DFL); /* an inherited SIG_IGN would discard exit statuses */
 	sigprocmask(SIG_BLOCK, &set, NULL);
 	files->signal_fd = signalfd(-1, &set, SFD_NONBLOCK | SFD_CLOEXEC);
@@ -85,95 +110,144 @@ enum code files_catch_signals(struct files *files, struct loop *loop, struct err
 	return CODE_OK;
 }
 
-/* --- the wrapped program; unlike a plugin_host process, it shares the terminal and the standard streams --- */
+/* --- children; unlike plugin_host processes, they share the standard streams, and may leave services running --- */
 
-static void exec_program(char *const *argv, pid_t parent, int failure)
+static void exec_child(char *const *argv, bool is_hook, pid_t parent, int failure)
 {
 	sigset_t none;
 
 	sigemptyset(&none);
 	signal(SIGPIPE, SIG_DFL);
 	sigprocmask(SIG_SETMASK, &none, NULL);
-	prctl(PR_SET_PDEATHSIG, SIGTERM); /* nobody would renew the program's files */
-	if (getppid() == parent)
+	prctl(PR_SET_PDEATHSIG, SIGTERM); /* the files would no longer be renewed */
+	if (is_hook) {
+		setsid();
+		dup2(STDERR_FILENO, STDOUT_FILENO);
+		close(STDIN_FILENO);
+	}
+	if (getppid() == parent && (!is_hook || open("/dev/null", O_RDONLY) == STDIN_FILENO))
 		execvp(argv[0], argv);
 	(void)!write(failure, &errno, sizeof errno);
 	_exit(EXIT_CANNOT_RUN);
 }
 
-enum code files_start_program(struct files *files, struct err *err)
+static enum code start_child(char *const *argv, bool is_hook, pid_t *out, struct err *err)
 {
 	BLOCKING_ALLOWED; /* PR_SET_PDEATHSIG refers to the thread that forks */
-	char **argv = files->cli->rest.argv;
 	pid_t parent = getpid(), pid;
 	int failure[2], number;
 
 	if (pipe2(failure, O_CLOEXEC) != 0)
 		return err_errno(err, CODE_INTERNAL, errno, "run", argv[0]);
 	if ((pid = fork()) == 0)
-		exec_program(argv, parent, failure[1]);
+		exec_child(argv, is_hook, parent, failure[1]);
 	number = pid < 0 ? errno : 0;
 	close(failure[1]);
 	(void)!read(failure[0], &number, sizeof number);
 	close(failure[0]);
-	if (number != 0) {
-		(void)err_errno(err, CODE_INTERNAL, number, "run", argv[0]);
-		files_stop(files, number == ENOENT ? EXIT_NOT_FOUND : EXIT_CANNOT_RUN, err);
-		return CODE_INTERNAL;
-	}
-	files->program = pid;
-	files->first_signal_ms = clock_mono_ms() + STARTUP_MS;
-	files->signaled = files->changes;
+	if (number != 0)
+		return err_errno(err, number == ENOENT ? CODE_NOT_FOUND : CODE_INTERNAL, number, "run", argv[0]);
+	*out = pid;
 	return CODE_OK;
+}
+
+static enum code run_hook(struct files *files, const char *flag, const char *command, struct err *err)
+{
+	const char *const argv[] = { "/bin/sh", "-c", command, NULL };
+	int64_t limit_ms = fault_number("files.reload_ms", RELOAD_MS);
+
+	if (command[0] == '\0')
+		return CODE_OK;
+	TRY(start_child((char *const *)argv, true, &files->hook, err));
+	files_wait(&files->hook_exited, clock_mono_ms() + limit_ms);
+	if (files->hook != 0) {
+		kill(-files->hook, SIGKILL);
+		files->hook = 0;
+		return err_set(err, CODE_INTERNAL, "the %s command was killed after %d s", flag,
+			       (int)(limit_ms / 1000));
+	}
+	return files->hook_status == 0 ? CODE_OK
+				       : err_set(err, CODE_INTERNAL, "the %s command failed: exit status %d", flag,
+						 exit_code_of(files->hook_status));
+}
+
+static void become_ready(struct files *files)
+{
+	struct err err = { 0 };
+
+	files->is_ready = true;
+	if (files->cli->rest.argc > 0 && start_child(files->cli->rest.argv, false, &files->program, &err) != CODE_OK) {
+		files_stop(files, err.code == CODE_NOT_FOUND ? EXIT_NOT_FOUND : EXIT_CANNOT_RUN, &err);
+		return;
+	}
+	files->started_ms = clock_mono_ms();
+	files->signaled = files->changes;
+	memory_protect_secrets(true); /* only now, because the program would inherit the ban on core dumps */
+	systemd_say("READY=1\n", "");
+	wait_done(&files->wake_writer);
 }
 
 /* --- reloads --- */
 
-static void print_line(void *ctx __attribute__((unused)), bool error __attribute__((unused)), const char *text,
-		       size_t len)
+static const char *read_proc(pid_t pid, const char *name, struct arena *arena)
 {
-	fprintf(stderr, "%.*s\n", (int)len, text);
-}
+	BLOCKING_ALLOWED;
+	int fd = open(arena_printf(arena, "/proc/%d/%s", (int)pid, name), O_RDONLY | O_CLOEXEC);
+	char *text = arena_zalloc(arena, BUFSIZ);
 
-static void ignore_end(void *ctx __attribute__((unused)))
-{
-}
-
-static enum code run_reload_command(struct files *files, struct err *err)
-{
-	const char *const argv[] = { "sh", "-c", files->options->reload, NULL };
-	const struct process_options options = { .loop = loop_self(),
-						 .path = "/bin/sh",
-						 .argv = (char *const *)argv,
-						 .env = environ,
-						 .line = print_line,
-						 .ended = ignore_end,
-						 .no_input = true };
-	int64_t limit_ms = fault_number("files.reload_ms", RELOAD_MS), deadline_ms = clock_mono_ms() + limit_ms;
-	struct process *process;
-	char how[32];
-	int status;
-
-	TRY(process_start(&options, &process, err));
-	files->reload_command = process_id(process);
-	status = process_end(process, deadline_ms, how);
-	files->reload_command = 0;
-	reap_children(files);
-	if (status != 0 && clock_mono_ms() >= deadline_ms)
-		return err_set(err, CODE_INTERNAL, "the -reload command was killed after %d s", (int)(limit_ms / 1000));
-	return status == 0 ? CODE_OK : err_set(err, CODE_INTERNAL, "the -reload command failed: %s", how);
-}
-
-static enum code reload(struct files *files, struct err *err)
-{
-	int64_t early_ms = files->first_signal_ms - clock_mono_ms();
-
-	if (files->options->signal != 0 && files->signaled != files->changes &&
-	    (early_ms <= 0 || task_sleep(early_ms) == CODE_OK) && files->program != 0) {
-		files->signaled = files->changes;
-		kill(files->program, files->options->signal);
+	if (fd >= 0) {
+		(void)!read(fd, text, BUFSIZ - 1);
+		close(fd);
 	}
-	return files->options->reload[0] == '\0' ? CODE_OK : run_reload_command(files, err);
+	return text;
+}
+
+/* Whether the program catches, blocks or waits for the -signal. Also true if that is unknown. */
+static bool handles_signal(const struct files *files)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *status = read_proc(files->program, "status", arena);
+	const char *caught = strstr(status, "\nSigCgt:"), *blocked = strstr(status, "\nSigBlk:");
+
+	return caught == NULL || blocked == NULL ||
+	       ((strtoull(caught + 8, NULL, 16) | strtoull(blocked + 8, NULL, 16)) >> (files->options->signal - 1) &
+		1) ||
+	       strstr(read_proc(files->program, "wchan", arena), "sigtimedwait") != NULL;
+}
+
+static void signal_program(struct files *files)
+{
+	int64_t limit_ms = fault_number("files.startup_ms", STARTUP_MAX_MS), age_ms;
+
+	while ((age_ms = clock_mono_ms() - files->started_ms) < limit_ms &&
+	       (age_ms < STARTUP_MS || !handles_signal(files)))
+		if (task_sleep(POLL_MS) != CODE_OK)
+			return;
+	if (files->program != 0)
+		kill(files->program, files->options->signal);
+}
+
+/* Brings the application up to the files as of `changes`. */
+static enum code reload(struct files *files, uint64_t changes, struct err *err)
+{
+	bool prepares = files->needs_preparation && (files->is_complete || files->is_ready || changes > 0);
+	enum code rc = CODE_OK;
+
+	if (prepares) {
+		files->needs_preparation = false;
+		rc = run_hook(files, "-prepare", files->options->prepare, err);
+		files->needs_preparation |= rc != CODE_OK;
+	}
+	if (!files->is_ready && files->is_complete && !files->needs_preparation && !files->is_stopped)
+		become_ready(files);
+	if (rc == CODE_OK && changes != files->reloaded && !files->is_stopped)
+		rc = run_hook(files, "-reload", files->options->reload, err);
+	if ((rc == CODE_OK || files->is_withdrawn) && files->options->signal != 0 && files->program != 0 &&
+	    files->signaled < changes) {
+		files->signaled = changes;
+		signal_program(files);
+	}
+	return rc;
 }
 
 void files_reload_task(void *arg)
@@ -186,12 +260,11 @@ void files_reload_task(void *arg)
 		uint64_t changes = files->changes;
 
 		next_ms = INT64_MAX;
-		if (changes == files->reloaded)
-			continue;
-		if (reload(files, &err) == CODE_OK) {
+		if (reload(files, changes, &err) == CODE_OK) {
+			if (files->reloaded != changes)
+				wait_done(&files->wake_writer);
 			files->reloaded = changes;
 			retry = (struct files_retry){ 0 };
-			wait_done(&files->wake_writer);
 		} else if (files->options->once) {
 			files_stop(files, 1, &err);
 		} else {

@@ -3,9 +3,9 @@
  * that is killed between the two does not leave the application with the old files. */
 #include "agent/files/directory.h"
 
+#include "agent/files/trusted_path.h"
 #include "base/file.h"
 #include "base/log.h"
-#include "base/path.h"
 #include "base/secret.h"
 
 #include <dirent.h>
@@ -24,17 +24,14 @@
 
 static enum code open_trusted(struct svid_directory *directory, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	const char *path = directory->path;
-	struct stat st, name;
+	struct stat st;
 
-	TRY(file_make_folders(path_join(arena, path, ".."), 0755, err));
-	if (mkdir(path, 0755) != 0 && errno != EEXIST)
-		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "mkdir", path);
+	TRY(trusted_path_create(path, directory->group, err));
 	directory->fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (directory->fd < 0 || fstat(directory->fd, &st) != 0 || lstat(path, &name) != 0)
+	if (directory->fd < 0 || fstat(directory->fd, &st) != 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	if ((st.st_mode & 022) != 0 || st.st_uid != geteuid() || (name.st_uid != geteuid() && name.st_uid != 0))
+	if ((st.st_mode & 022) != 0 || st.st_uid != geteuid())
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "other users can write to %s, and could replace the trust bundle; name a directory that "
 			       "does not exist yet, or one that this user owns and that has mode 0755",
@@ -82,13 +79,20 @@ static enum code scan(const struct svid_directory *directory, struct file_set *f
 	return CODE_OK;
 }
 
+static bool has_file(const struct svid_directory *directory, const char *name)
+{
+	return faccessat(directory->fd, name, F_OK, 0) == 0;
+}
+
 enum code svid_directory_open(struct svid_directory *directory, struct err *err)
 {
 	struct statfs system;
 
 	TRY(open_trusted(directory, err));
 	TRY(take_lock(directory, err));
-	directory->was_empty = faccessat(directory->fd, CREDENTIALS_FILE, F_OK, 0) != 0;
+	directory->was_empty = !has_file(directory, CREDENTIALS_FILE);
+	directory->was_split = !directory->was_empty && has_file(directory, SPLIT_CHAIN_FILE) &&
+			       has_file(directory, SPLIT_BUNDLE_FILE);
 	if (fstatfs(directory->fd, &system) == 0 && system.f_type != TMPFS_MAGIC && system.f_type != RAMFS_MAGIC)
 		log_warn("The directory is not on tmpfs, so private keys reach a disk; use a directory below /run",
 			 KV("path", directory->path));
@@ -130,7 +134,7 @@ static bool is_current(const struct svid_directory *directory, const struct set_
 	bool same;
 
 	if (fd < 0)
-		return false;
+		return len == 0 && errno == ENOENT;
 	buf_reserve(&old, len + 1);
 	same = fstat(fd, &st) == 0 && st.st_mode == (S_IFREG | file->mode) && st.st_uid == geteuid() &&
 	       (directory->group == (gid_t)-1 || st.st_gid == directory->group) &&
@@ -148,10 +152,15 @@ enum code svid_directory_update(void *arg, struct err *err)
 	TRY(reopen_if_replaced(directory, err));
 	if (update->has_all_bundles)
 		TRY(scan(directory, &update->files, err));
+	if (directory->was_split && file_set_find(&update->files, SPLIT_KEY_FILE) == NULL)
+		file_set_add(&update->files, SPLIT_KEY_FILE, 0600, (struct span){ 0 });
+	directory->was_split = false;
 	for (struct set_file *file = update->files.first; file != NULL; file = file->next) {
 		file->skip = is_current(directory, file);
 		update->changed |= !file->skip;
 	}
+	if (update->is_routine && !update->changed) /* programs may watch the directory */
+		return CODE_OK;
 	if (ftruncate(directory->lock, update->changed || !update->is_reloaded) != 0)
 		return err_errno(err, CODE_INTERNAL, errno, "write", LOCK_FILE);
 	return file_set_replace(&update->files, directory->fd, directory->group, err);

@@ -15,10 +15,11 @@
 enum { PUBLIC_MODE = 0644 };
 
 struct svid_directory {
-	const char *path;
+	const char *path;  /* absolute */
 	gid_t group;       /* of the files; -1: the default */
 	int fd, lock;      /* -1: closed */
 	bool was_empty;    /* it had no credentials when it was opened */
+	bool was_split;    /* it had the files of -split, and has not been updated since */
 	bool needs_reload; /* the previous process had changed a file, and exited before the reload */
 };
 
@@ -31,6 +32,7 @@ struct svid_update {
 	struct file_set files;
 	bool has_all_bundles; /* other bundle files are emptied */
 	bool is_reloaded;     /* the application has loaded all earlier changes */
+	bool is_routine;      /* the timer has caused the update */
 	bool changed;         /* the result */
 };
 /* For offload_call: writes those files of a struct svid_update that differ from the files in the directory. */

@@ -5,6 +5,7 @@
 #include "agent/commands/ask.h"
 #include "base/clock.h"
 #include "base/duration_text.h"
+#include "base/fault.h"
 #include "base/id.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -13,6 +14,7 @@
 #include "base/secret.h"
 #include "base/systemd.h"
 
+#include <errno.h>
 #include <fnmatch.h>
 #include <grp.h>
 #include <limits.h>
@@ -27,6 +29,7 @@ enum {
 	PAUSE_MIN_MS = 250,
 	PAUSE_MAX_MS = 4000, /* well below the default -bundleWait of `ca rotate` */
 	LOG_EVERY_MS = 60 * 1000,
+	COMPARE_MS = 10 * 1000,
 	ONCE_TIMEOUT_S = 30,
 };
 
@@ -66,24 +69,11 @@ int64_t files_failed(struct files *files, struct files_retry *retry, const char 
 
 /* --- writing --- */
 
-static void become_ready(struct files *files)
-{
-	struct err err = { 0 };
-
-	files->is_ready = true;
-	if (files->cli->rest.argc > 0 && files_start_program(files, &err) != CODE_OK) {
-		files_stop(files, 1, &err);
-		return;
-	}
-	memory_protect_secrets(true); /* only now, because the program would inherit the ban on core dumps */
-	systemd_say("READY=1\n", "");
-}
-
 /* The worker thread gets a copy of the files, because the other tasks continue. */
-static enum code write_files(struct files *files, struct err *err)
+static enum code write_files(struct files *files, bool is_routine, struct err *err)
 {
 	struct svid_update update = { &files->directory, .has_all_bundles = !files->is_withdrawn,
-				      .is_reloaded = files->reloaded == files->changes };
+				      .is_reloaded = files->reloaded == files->changes, .is_routine = is_routine };
 	bool is_complete = !files->is_withdrawn;
 	enum code rc;
 
@@ -100,7 +90,11 @@ static enum code write_files(struct files *files, struct err *err)
 	file_set_done(&update.files);
 	if (rc != CODE_OK || files->is_stopped)
 		return rc;
+	if (update.changed && is_routine)
+		log_warn("Restored files that another program has deleted or changed",
+			 KV("path", files->directory.path));
 	if (update.changed) {
+		files->needs_preparation = true;
 		log_info("Updated the files", KV("path", files->directory.path),
 			 KV("spiffe_id", buf_text(&files->spiffe_id)));
 		if (files->is_ready || !files->directory.was_empty)
@@ -108,11 +102,10 @@ static enum code write_files(struct files *files, struct err *err)
 		else
 			wait_done(&files->wake_writer); /* to record that no reload is pending */
 	}
-	if (is_complete && !files->is_ready)
-		become_ready(files);
-	if (is_complete || !files->options->once)
+	files->is_complete = is_complete;
+	if ((is_complete || !files->options->once) && (update.changed || !is_routine))
 		wait_done(&files->wake_reloader);
-	if (files->options->once && is_complete && update.is_reloaded && !update.changed)
+	if (files->options->once && files->is_ready && is_complete && update.is_reloaded && !update.changed)
 		files_stop(files, 0, NULL);
 	return CODE_OK;
 }
@@ -123,9 +116,12 @@ static void write_task(void *arg)
 	struct files_retry retry = { 0 };
 	struct err err = { 0 };
 
-	for (int64_t next_ms = INT64_MAX; files_wait(&files->wake_writer, next_ms);) {
-		next_ms = INT64_MAX;
-		if (write_files(files, &err) == CODE_OK)
+	for (int64_t next_ms = INT64_MAX; task_wait(&files->wake_writer, next_ms) != CODE_CANCELLED;) {
+		bool is_routine = retry.pause_ms == 0 && !files->wake_writer.done;
+
+		files->wake_writer = (struct wait){ 0 };
+		next_ms = clock_mono_ms() + fault_number("files.compare_ms", COMPARE_MS);
+		if (write_files(files, is_routine, &err) == CODE_OK)
 			retry = (struct files_retry){ 0 };
 		else if (files->options->once)
 			files_stop(files, 1, &err);
@@ -202,8 +198,11 @@ static enum code read_flags(struct files *files, struct err *err)
 {
 	const struct files_options *options = files->options;
 	struct cli *cli = files->cli;
+	const char *base = options->directory[0] == '/' ? "/" : getcwd(arena_alloc(cli->arena, PATH_MAX), PATH_MAX);
 	struct spiffe_id id;
 
+	if (base == NULL)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "resolve", options->directory);
 	if (options->directory[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "-dir is required; name a directory such as /run/myapp");
 	if (options->signal != 0 && cli->rest.argc == 0)
@@ -220,7 +219,8 @@ static enum code read_flags(struct files *files, struct err *err)
 	if (options->group[0] != '\0')
 		TRY(find_group(options->group, &files->directory.group, err));
 	files->secret_mode = options->group[0] != '\0' ? 0640 : 0600;
-	files->directory.path = path_join(cli->arena, options->directory, NULL);
+	files->directory.path = path_join(cli->arena, base, options->directory);
+	setenv("SPIFFE_CREDENTIAL_FOLDER", files->directory.path, true);
 	return read_jwt_flags(files, err);
 }
 
@@ -230,6 +230,7 @@ static enum code run_tasks(struct files *files, struct loop *loop, struct err *e
 {
 	TRY(svid_directory_open(&files->directory, err));
 	TRY(files_catch_signals(files, loop, err));
+	files->needs_preparation = true;
 	files->changes = files->directory.needs_reload && !files->directory.was_empty;
 	(void)err_set(&files->problem, CODE_UNAVAILABLE, "the agent does not answer");
 	if (!files_watch(files, loop) || task_spawn(loop, "write the files", write_task, files) == NULL ||
@@ -280,11 +281,14 @@ static const struct flag flags[] = {
 		     "FILE=AUDIENCE: keep a JWT-SVID for AUDIENCE in the file FILE of the directory; can be repeated"),
 	FLAG_STRING(struct files_options, group, "group", "",
 		    "Group that may read the keys and tokens, which then have mode 0640 instead of 0600"),
+	FLAG_STRING(struct files_options, prepare, "prepare", "",
+		    "Shell command that converts the files, for example to a keystore. It runs at the start and after "
+		    "each change, before PROGRAM, -reload and -signal"),
 	FLAG_STRING(struct files_options, reload, "reload", "",
 		    "Shell command to run after each change, except the first write into an empty directory. It is "
 		    "killed after 30 seconds, and repeated if it fails"),
 	FLAG_VALUE(struct files_options, signal, "signal", set_signal,
-		   "Signal to send to PROGRAM after each change, such as HUP"),
+		   "Signal to send to PROGRAM after each change and its -reload, such as HUP"),
 	FLAG_BOOL(struct files_options, once, "once", "Write the files once, and exit"),
 	FLAG_DURATION(struct files_options, cli.timeout_ns, "timeout", 0,
 		      "Longest wait for the first SVIDs. The default is 30s with -once, and otherwise no limit"),

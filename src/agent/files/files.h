@@ -19,7 +19,7 @@ extern const struct cli_command cmd_files;
 struct files_options {
 	struct cli_flags cli;
 	struct svid_choice choice;
-	const char *directory, *group, *reload;
+	const char *directory, *group, *prepare, *reload;
 	struct strings jwts;
 	int signal; /* 0: none */
 	bool split, once;
@@ -47,13 +47,17 @@ struct files {
 
 	struct wait wake_writer, wake_reloader;
 	uint64_t changes, reloaded; /* the number of writes that need a reload, and of those that have had one */
-	bool is_ready;              /* each file has been written */
+	bool needs_preparation;
+	bool is_complete;           /* each file is written, and none is withdrawn */
+	bool is_ready;              /* that has been true once, and -prepare has succeeded */
 	struct err problem;         /* the latest failure of any task */
 
 	int signal_fd;
 	uv_poll_t signal_poll;
-	pid_t program, reload_command; /* 0: not running */
-	int64_t first_signal_ms;       /* the program gets no -signal before this time */
+	pid_t program, hook; /* 0: not running. A hook is the command of -prepare or -reload. */
+	int hook_status;
+	struct wait hook_exited;
+	int64_t started_ms;            /* of the program */
 	uint64_t signaled;             /* `changes` when the program started or got its last -signal */
 
 	bool is_stopped;
@@ -82,7 +86,6 @@ bool files_watch(struct files *files, struct loop *loop); /* false: a task could
 /* --- application.c --- */
 
 enum code files_catch_signals(struct files *files, struct loop *loop, struct err *err);
-enum code files_start_program(struct files *files, struct err *err);
 void files_reload_task(void *arg);
 
 #endif

@@ -123,7 +123,7 @@ static void token_task(void *arg)
 			retry = (struct files_retry){ 0 };
 			continue;
 		}
-		if (rc == CODE_PERMISSION_DENIED && token->is_known)
+		if (rc == CODE_PERMISSION_DENIED)
 			set_token(token, "");
 		(void)err_wrap(&err, rc, "%s", token->name);
 		next_ms = files_failed(files, &retry, "Failed to fetch a JWT-SVID; retrying", &err);
@@ -289,13 +289,13 @@ static void x509_task(void *arg)
 
 		if (rc == CODE_PERMISSION_DENIED)
 			(void)err_set(&err, rc, "%s. " ASK_REFUSAL_ADVICE, err.text);
+		if (is_denied && !files->is_withdrawn) /* an earlier process may have left a key */
+			withdraw(files);
 		if (files->spiffe_id.len == 0) {
 			message =
 				is_denied ? "Waiting for an entry that matches this process" : "Waiting for the agent";
 		} else if (is_denied) {
 			message = "The identity was withdrawn; emptying the key and token files";
-			if (!files->is_withdrawn)
-				withdraw(files);
 		} else if (!files->is_withdrawn && clock_wall_s() >= overdue_s) {
 			message = "The X509-SVID is about to expire or has expired; check the agent and its servers";
 		}

@@ -21,6 +21,7 @@ enum {
 	DELTA_SYNC_MS = 60 * 60 * 1000, /* bounds the harm of a notification that a server has failed to send */
 	ASK_EVERY_MS = 1000,
 	FILE_WAIT_MS = 60 * 1000, /* like SPIRE's agent, and less than systemd's start timeout */
+	DENY_MS = 500,
 	HANDOVER_POLL_MS = 50,
 	MANY_CHANGES = 200,
 	JWT_CALLS_MAX = 128, /* a quarter of a second at a server's default rate limit */
@@ -149,6 +150,12 @@ static enum code give_up(struct agent *agent, const char *line, const char *reme
 {
 	log_error(line, MANAGER, KV("error", err->text), KV("remedy", remedy));
 	own_svid_forget(agent);
+	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED) {
+		agent->cache->is_known = true; /* open streams get a denial, so that `files` removes its keys */
+		agent->is_failing = true;
+		agent->changed(agent);
+		task_sleep(DENY_MS);
+	}
 	return err->code;
 }
 

@@ -56,8 +56,12 @@ static enum code add_entry(const struct entry_row *row, void *ctx, struct err *e
 enum code account_identity_check(struct call *call, struct view *view, const char *id, int64_t *ttl_s)
 {
 	struct known known = { .view = view, .arena = call->arena };
+	const char *agents = call->server->config->attesting_path;
 	bool has_role;
 
+	if (agents != NULL && paths_cover(&agents, 1, path_in_trust_domain(id, call->server->td) ?: ""))
+		return err_set(call->err, CODE_UNAUTHENTICATED,
+			       "'%s' can attest as an agent with x509pop, so it is issued only through agents", id);
 	TRY(view_is_role_member(view, id, &has_role, call->err));
 	if (has_role)
 		return err_set(call->err, CODE_UNAUTHENTICATED,

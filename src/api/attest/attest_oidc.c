@@ -44,6 +44,10 @@ static enum code attest(const struct attestor *attestor, struct call *call, stru
 	struct oidc_token token;
 	enum code rc = oidc_verify(attestor->self, text, call_now_s(call), call->arena, &token, call->err);
 
+	if (rc == CODE_OK && token.issuer->flaw != NULL) {
+		rc = err_set(call->err, CODE_UNAUTHENTICATED, "%s", token.issuer->flaw);
+		token.is_ours = false;
+	}
 	if (rc == CODE_UNAUTHENTICATED && !token.is_ours) {
 		CALL_LOG(call, LOG_WARN, "Rejected an agent's OIDC token", KV("reason", call->err->text));
 		err_set(call->err, rc, "the token was rejected; the server's log has the reason");
@@ -71,7 +75,24 @@ static bool can_name_instance(const char *path)
 	return strchr(path, '{') != NULL;
 }
 
-static enum code check_agent_issuer(const struct config_issuer *issuer, const struct config_exchange *exchange,
+/* The complete check: it also covers hashed and renamed claims, and those that all tokens share. */
+static bool names_instance(const struct config_issuer *issuer)
+{
+	static const char *const per_token[] = { "jti", "iat", "nbf", "exp" };
+	bool has_claim = false;
+
+	for (size_t i = 0; i < issuer->segments.n; i++) {
+		const char *segment = issuer->segments.items[i], *name = (strchr(segment, ':') ?: segment) + 1;
+		const char *claim = issuer_claim_key(issuer, name);
+
+		if (segment[0] == '{' && strings_have(&(struct strings){ (const char **)per_token, 4 }, claim))
+			return false;
+		has_claim |= segment[0] == '{' && strcmp(claim, "aud") != 0 && strcmp(claim, "iss") != 0;
+	}
+	return has_claim;
+}
+
+static enum code check_agent_issuer(struct config_issuer *issuer, const struct config_exchange *exchange,
 				    struct err *err)
 {
 	if (!can_name_instance(issuer->path ?: ""))
@@ -79,6 +100,8 @@ static enum code check_agent_issuer(const struct config_issuer *issuer, const st
 			     "issuer \"%s\" needs a path that names one instance and is the same in all of its tokens, "
 			     "such as \"/{instance_id}\"",
 			     issuer->name);
+	if (!names_instance(issuer))
+		issuer->flaw = "path must name one instance, and must be the same in all of its tokens";
 	for (size_t i = 0; exchange != NULL && i < exchange->issuers.n; i++) {
 		const struct config_issuer *other = (const struct config_issuer *)exchange->issuers.items + i;
 
@@ -105,7 +128,7 @@ static enum code check_keys(struct check *c, void *data, struct err *err)
 	TRY(check_issuers(c, issuers, err));
 	attestor.files.items = arena_alloc(c->arena, 2 * issuers->n * sizeof *attestor.files.items);
 	for (size_t i = 0; i < issuers->n; i++) {
-		const struct config_issuer *issuer = (const struct config_issuer *)issuers->items + i;
+		struct config_issuer *issuer = (struct config_issuer *)issuers->items + i;
 
 		TRY(check_agent_issuer(issuer, c->out->exchange, err));
 		attestor.files.items[attestor.files.n++] = issuer->ca_file;

@@ -45,6 +45,12 @@ static struct oidc_keys *find_keys(const struct issuer_set *set, const struct co
 	return NULL;
 }
 
+static void report_flaws(const struct issuer_set *set)
+{
+	for (size_t i = 0; i < set->n; i++)
+		oidc_keys_report_flaw(set->keys[i], set->issuers[i].flaw);
+}
+
 void oidc_update(struct oidc *oidc, const struct blocks *issuers)
 {
 	const struct issuer_set *old = oidc->current;
@@ -65,6 +71,8 @@ void oidc_update(struct oidc *oidc, const struct blocks *issuers)
 	for (size_t i = 0; old != NULL && i < old->n; i++)
 		if (find_keys(set, &old->issuers[i]) == NULL)
 			oidc_keys_stop(old->keys[i]);
+	if (oidc->loop != NULL)
+		report_flaws(set);
 }
 
 struct oidc *oidc_new(const struct blocks *issuers, const char *use)
@@ -88,6 +96,7 @@ void oidc_run(struct oidc *oidc, struct loop *loop)
 	if (oidc == NULL)
 		return;
 	oidc->loop = loop;
+	report_flaws(oidc->current);
 	for (size_t i = 0; i < atomic_load(&oidc->current)->n; i++)
 		oidc_keys_run(atomic_load(&oidc->current)->keys[i], loop);
 }
@@ -134,36 +143,43 @@ static const struct claim_list *find_nested(const struct config_issuer *issuer, 
 }
 
 /* A configured name hides the top-level claim of that name, even if the nested claim is missing. */
-static const char *claim_text(const struct oidc_token *token, const char *name)
+static const struct json *find_claim(const struct oidc_token *token, const char *name)
 {
 	const struct claim_list *nested = find_nested(token->issuer, name);
 	const struct json *value = nested != NULL ? token->claims : json_get(token->claims, name);
 
 	for (size_t i = 0; nested != NULL && i < nested->values.n; i++)
 		value = json_get(value, nested->values.items[i]);
-	return scalar_text(value);
+	return value;
 }
 
-/* With a colon in its name, one claim could imitate another. */
-static void add_selector(struct oidc_token *token, const char *name, const char *value, struct arena *arena)
-{
-	Pb__Selector *selector;
+/* Visits a single value, or each member of a list. */
+#define EACH_VALUE(at, claim)                                                                                          \
+	for (const struct json *at = (claim) != NULL && (claim)->kind == JSON_ARRAY ? (claim)->first : (claim);        \
+	     at != NULL; at = at == (claim) ? NULL : at->next)
 
-	if (value == NULL || strchr(name, ':') != NULL)
-		return;
-	token->selectors = arena_grow(arena, token->selectors, token->n_selectors, sizeof *token->selectors);
-	selector = token->selectors[token->n_selectors++] = pb_new(&pb__selector__descriptor, arena);
-	selector->type = OIDC_SELECTOR;
-	selector->value = arena_printf(arena, "%s:%s", name, value);
+/* With a colon in its name, one claim could imitate another. */
+static void add_selector(struct oidc_token *token, const char *name, const struct json *claim, struct arena *arena)
+{
+	EACH_VALUE (at, claim) {
+		Pb__Selector *selector;
+
+		if (scalar_text(at) == NULL || strchr(name, ':') != NULL)
+			continue;
+		selector = pb_new(&pb__selector__descriptor, arena);
+		selector->type = OIDC_SELECTOR;
+		selector->value = arena_printf(arena, "%s:%s", name, scalar_text(at));
+		ARENA_PUSH(arena, token->selectors, token->n_selectors, selector);
+	}
 }
 
 static void add_selectors(struct oidc_token *token, struct arena *arena)
 {
 	for (const struct json *claim = token->claims->first; claim != NULL; claim = claim->next)
 		if (find_nested(token->issuer, claim->name) == NULL)
-			add_selector(token, claim->name, scalar_text(claim), arena);
+			add_selector(token, claim->name, claim, arena);
 	for (const struct claim_list *nested = token->issuer->claims; nested != NULL; nested = nested->next)
-		add_selector(token, nested->claim, claim_text(token, nested->claim), arena);
+		add_selector(token, nested->claim, find_claim(token, nested->claim), arena);
 }
 
 enum code oidc_path(const struct oidc_token *token, struct arena *arena, const char **out, struct err *err)
@@ -173,7 +189,7 @@ enum code oidc_path(const struct oidc_token *token, struct arena *arena, const c
 
 	for (size_t i = 0; i < segments->n; i++) {
 		const char *segment = segments->items[i], *colon = strchr(segment, ':'), *name = (colon ?: segment) + 1;
-		const char *value = segment[0] == '{' ? claim_text(token, name) : segment;
+		const char *value = segment[0] == '{' ? scalar_text(find_claim(token, name)) : segment;
 		uint8_t digest[SHA256_DIGEST_LENGTH];
 
 		if (colon != NULL && value != NULL && value[0] != '\0') /* HASHED_CLAIM */
@@ -220,12 +236,16 @@ static enum code choose_issuer(const struct issuer_set *set, const struct json *
 static enum code check_required(const struct oidc_token *token, struct arena *arena, struct err *err)
 {
 	for (const struct claim_list *rule = token->issuer->require; rule != NULL; rule = rule->next) {
-		const char *value = claim_text(token, rule->claim);
+		const struct json *claim = find_claim(token, rule->claim);
+		const char *value = scalar_text(claim);
+		bool is_allowed = false;
 
-		if (value == NULL || !strings_have(&rule->values, value))
+		EACH_VALUE (at, claim)
+			is_allowed |= scalar_text(at) != NULL && strings_have(&rule->values, scalar_text(at));
+		if (!is_allowed)
 			return REFUSE(err, "the claim %s is %.200s, which `require` of issuer \"%s\" does not allow",
 				      rule->claim,
-				      value != NULL ? go_quoted(arena, value) : "missing or no single value",
+				      value != NULL ? go_quoted(arena, value) : "missing or lacks such a value",
 				      token->issuer->name);
 	}
 	return CODE_OK;
@@ -250,7 +270,9 @@ static enum code check_times(const struct oidc_token *token, int64_t now_s, stru
 	if (issued_s > now_s + CLOCK_SKEW_S || time_of(token->claims, "nbf") > now_s + CLOCK_SKEW_S)
 		return REFUSE(err, "the token is not valid yet; check the clocks of the issuer and the servers");
 	if (now_s - issued_s > token->issuer->max_age_s)
-		return REFUSE(err, "the token is %s old, which exceeds max_token_age",
+		return REFUSE(err,
+			      "the token is %s old, which exceeds max_token_age; raise that setting to 25h "
+			      "if the platform reuses a token for a day, as Azure and EKS do",
 			      duration_rounded(now_s - issued_s, arena));
 	return CODE_OK;
 }
@@ -272,7 +294,7 @@ enum code oidc_verify(const struct oidc *oidc, const char *token, int64_t now_s,
 	do { /* the issuer can be removed during the wait for its keys */
 		set = oidc->current;
 		TRY(choose_issuer(set, claims, arena, &at, err));
-		TRY(oidc_keys_verify(set->keys[at], &jws, err));
+		TRY(oidc_keys_verify(set->keys[at], &jws, &out->awaits_keys, err));
 	} while (set != oidc->current);
 	*out = (struct oidc_token){ &set->issuers[at], claims };
 	add_selectors(out, arena);

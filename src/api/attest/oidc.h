@@ -28,6 +28,7 @@ struct oidc_token {
 	Pb__Selector **selectors; /* oidc:CLAIM:VALUE */
 	size_t n_selectors;
 	bool is_ours; /* it has the audience and the required claims, so only its times can be wrong */
+	bool awaits_keys; /* its key is unknown, but a refresh is scheduled */
 };
 
 /* In a task of any loop, without an open view. UNAUTHENTICATED has a reason for the log, which the client should not

@@ -25,6 +25,7 @@
 
 enum {
 	KEYS_MAX = 1000,
+	TRIED_MAX = 4, /* keys for one token */
 	RSA_BITS_MIN = 2048,
 	FETCH_MS = 10 * 1000,
 	REFRESH_MS = 3600 * 1000,
@@ -40,7 +41,10 @@ enum {
 
 struct key_set {
 	struct arena *arena;
-	struct jwk *items;
+	struct signing_key {
+		const char *id, *algorithm; /* may be empty */
+		EVP_PKEY *key;
+	} *items;
 	size_t n;
 };
 
@@ -69,7 +73,7 @@ struct oidc_keys {
 static void key_set_done(struct key_set *set)
 {
 	while (set->n > 0)
-		jwk_done(&set->items[--set->n]);
+		EVP_PKEY_free(set->items[--set->n].key);
 	arena_free(set->arena);
 }
 #define OWN_KEY_SET __attribute__((cleanup(key_set_done))) struct key_set
@@ -120,10 +124,41 @@ static enum code get_document(const struct oidc_keys *keys, struct arena *arena,
 	return get_json(keys, json_text_of(discovery, "jwks_uri"), &tls, arena, out, err);
 }
 
+/* Entra's common key set names the issuer of each key. The host can differ, so only the tenant is compared. */
+static bool is_for_tenant(const char *named, const char *url)
+{
+	const char *tenant = strchrnul(strstr(named, "://") != NULL ? strstr(named, "://") + 3 : named, '/');
+
+	if (named[0] == '\0' || strcasestr(named, "{tenantid}") != NULL || strcmp(named, url) == 0)
+		return true;
+	return strlen(tenant) > 1 && memmem(url, strlen(url), tenant, 1 + strcspn(tenant + 1, "/")) != NULL;
+}
+
+static enum code add_key(const struct oidc_keys *keys, const struct json *entry, struct key_set *out, struct err *err)
+{
+	const struct json *operation = json_first(entry, "key_ops", JSON_ARRAY);
+	bool may_verify = operation == NULL;
+	OWN_JWK jwk = { 0 };
+
+	TRY(jwk_read(entry, true, out->arena, &jwk, err));
+	for (; operation != NULL; operation = operation->next) /* some issuers copy "sign" from the private key */
+		may_verify |= operation->kind == JSON_STRING &&
+			      (strcmp(operation->text, "verify") == 0 || strcmp(operation->text, "sign") == 0);
+	if (!may_verify || strcmp(jwk.use, "enc") == 0)
+		return err_set(err, CODE_NOT_FOUND, "it is not for signatures");
+	if (jwk.key == NULL || (!EVP_PKEY_is_a(jwk.key, "EC") && EVP_PKEY_get_bits(jwk.key) < RSA_BITS_MIN))
+		return err_set(err, CODE_NOT_FOUND, "it has another type, or is too short");
+	if (!is_for_tenant(json_text_of(entry, "issuer"), keys->issuer->url))
+		return err_set(err, CODE_NOT_FOUND, "it belongs to another issuer");
+	out->items[out->n++] = (struct signing_key){ jwk.kid, json_text_of(entry, "alg"), TAKE(jwk.key) };
+	return CODE_OK;
+}
+
 /* NOT_FOUND: the issuer has withdrawn all usable keys. */
 static enum code read_keys(const struct oidc_keys *keys, struct key_set *out, struct err *err)
 {
 	const struct json *document = NULL, *list;
+	const char *skipped = "";
 
 	TRY(get_document(keys, out->arena, &document, err));
 	if (document == NULL)
@@ -132,15 +167,12 @@ static enum code read_keys(const struct oidc_keys *keys, struct key_set *out, st
 	if (list == NULL || list->kind != JSON_ARRAY || list->n > KEYS_MAX)
 		return err_set(err, CODE_UNAVAILABLE, "expected a JWKS document with at most %d keys", KEYS_MAX);
 	out->items = arena_zalloc(out->arena, list->n * sizeof *out->items);
-	for (const struct json *at = list->first; at != NULL; at = at->next) {
-		OWN_JWK jwk = { 0 };
-
-		if (jwk_read(at, true, out->arena, &jwk, NULL) == CODE_OK && jwk.key != NULL &&
-		    strcmp(jwk.use, "enc") != 0 &&
-		    (EVP_PKEY_is_a(jwk.key, "EC") || EVP_PKEY_get_bits(jwk.key) >= RSA_BITS_MIN))
-			out->items[out->n++] = (struct jwk){ .kid = jwk.kid, .key = TAKE(jwk.key) };
-	}
-	return out->n > 0 ? CODE_OK : err_set(err, CODE_NOT_FOUND, "the key set has no ECDSA or RSA-2048 signing key");
+	for (const struct json *at = list->first; at != NULL; at = at->next)
+		if (add_key(keys, at, out, err) != CODE_OK && skipped[0] == '\0')
+			skipped = arena_printf(out->arena, "; key %.100s: %s",
+					       go_quoted(out->arena, json_text_of(at, "kid")), err->text);
+	return out->n > 0 ? CODE_OK
+			  : err_set(err, CODE_NOT_FOUND, "the key set has no ECDSA or RSA-2048 signing key%s", skipped);
 }
 
 /* --- the refresh task --- */
@@ -251,6 +283,7 @@ void oidc_keys_stop(struct oidc_keys *keys)
 		task_cancel(keys->task);
 	set_failing(keys, false);
 	job_forget(JOB_ISSUER_KEYS, buf_text(&keys->subject));
+	job_forget(JOB_ISSUER_RULES, buf_text(&keys->subject));
 	job_forget(JOB_ISSUER_TOKENS, buf_text(&keys->subject));
 	if (keys->issuer->ca_file != NULL)
 		job_forget(JOB_CERTIFICATE, keys->issuer->ca_file);
@@ -267,15 +300,26 @@ void oidc_keys_close(struct oidc_keys *keys)
 
 /* --- for callers --- */
 
-/* Needs the lock. Returns a new reference, or NULL. A token may omit the ID of the issuer's only key. */
-static EVP_PKEY *find_key(const struct oidc_keys *keys, const char *id)
+struct candidates {
+	EVP_PKEY *keys[TRIED_MAX]; /* new references */
+	size_t n;
+	bool is_known; /* a key has the token's key ID */
+	bool awaits_keys;
+};
+
+/* Needs the lock. Several keys may have one ID (RFC 7517, section 4.5), and a token may omit the ID. */
+static void find_keys(const struct oidc_keys *keys, const struct jws *jws, struct candidates *out)
 {
-	for (size_t i = 0; i < keys->set.n; i++)
-		if (strcmp(keys->set.items[i].kid, id) == 0 || (id[0] == '\0' && keys->set.n == 1))
-			return clock_boot_ms() < keys->expires_ms && EVP_PKEY_up_ref(keys->set.items[i].key)
-				       ? keys->set.items[i].key
-				       : NULL;
-	return NULL;
+	for (size_t i = 0; i < keys->set.n && out->n < TRIED_MAX; i++) {
+		const struct signing_key *key = &keys->set.items[i];
+
+		if ((jws->kid[0] != '\0' && strcmp(key->id, jws->kid) != 0) || clock_boot_ms() >= keys->expires_ms)
+			continue;
+		out->is_known = true;
+		if ((key->algorithm[0] == '\0' || strcmp(key->algorithm, jws_algorithm_name(jws)) == 0) &&
+		    EVP_PKEY_up_ref(key->key))
+			out->keys[out->n++] = key->key;
+	}
 }
 
 /* Needs the lock. After a failure, a retry is already scheduled. */
@@ -292,20 +336,21 @@ static void request_refresh(struct oidc_keys *keys)
 	keys->is_waking = true;
 }
 
-static enum code await_key(struct oidc_keys *keys, const char *id, EVP_PKEY **out, struct err *err)
+static enum code await_key(struct oidc_keys *keys, const struct jws *jws, struct candidates *out, struct err *err)
 {
 	for (bool is_first = true;; is_first = false) {
 		int64_t running_ms;
 		bool is_failing;
 
 		pthread_mutex_lock(&keys->lock);
-		*out = find_key(keys, id);
-		if (*out == NULL && is_first)
+		find_keys(keys, jws, out);
+		if (!out->is_known && is_first)
 			request_refresh(keys);
+		out->awaits_keys = !out->is_known && keys->is_requested;
 		running_ms = clock_mono_ms() - keys->due_ms;
 		is_failing = keys->failure.code != CODE_OK;
 		pthread_mutex_unlock(&keys->lock);
-		if (*out != NULL)
+		if (out->is_known)
 			return CODE_OK;
 		if (is_failing || running_ms > WAIT_MS)
 			return err_set(err, CODE_UNAVAILABLE, "this node cannot get the current keys of issuer \"%s\"",
@@ -317,29 +362,38 @@ static enum code await_key(struct oidc_keys *keys, const char *id, EVP_PKEY **ou
 	}
 }
 
-static enum code verify(struct oidc_keys *keys, const struct jws *jws, struct err *err)
+static enum code verify(struct oidc_keys *keys, const struct jws *jws, struct candidates *found, struct err *err)
 {
-	bool is_signed;
-	EVP_PKEY *key;
+	bool is_signed = false;
 
-	TRY(await_key(keys, jws->kid, &key, err));
-	is_signed = jws_is_signed_by(jws, key);
-	EVP_PKEY_free(key);
+	TRY(await_key(keys, jws, found, err));
+	for (size_t i = 0; i < found->n; i++) {
+		is_signed = is_signed || jws_is_signed_by(jws, found->keys[i]);
+		EVP_PKEY_free(found->keys[i]);
+	}
 	if (is_signed)
 		return CODE_OK;
 	pthread_mutex_lock(&keys->lock);
 	request_refresh(keys); /* some issuers replace a key without changing its ID */
 	pthread_mutex_unlock(&keys->lock);
-	return err_set(err, CODE_UNAUTHENTICATED, "the token's signature is invalid");
+	return err_set(err, CODE_UNAUTHENTICATED, "the token's signature is invalid%s",
+		       found->n == 0 ? ", because its key is for another algorithm" : "");
 }
 
 /* Only the tokens can show that a jwks_file is outdated. */
-enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct err *err)
+enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, bool *awaits_keys, struct err *err)
 {
-	enum code rc = verify(keys, jws, err);
+	struct candidates found = { 0 };
+	enum code rc = verify(keys, jws, &found, err);
 
+	*awaits_keys = found.awaits_keys;
 	if (keys->issuer->jwks_file != NULL && rc != CODE_UNAVAILABLE)
 		job_report(JOB_ISSUER_TOKENS, buf_text(&keys->subject), rc,
 			   "jwks_file is outdated, or the tokens are forged");
 	return rc;
+}
+
+void oidc_keys_report_flaw(struct oidc_keys *keys, const char *flaw)
+{
+	job_report(JOB_ISSUER_RULES, buf_text(&keys->subject), flaw != NULL ? CODE_INVALID_ARGUMENT : CODE_OK, flaw);
 }

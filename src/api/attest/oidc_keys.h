@@ -17,6 +17,7 @@ void oidc_keys_stop(struct oidc_keys *keys);                   /* on that loop *
 void oidc_keys_close(struct oidc_keys *keys);                  /* after that loop is freed */
 
 /* Waits a moment if a refresh may bring the key. UNAUTHENTICATED, UNAVAILABLE or CANCELLED. */
-enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct err *err);
+enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, bool *awaits_keys, struct err *err);
+void oidc_keys_report_flaw(struct oidc_keys *keys, const char *flaw); /* of the issuer's rules; NULL: none */
 
 #endif

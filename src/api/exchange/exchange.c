@@ -22,17 +22,29 @@
 
 #define DENY(call, ...) err_set((call)->err, CODE_PERMISSION_DENIED, __VA_ARGS__)
 
-enum { LISTED_MAX = 8 };
+enum { LISTED_MAX = 8, RSA_BITS_MIN = 2048 };
 
 /* --- the decision --- */
 
 struct matches {
 	struct call *call;
+	const struct config_issuer *issuer;
 	const char *wanted;
 	Pb__Entry *first; /* the oldest */
 	const char *ids[LISTED_MAX];
 	size_t n_ids;
 };
+
+static bool names_customer(const struct config_issuer *issuer, const Pb__Entry *entry, struct arena *arena)
+{
+	for (size_t i = 0; i < entry->n_selectors; i++) {
+		const char *value = entry->selectors[i]->value;
+
+		if (issuer_claim_names_customer(issuer, arena_strndup(arena, value, strcspn(value, ":"))))
+			return true;
+	}
+	return false;
+}
 
 static enum code add_match(const struct entry_row *row, void *ctx, struct err *err)
 {
@@ -42,6 +54,8 @@ static enum code add_match(const struct entry_row *row, void *ctx, struct err *e
 
 	TRY(pb_parse(&pb__entry__descriptor, row->blob, arena, (void **)&entry, err));
 	if (entry->expires_at != 0 && entry->expires_at <= call_now_s(m->call))
+		return CODE_OK;
+	if (m->issuer->flaw != NULL && !names_customer(m->issuer, entry, arena))
 		return CODE_OK;
 	if ((m->wanted != NULL && strcmp(m->wanted, row->spiffe_id) != 0) || m->n_ids == LISTED_MAX ||
 	    strings_have(&(struct strings){ m->ids, m->n_ids }, row->spiffe_id))
@@ -58,6 +72,8 @@ static enum code use_template(struct call *call, struct view *view, const struct
 	uint64_t n_entries;
 	bool has_role;
 
+	if (token->issuer->flaw != NULL)
+		return DENY(call, "no matching entry names the customer, and %s", token->issuer->flaw);
 	if (token->issuer->path == NULL)
 		return DENY(call, "no entry matches the token's claims and any requested SPIFFE ID");
 	TRY(oidc_path(token, call->arena, &path, call->err));
@@ -76,7 +92,7 @@ static enum code decide(struct call *call, struct view *view, const struct oidc_
 	static const Pb__Entry no_entry = PB__ENTRY__INIT;
 	Pb__SelectorMatch claims = PB__SELECTOR_MATCH__INIT;
 	struct entry_filter filter = { .selectors = &claims };
-	struct matches m = { call, wanted };
+	struct matches m = { call, token->issuer, wanted };
 	bool admin, downstream;
 
 	*out = (struct exchange_grant){ .entry = &no_entry };
@@ -144,6 +160,15 @@ static enum code begin(struct exchange *x, const char *token)
 	return exchange_decide(call, &x->token, x->wanted_id, &x->grant);
 }
 
+/* NULL unless the client's text is a SPIFFE ID, because any other text could be a token. */
+static const char *requested_id(const struct exchange *x)
+{
+	struct arena *arena = x->call->arena;
+	const char *text = x->wanted_id[0] == '/' ? id_join(x->call->server->td, x->wanted_id, arena) : x->wanted_id;
+
+	return id_parse(text, arena, &(struct spiffe_id){ 0 }, &(struct err){ 0 }) == CODE_OK ? text : NULL;
+}
+
 /* Anyone can send invalid or expired tokens, so those get only a line in the log, which has a quota. */
 static enum code finish(struct exchange *x, enum code rc)
 {
@@ -158,7 +183,8 @@ static enum code finish(struct exchange *x, enum code rc)
 			    KV("subject", json_text_of(x->token.claims, "sub")),
 			    KV("jti", json_text_of(x->token.claims, "jti")),
 			    KV("entry_id", x->grant.entry != NULL ? x->grant.entry->id : NULL),
-			    KV("spiffe_id", x->grant.id.text), KV("serial_num", x->serial), KV("audience", x->audience),
+			    KV("spiffe_id", rc == CODE_OK || x->wanted_id == NULL ? x->grant.id.text : requested_id(x)),
+			    KV("serial_num", x->serial), KV("audience", x->audience),
 			    KV("expires_at", rc == CODE_OK ? audit_time(call->arena, x->expires_s) : NULL));
 	if (x->token.is_ours && rc != CODE_UNAUTHENTICATED)
 		call_audit_item(call, rc, call->err->text, fields);
@@ -169,6 +195,9 @@ static enum code finish(struct exchange *x, enum code rc)
 	call->fields = fields;
 	CALL_LOG(call, rc == CODE_CANCELLED ? LOG_DEBUG : LOG_WARN, "Token exchange failed",
 		 KV("error", call->err->text));
+	if (rc == CODE_UNAUTHENTICATED && x->token.awaits_keys)
+		return err_set(call->err, CODE_UNAVAILABLE,
+			       "the token's key is unknown; this node reads the issuer's keys again within 30 seconds");
 	return rc == CODE_UNAUTHENTICATED ? err_set(call->err, rc, "invalid token") : rc;
 }
 
@@ -183,6 +212,7 @@ static enum code read_csr(struct call *call, struct span body, struct csr *out)
 	if (body.len == 0 || csr_parse(body.data, body.len, call->arena, out, call->err) != CODE_OK)
 		return err_set(call->err, CODE_INVALID_ARGUMENT,
 			       "the body must be a CSR in PEM format; with curl, pass --data-binary @FILE");
+	TRY(pubkey_require_rsa_bits(&out->key, RSA_BITS_MIN, call->err));
 	return csr_verify(out, call->err) == CODE_OK ? CODE_OK
 						     : err_wrap(call->err, CODE_INVALID_ARGUMENT, "invalid CSR");
 }

@@ -110,6 +110,12 @@ static enum code read_grant(struct call *call, const char *form, const char **to
 	return actor == NULL ? CODE_OK : INVALID(call, "delegation is not supported; omit actor_token");
 }
 
+static void add_audiences(const char *form, const char *name, struct strings *out, struct arena *arena)
+{
+	for (size_t i = 0; (out->items[out->n] = url_query_value(form, name, i, arena)) != NULL; i++)
+		out->n += out->items[out->n][0] != '\0';
+}
+
 static enum code serve_token(struct call *call, struct endpoint_request *request, struct buf *out)
 {
 	const char *form = buf_text(&request->body), *token, *issued_type, *wanted_id, *items[PARAMETERS_MAX];
@@ -122,8 +128,8 @@ static enum code serve_token(struct call *call, struct endpoint_request *request
 	TRY(check_form(call, with_query));
 	TRY(read_grant(call, form, &token, &issued_type));
 	TRY(read_parameter(call, with_query, "spiffe_id", &wanted_id));
-	for (size_t i = 0; (items[audiences.n] = url_query_value(form, "audience", i, call->arena)) != NULL; i++)
-		audiences.n += items[audiences.n][0] != '\0';
+	add_audiences(form, "audience", &audiences, call->arena);
+	add_audiences(form, "resource", &audiences, call->arena);
 	if (audiences.n == 0)
 		return INVALID(call, "audience is required; name the service that will verify the JWT-SVID");
 	TRY(exchange_jwt(call, token, wanted_id, audiences, &svid));

@@ -27,10 +27,13 @@ enum code exchange_explain(struct call *call, const void *request, void *reply)
 		out->token_error = "this server has no exchange block";
 		return CODE_OK;
 	}
-	out->issuers = arena_alloc(call->arena, config->issuers.n * sizeof *out->issuers);
-	for (; out->n_issuers < config->issuers.n; out->n_issuers++)
-		out->issuers[out->n_issuers] =
-			((const struct config_issuer *)config->issuers.items)[out->n_issuers].name;
+	for (size_t i = 0; i < config->issuers.n; i++) {
+		const struct config_issuer *issuer = (const struct config_issuer *)config->issuers.items + i;
+
+		ARENA_PUSH(call->arena, out->issuers, out->n_issuers, issuer->name);
+		if (issuer->path != NULL)
+			ARENA_PUSH(call->arena, out->paths, out->n_paths, issuer->path);
+	}
 	if (oidc_verify(call->server->exchange, in->token, call_now_s(call), call->arena, &token, call->err) != CODE_OK)
 		out->token_error = error_text(call);
 	out->issuer = token.issuer != NULL ? token.issuer->name : "";

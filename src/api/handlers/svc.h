@@ -61,6 +61,7 @@ unary_handler cluster_compare_and_set;
 unary_handler cluster_list_authorities, cluster_begin_rotation, cluster_retire_authorities;
 
 /* svc_contacts.c */
+unary_handler cluster_check_parent;
 unary_handler cluster_agent_contacts;
 
 /* svc_diagnostics.c */

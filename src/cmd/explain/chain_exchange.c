@@ -29,6 +29,19 @@ static bool has_asterisk(const Pb__Entry *entry)
 	return false;
 }
 
+const char *explain_template_of(struct lookups *lookups, const Pb__SPIFFEID *id)
+{
+	const Pb__ExplainTokenRequest request = PB__EXPLAIN_TOKEN_REQUEST__INIT;
+	const Pb__TokenExplanation *known;
+
+	if (lookup_call(lookups, RPC(ExplainToken, &request, &known), &(struct err){ 0 }) != CODE_OK)
+		return NULL;
+	for (size_t i = 0; i < known->n_paths; i++)
+		if (issuer_template_covers(known->paths[i], id->path))
+			return known->paths[i];
+	return NULL;
+}
+
 enum code chain_check_issuer(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
 	const Pb__ExplainTokenRequest request = PB__EXPLAIN_TOKEN_REQUEST__INIT;
@@ -106,7 +119,8 @@ static void note_nearest(struct chain *chain, const Pb__TokenExplanation *token,
 		    nearest->spiffe_id->path, missing);
 	for (size_t i = 0; missing != NULL && i < nearest->n_selectors; i++)
 		if (!has_claim(token, nearest->selectors[i]->value))
-			ADVISE(chain, "Select a claim that has one value; lists and objects give no selectors");
+			ADVISE(chain, "Select a claim that the token has; a nested claim needs a "
+				      "name in the issuer's `claims`");
 }
 
 enum code chain_follow_token(struct chain *chain, const struct explain_question *question, struct explanation *out,

@@ -9,6 +9,7 @@
 #include "cmd/explain/chain_steps.h"
 #include "cmd/explain/explain_selectors.h"
 #include "cmd/input/entry_set.h"
+#include "entry_checks.pb-c.h"
 
 enum { CLIMBS_MAX = 2000, NAMED_MAX = 3 };
 enum { POLL_GAP_S = 60 }; /* SPIRE's agent may have no connection between two syncs */
@@ -243,6 +244,32 @@ static void miss_parent(struct chain *chain, const Pb__SPIFFEID *parent)
 			      " agent token -spiffeID ID`, or use an agent's own SPIFFE ID as the parent ID");
 }
 
+/* Adds the server's verdict on a parent that the caller's roles may use, but not read. False: there is none. */
+static bool ask_about_parent(struct chain *chain, const Pb__SPIFFEID *parent)
+{
+	Pb__CheckParentRequest request = PB__CHECK_PARENT_REQUEST__INIT;
+	const Pb__ParentCheck *check;
+	bool may_use = false;
+
+	for (size_t i = 0; chain->roles != NULL && i < chain->roles->n; i++)
+		may_use |= role_covers_parent(chain->roles->items[i], parent->path);
+	request.path = parent->path;
+	if (!may_use || chain->agent != NULL ||
+	    sees(chain, is_agent(parent) ? PERMIT_AGENTS_READ : PERMIT_ENTRIES_READ, parent) ||
+	    lookup_call(chain->lookups, RPC(CheckParent, &request, &check), &(struct err){ 0 }) != CODE_OK)
+		return false;
+	check_part(chain, EXPLAIN_PARENT, id_text(chain, parent), NULL);
+	if (check->has_agent) {
+		SAY(chain, LINK_OK, "an attested agent receives the entries of %s", parent->path);
+		return true;
+	}
+	SAY(chain, LINK_BROKEN, "the parent ID %s %s", id_text(chain, parent),
+	    check->exists ? "leads to no agent with a valid SVID" : "is not the SPIFFE ID of any agent or entry");
+	LABEL(chain, check->exists ? "agent not attested" : "unknown parent");
+	ADVISE(chain, "An enrolled agent has the ID " AGENT_NAME_PREFIX "NAME; an administrator can list the agents");
+	return true;
+}
+
 /* Of chains that may not work, the most hopeful one is shown: unknown, doubtful, or broken at an attested agent. */
 static int hope(const struct chain *chain)
 {
@@ -266,6 +293,8 @@ enum code chain_climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth
 		return err_set(err, CODE_RESOURCE_EXHAUSTED,
 			       "the entry has more than %d chains of parents; explain one of its parent IDs instead",
 			       CLIMBS_MAX);
+	if (ask_about_parent(chain, parent))
+		return CODE_OK;
 	TRY(find_agent(chain, parent, &agent, err));
 	if (agent != NULL) {
 		check_agent(chain, agent);

@@ -7,6 +7,20 @@
 
 enum { PRINTED_MAX = 10, CHECKED_MAX = 100000, CHECK_MS = 5000 };
 
+void entry_warnings_template(struct lookups *lookups, const Pb__Entry *entry)
+{
+	const char *template = explain_template_of(lookups, entry->spiffe_id);
+	void **printed = template != NULL ? lookup_slot(lookups, template) : NULL;
+
+	if (printed == NULL || *printed != NULL)
+		return;
+	*printed = lookups;
+	terminal_say(
+		"Warning: while %s has no entry, the issuer's path %s gives that ID to every token that fits, also "
+		"to pull requests. To block an ID, keep an entry that matches no token.",
+		printable(entry->spiffe_id->path), printable(template));
+}
+
 void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entry)
 {
 	struct cli *cli = warnings->lookups.cli;
@@ -24,6 +38,7 @@ void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entr
 		cli->lost = false; /* the calls were reads */
 		return;
 	}
+	entry_warnings_template(&warnings->lookups, entry);
 	if (problem == NULL)
 		return;
 	if (warnings->n_printed == PRINTED_MAX ||

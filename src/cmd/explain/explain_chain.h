@@ -79,6 +79,9 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 enum code explain_entry(struct lookups *lookups, const Pb__Entry *entry, const struct explain_step **problem,
 			struct err *err);
 
+/* The `path` of an issuer that gives this ID to tokens while the ID has no entry; NULL: none is known. */
+const char *explain_template_of(struct lookups *lookups, const Pb__SPIFFEID *id);
+
 enum explain_link explain_verdict(const struct explain_chain *chain); /* LINK_OK, LINK_BROKEN or LINK_UNKNOWN */
 const char *explain_link_name(enum explain_link link);                /* "ok", "note", "broken", "unknown" */
 /* The finding, its cause and the remedy. */

@@ -23,6 +23,19 @@ spec:
     spec:
       automountServiceAccountToken: false
       {{- include "trefoil.agentPlacement" . }}
+      {{- if .Values.openshift }}
+      serviceAccountName: spiffe-csi-driver
+      {{- end }}
+      {{- with $csi.selinuxImage }}
+      initContainers:
+        - name: relabel-sockets
+          image: {{ toYaml . }}
+          command: [chcon, -R, -t, container_file_t, /agent-sockets]
+          securityContext: { privileged: true, runAsUser: 0 }
+          {{- include "trefoil.fields" (dict "resources" $csi.resources "indent" 10) }}
+          volumeMounts:
+            - { name: sockets, mountPath: /agent-sockets }
+      {{- end }}
       containers:
         - name: spiffe-csi-driver
           image: {{ toYaml $csi.image }}
