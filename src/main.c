@@ -338,6 +338,12 @@ static const struct command commands[] = {
 	  .examples = "history undo 12\n"
 		      "# Preview the undo of what one caller has done since 17:00\n"
 		      "history undo -since 17:00 -caller /ci -dry-run" },
+	{ "holders", "Shows who holds and uses each identity", &cmd_holders, .ours = true,
+	  .description = "Lists the valid SVIDs of an identity, an agent or a serial number, with their holders and "
+			 "workloads. Without these filters, lists each entry as in use, unused, failing or unknown.",
+	  .examples = "holders /web\n"
+		      "holders -agent web1\n"
+		      "holders -unused 720h" },
 	{ "import spire", "Imports the datastore and keys of a SPIRE server", &cmd_import_spire, .ours = true,
 	  .description = "Imports the datastore and keys of a SPIRE server, so that Trefoil can replace it. Run it "
 			 "on SPIRE's machine with SPIRE's configuration file. Stop SPIRE first, unless you pass "

@@ -5,6 +5,7 @@
 #include "agent/attest/node.h"
 #include "agent/cache/kept.h"
 #include "agent/serve/sockets.h"
+#include "agent/serve/usage.h"
 #include "agent/sync/inside.h"
 #include "agent/sync/one_shot.h"
 #include "agent/sync/report.h"
@@ -116,4 +117,5 @@ void agent_conditions_start(struct agent *agent)
 		start(JOB_BOOTSTRAP, NULL, bootstrap_check_file, agent);
 	start(JOB_SVID, NULL, check_svids, agent);
 	start(JOB_AGENT, NULL, check_health, agent);
+	usage_start(agent);
 }

@@ -21,13 +21,14 @@
 #include "bundle.pb-c.h"
 #include "grpc/metadata.h"
 #include "proto/pb_wire.h"
+#include "server/holder_table.h"
 #include "server/server.h"
 
 #include <string.h>
 
 enum { CONFIRM_MS = 1000 };
 enum { FIELD_SEQUENCE = 5 }; /* of message Bundle */
-enum { FIELD_FACTS = 6, FIELD_REFUSALS = 7, FIELD_PROBLEMS = 8 }; /* of message AgentSyncRequest */
+enum { FIELD_FACTS = 6, FIELD_REFUSALS = 7, FIELD_PROBLEMS = 8, FIELD_HOLDINGS = 9 }; /* of message AgentSyncRequest */
 
 uint64_t bundle_sequence_of(struct span bundle)
 {
@@ -98,7 +99,7 @@ static bool has_current_svid(struct call *call)
 /* A new connection removes the report, because the agent may have been replaced with a program that sends none. */
 static void note_report(struct contact *contact, const struct call *call, bool is_first_call)
 {
-	struct span rest = call->request, facts = { 0 }, refusals = { 0 }, problems = { 0 };
+	struct span rest = call->request, facts = { 0 }, refusals = { 0 }, problems = { 0 }, holdings = { 0 };
 	struct pb_wire_field field;
 
 	while (call->route->unary == news_sync && rest.len > 0 && pb_wire_next(&rest, &field)) {
@@ -108,7 +109,11 @@ static void note_report(struct contact *contact, const struct call *call, bool i
 			refusals = field.bytes;
 		else if (field.number == FIELD_PROBLEMS)
 			problems = field.bytes;
+		else if (field.number == FIELD_HOLDINGS)
+			holdings = field.bytes;
 	}
+	if (holdings.len > 0)
+		holders_take_report(call->caller->id, holdings);
 	if (facts.len > 0 || is_first_call)
 		contact_set_report(contact, facts, refusals, problems);
 }

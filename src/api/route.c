@@ -22,6 +22,7 @@
 #include "exchange.pb-c.h"
 #include "health.pb-c.h"
 #include "history.pb-c.h"
+#include "holders.pb-c.h"
 #include "istio.pb-c.h"
 #include "localauthority.pb-c.h"
 #include "logger.pb-c.h"
@@ -200,7 +201,13 @@ const struct route routes[] = {
 	      change_counts_request, change_counts),
 	UNARY(CLUSTER, "ExplainToken", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, exchange_explain,
 	      explain_token_request, token_explanation),
-	UNARY(CLUSTER, "CheckParent", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, cluster_check_parent, check_parent_request, parent_check),
+	UNARY(CLUSTER, "CheckParent", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, cluster_check_parent,
+	      check_parent_request, parent_check),
+	UNARY(CLUSTER, "Holders", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, cluster_holders,
+	      holders_request, holders),
+	UNARY(CLUSTER, "Usage", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, cluster_usage, usage_request, usage),
+	UNARY(CLUSTER, "FindClashes", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, cluster_find_clashes,
+	      find_clashes_request, clashes),
 	UNARY(CLUSTER, "CallerRoles", ONLOOKERS | ROLE(ANY_ROLE), TCP, AUDIT_NOT, cluster_caller_roles,
 	      caller_roles_request, caller_roles),
 	UNARY(CLUSTER, "ListAuthorities", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_list_authorities,

@@ -250,8 +250,10 @@ enum code availability_open(struct server *server, struct availability **out, st
 	TRY(pair_open(path, &budget_kind, server->node, stat(path, &st) != 0 && errno == ENOENT, &self->saved,
 		      &self->file, err));
 	self->has_saved = self->saved.fresh_wall_ms != 0;
-	availability_machine_init(&self->machine, server->config->cluster.max_staleness_s * 1000, self->saved.fresh_wall_ms);
-	TRY(renewals_open(arena_printf(arena, "%s/" RENEWALS_FILE, server->config->data_dir), server->node, &self->renewals, err));
+	availability_machine_init(&self->machine, server->config->cluster.max_staleness_s * 1000,
+				  self->saved.fresh_wall_ms);
+	TRY(renewals_open(arena_printf(arena, "%s/" RENEWALS_FILE, server->config->data_dir), server->node,
+			  &self->renewals, err));
 	server->renewals = self->renewals;
 	self->leader_poll = leader_poll_new(server);
 	self->address_check = address_check_new(server);
@@ -442,7 +444,8 @@ static void confirm(void *arg)
 	} while (task_sleep(wait_ms > 0 ? wait_ms : LOOK_MS) == CODE_OK);
 }
 
-void availability_run(struct availability *self, struct loop *loop, bool (*can_sign)(const struct server *server), availability_port_fn *port, void *ctx)
+void availability_run(struct availability *self, struct loop *loop, bool (*can_sign)(const struct server *server),
+		      availability_port_fn *port, void *ctx)
 {
 	self->loop = loop;
 	self->can_sign = can_sign;
@@ -515,7 +518,8 @@ const char *availability_unreachable(const struct availability *self, uint64_t m
 
 bool availability_serves(const struct availability *self)
 {
-	return self == NULL || (availability_now(self) != NODE_OUT && (self->port == NULL || atomic_load(&self->port_open)));
+	return self == NULL ||
+	       (availability_now(self) != NODE_OUT && (self->port == NULL || atomic_load(&self->port_open)));
 }
 
 enum node_state availability_now(const struct availability *self)

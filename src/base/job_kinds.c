@@ -169,6 +169,16 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"agent_unhealthy", JOB_RETRIED, "the agent is not healthy",
 		"Run `" NAME "-agent status` on that machine.",
 	},
+	[JOB_FILES_WAITING] = {
+		"files_waiting", JOB_CONDITION, "an application waits for its certificate files",
+		"Correct the entry's hint, or the name of the " NAME "-files unit. `" NAME " holders -failing` lists "
+		"the likely entries.",
+	},
+	[JOB_FILES_FAILING] = {
+		"files_failing", JOB_CONDITION, "an application does not get its renewed certificate",
+		"Read the logs of the application and of its " NAME "-files unit before the certificate expires. `"
+		NAME " holders -failing` lists the entries.",
+	},
 };
 /* clang-format on */
 

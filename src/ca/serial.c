@@ -4,6 +4,7 @@
 #include "base/little_endian.h"
 #include "base/rand.h"
 #include "ca/crypto.h"
+#include "ca/der.h"
 
 #include <openssl/sha.h>
 #include <pthread.h>
@@ -59,6 +60,23 @@ void serial_make(const char *authority_id, uint16_t tag, int64_t not_before_s, s
 	out[AUTHORITY_LEN] = (uint8_t)(n >> 8);
 	out[AUTHORITY_LEN + 1] = (uint8_t)n;
 	bind_key(not_before_s, spki, out);
+}
+
+bool serial_of_certificate(struct span der, uint8_t out[SERIAL_LEN])
+{
+	struct der_item certificate, body, field;
+	struct span *number = &field.content;
+
+	if (der_next(&der, &certificate, NULL) != CODE_OK || der_next(&certificate.content, &body, NULL) != CODE_OK ||
+	    der_next(&body.content, &field, NULL) != CODE_OK || der_next(&body.content, &field, NULL) != CODE_OK)
+		return false;
+	if (number->len > 1 && number->data[0] == 0)
+		*number = (struct span){ number->data + 1, number->len - 1 };
+	if (number->len > SERIAL_LEN)
+		return false;
+	memset(out, 0, SERIAL_LEN);
+	memcpy(out + SERIAL_LEN - number->len, number->data, number->len);
+	return true;
 }
 
 /* False: it is longer than ours are, or no number. */

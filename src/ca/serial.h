@@ -21,6 +21,8 @@ enum { SERIAL_LEN = 16 };
 void serial_make(const char *authority_id, uint16_t tag, int64_t not_before_s, struct span spki,
 		 uint8_t out[SERIAL_LEN]);
 
+bool serial_of_certificate(struct span der, uint8_t out[SERIAL_LEN]); /* false: malformed, or a longer number */
+
 /* These take a serial number in decimal, as the state has it. */
 bool serial_has_tag(const char *serial, uint16_t tag);
 bool serial_is_for(const char *serial, int64_t not_before_s, struct span spki);

@@ -133,6 +133,9 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_Diagnostics CLUSTER_API, DiagnosticsRequest, Diagnostics, diagnostics
 #define RPC_ChangeCounts CLUSTER_API, ChangeCountsRequest, ChangeCounts, change_counts
 #define RPC_CheckParent CLUSTER_API, CheckParentRequest, ParentCheck, parent_check
+#define RPC_Holders CLUSTER_API, HoldersRequest, Holders, holders
+#define RPC_Usage CLUSTER_API, UsageRequest, Usage, usage
+#define RPC_FindClashes CLUSTER_API, FindClashesRequest, Clashes, clashes
 #define RPC_ExplainToken CLUSTER_API, ExplainTokenRequest, TokenExplanation, token_explanation
 #define RPC_CallerRoles CLUSTER_API, CallerRolesRequest, CallerRoles, caller_roles
 #define RPC_ListAuthorities CLUSTER_API, ListAuthoritiesRequest, Authorities, authorities
@@ -171,6 +174,7 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_FetchJWTSVID WORKLOAD_API, WorkloadJwtRequest, WorkloadJwtResponse, workload_jwt_response
 #define RPC_FetchJWTBundles WORKLOAD_API, Empty, WorkloadJwtBundles, workload_jwt_bundles
 #define RPC_ValidateJWTSVID WORKLOAD_API, WorkloadValidateRequest, WorkloadValidateResponse, workload_validate_response
+#define RPC_ReportFiles "/" NAME ".agent.v1.Agent/", FilesReport, Empty, empty
 
 /* The agent's own method has the same name as the cluster's. */
 #define RPC_AGENT_STATUS(request, reply) \

@@ -30,53 +30,9 @@ static int by_id(const void *a, const void *b)
 	return strcmp(((const struct row *)a)->id, ((const struct row *)b)->id);
 }
 
-/* The selectors of the built-in NodeAttestor oidc begin with the issuer's name, which is also in the agent's ID. */
-static const char *without_issuer(const Pb__Agent *agent, const char *value)
-{
-	static const char prefix[] = "/spire/agent/oidc/";
-	size_t len = strcspn(value, ":");
-	const char *issuer;
-
-	if (agent->id == NULL || value[len] != ':' || strncmp(agent->id->path, prefix, strlen(prefix)) != 0)
-		return value;
-	issuer = agent->id->path + strlen(prefix);
-	return strncmp(issuer, value, len) == 0 && issuer[len] == '/' ? value + len + 1 : value;
-}
-
-const char *agent_name_in_selectors(const Pb__Agent *agent)
-{
-	static const char *const prefixes[] = { "agent_node_name:", "subject:cn:", "hostname:", "instance-name:" };
-
-	for (size_t k = 0; k < sizeof prefixes / sizeof *prefixes; k++)
-		for (size_t i = 0; i < agent->n_selectors; i++) {
-			const char *value = without_issuer(agent, agent->selectors[i]->value);
-
-			/* The value of a token's claim must not complete a prefix. */
-			if (value != agent->selectors[i]->value && strchr(prefixes[k], ':')[1] != '\0')
-				continue;
-			if (strncmp(value, prefixes[k], strlen(prefixes[k])) == 0)
-				return value + strlen(prefixes[k]);
-		}
-	return "";
-}
-
 static bool has_token(const struct row *row)
 {
 	return row->agent->id != NULL && strcmp(row->agent->attestation_type, "join_token") == 0;
-}
-
-const char *agent_name_in_alias(const Pb__Entry *entry)
-{
-	size_t len = strlen(AGENT_NAME_PREFIX);
-
-	if (entry->n_selectors != 1 || strcmp(entry->selectors[0]->type, "spiffe_id") != 0 || entry->spiffe_id == NULL)
-		return NULL;
-	/* Under any other parent the selector has no effect, and a role could use it to name other people's agents. */
-	if (entry->parent_id == NULL ||
-	    (!entry_is_for_nodes(entry) &&
-	     strcmp(entry->parent_id->path, strstr(entry->selectors[0]->value, "/spire/agent/") ?: "/") != 0))
-		return NULL;
-	return entry->spiffe_id->path + (strncmp(entry->spiffe_id->path, AGENT_NAME_PREFIX, len) == 0 ? len : 0);
 }
 
 static void note_alias(const struct rows *rows, const Pb__Entry *entry, struct arena *arena)

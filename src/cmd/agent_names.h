@@ -4,6 +4,7 @@
 
 #include "cli/cli.h"
 #include "entry.pb-c.h"
+#include "store/agent_name.h"
 
 #include <string.h>
 
@@ -11,21 +12,10 @@
  * /host/web1, and otherwise the alias's path. Names are not unique, and "" means no name. Print them with `printable`.
  * These functions use only SPIRE's API, and their results are in cli_replies. */
 
-#define AGENT_NAME_PREFIX "/host/"
-
 static inline bool agent_is_name(const char *text)
 {
 	return text[0] != '\0' && strpbrk(text, ":/") == NULL;
 }
-
-static inline bool entry_is_for_nodes(const Pb__Entry *entry)
-{
-	return entry->parent_id != NULL && strcmp(entry->parent_id->path, "/spire/server") == 0;
-}
-
-const char *agent_name_in_selectors(const Pb__Agent *agent);
-/* The name that the entry gives to the agent whose ID is the value of its only selector; NULL for other entries. */
-const char *agent_name_in_alias(const Pb__Entry *entry);
 
 /* (*names)[i] is the name of agents[i]. *names is also set on failure, and then lacks the names from aliases. */
 enum code agent_names_fetch(struct cli *cli, Pb__Agent *const *agents, size_t n, const char ***names, struct err *err);

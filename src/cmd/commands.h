@@ -24,7 +24,7 @@ extern const struct cli_command cmd_debug_tasks;
 extern const struct cli_command cmd_drill_failover, cmd_drill_restore;
 extern const struct cli_command cmd_entry_count, cmd_entry_create, cmd_entry_delete, cmd_entry_edit, cmd_entry_show,
 	cmd_entry_update;
-extern const struct cli_command cmd_explain;
+extern const struct cli_command cmd_explain, cmd_holders;
 extern const struct cli_command cmd_federation_add, cmd_federation_export, cmd_federation_status;
 extern const struct cli_command cmd_federation_create, cmd_federation_delete, cmd_federation_list,
 	cmd_federation_refresh, cmd_federation_show, cmd_federation_update;

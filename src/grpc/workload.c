@@ -63,9 +63,9 @@ void workload_wipe(Pb__WorkloadX509SVIDResponse *response)
 }
 
 struct channel_stream *workload_call(struct channel *channel, const char *method, const void *request,
-				     int64_t deadline_ms)
+				     struct header *more, int64_t deadline_ms)
 {
-	static const struct header metadata = { NULL, "workload.spiffe.io", "true" };
+	const struct header metadata = { more, "workload.spiffe.io", "true" };
 	const struct channel_call call = { method, &metadata, deadline_ms };
 	struct channel_stream *stream = channel_stream_open(channel, &call);
 
@@ -78,5 +78,5 @@ struct channel_stream *workload_watch(struct channel *channel, int64_t deadline_
 {
 	static const Pb__WorkloadX509SVIDRequest request = PB__WORKLOAD_X509_SVIDREQUEST__INIT;
 
-	return workload_call(channel, "/SpiffeWorkloadAPI/FetchX509SVID", &request, deadline_ms);
+	return workload_call(channel, "/SpiffeWorkloadAPI/FetchX509SVID", &request, NULL, deadline_ms);
 }

@@ -22,9 +22,13 @@ OWNABLE_STRUCT(own_svid, own_svid_free)
 /* Starts FetchX509SVID on a channel to an agent's socket. channel_stream_recv then returns a
  * Pb__WorkloadX509SVIDResponse at once, and another after each change. `deadline_ms` is that of struct channel_call. */
 struct channel_stream *workload_watch(struct channel *channel, int64_t deadline_ms);
-/* The same for any method of the Workload API. */
+/* A stream has all SVIDs of its caller. With this header, a caller that uses only one names its hint or its path, as
+ * the hexadecimal holding_hash, so that the others do not count as in use. */
+#define METADATA_CHOICE NAME "-choice"
+
+/* The same for any method of the Workload API. `more` has further metadata, and may be NULL. */
 struct channel_stream *workload_call(struct channel *channel, const char *method, const void *request,
-				     int64_t deadline_ms);
+				     struct header *more, int64_t deadline_ms);
 
 /* Copies and checks one SVID of a response. INVALID_ARGUMENT: it is malformed, or not in trust domain `td` (NULL:
  * any). */

@@ -16,6 +16,7 @@
 #include "base/pem_text.h"
 #include "base/url.h"
 #include "ca/csr.h"
+#include "server/holder_table.h"
 
 #include <string.h>
 #include <sys/param.h>
@@ -228,6 +229,8 @@ static enum code deliver(struct issuance *is, const struct signed_x509 *chain)
 	const struct x509_svid *svid = &chain->svid;
 	int64_t lifetime_s = svid->not_after_s - svid->not_before_s;
 	int64_t refresh_at_s = svid->not_before_s + MIN(lifetime_s / 2, is->cluster->block->refresh_s);
+	const char *pod = arena_printf(is->call->arena, "%s/%s/%s", is->cluster->config->name, is->field[PCR_NAMESPACE],
+				       is->field[PCR_POD]);
 	OWN_BUF pem = { 0 }, status = { 0 };
 
 	if (lifetime_s < POD_CERTIFICATE_MIN_S)
@@ -243,6 +246,8 @@ static enum code deliver(struct issuance *is, const struct signed_x509 *chain)
 		   J_STR("beginRefreshAt", time_text(is, refresh_at_s)),
 		   J_STR("notAfter", time_text(is, svid->not_after_s)));
 	audit(is, svid, NULL);
+	holders_note_signed(&(struct issuance_note){ "pod", pod, is->id.text, is->entry != NULL ? is->entry->id : NULL,
+						     svid->cert, svid->not_after_s });
 	return write_status(is, "Issued", "Issued", is->id.text, &status);
 }
 

@@ -117,6 +117,7 @@ static const struct method {
 	[REPLICA_DIAGNOSTICS] = { .take = call_service },
 	[REPLICA_RESTART] = { .take = call_service },
 	[REPLICA_SETTINGS] = { .take = call_service },
+	[REPLICA_HOLDERS] = { .take = call_service },
 	[REPLICA_ADMIT] = { .take = call_service, .open = true },
 };
 

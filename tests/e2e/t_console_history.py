@@ -103,7 +103,7 @@ def roles(w):
     has("the status", status["denied"], "the role 'team' lacks the permission 'cluster:read'")
     same("the entries", [row["id"] for row in console.data("entries")["rows"]], ["web"])
     row = console.data("entries", lambda page: page["checked"])["rows"][0]
-    same("an entry with a hidden parent", (row.get("problem"), row["complete"]), (None, False))
+    same("an entry with a hidden parent", row.get("problem"), None)
     same("the user", status["user"], team.id)
     same("the changes", [row["name"] for row in console.data("changes")["rows"]], ["web"])
     for name in "agents", "connected", "authorities", "federation", "doctor", "refusals", "roles", "logins":

@@ -103,7 +103,7 @@ def released(w):
     with Browser(w) as browser:
         browser.open(Console(w, "-socketPath", server.sock).url)
         browser.shows("Did you mean /host/web1?", "db1 last called", "deleted entry /billing/export", "checks passed")
-        for tab, text in (("Entries", "ready"), ("Agents", "web1"), ("Refused", "newer than 0.3.0"),
+        for tab, text in (("Entries", "unknown"), ("Agents", "web1"), ("Refused", "newer than 0.3.0"),
                           ("Access", "There are no roles"), ("Cluster", "Authority ID")):
             browser.click(tab)
             browser.shows(text)

@@ -27,8 +27,8 @@ def is_valid(host, sample, block):
     host.type("trefoil validate -config /root/other.conf", "file is valid")
 
 
-@types("docs-workloads", "docs/use/workloads.md", "docs/use/integrations.md")
-def workloads(room, page, integrations):
+@types("docs-workloads", "docs/use/workloads.md", "docs/use/integrations.md", "docs/use/holders.md")
+def workloads(room, page, integrations, holders):
     host = service(room.boot(1))
     host.type("trefoil agent token -name web1 | trefoil-agent enroll -")
 
@@ -42,6 +42,10 @@ def workloads(room, page, integrations):
     page.type(host, "Register a workload", 2)
     page.type(host, "Change an entry")
     until("the DNS name is the common name", lambda: "CN=web.example.org" in fetch().replace(" = ", "="), 30)
+    until("the agent has reported", lambda: "in use" in host.run("trefoil holders /web"), 30)
+    host.type("cp /tmp/svid.0.pem stolen.pem")
+    for heading in "List the holders", "Find unused entries", "Handle a stolen workload key":
+        holders.type(host, heading)
     page.type(host, "Delete an entry")
     until("the workload is denied", lambda: "no identity issued" in fetch(), 30)
     host.type("journalctl -u trefoil-agent", "No identity issued ... user:web")

@@ -35,8 +35,8 @@ def shared_issuer(w):
     rule(s, "named", "repository_id:99")
     rule(s, "any", "ref:refs/heads/main")
     ready(s, issuer.token())
-    stranger = issuer.token(repository_id="1", repository_owner_id="2")
-    same("a stranger", [x509(s, stranger, query)[0] for query in ("", "?spiffe_id=/any")], [403, 403])
+    outsider = issuer.token(repository_id="1", repository_owner_id="2")
+    same("an outsider", [x509(s, outsider, query)[0] for query in ("", "?spiffe_id=/any")], [403, 403])
     same("an agent", attest(s, issuer.token(aud="agents"), w.csr("agent")[0])[0], UNAUTHENTICATED)
     settings = "url=" + GITHUB, "audience=a", "single_tenant=true", "jwks_file=" + keys
     status, _, err = s.cli("settings", "set", *("exchange.issuer.new." + each for each in settings), code=None)
@@ -98,7 +98,7 @@ def exchange(w):
     same("the resource", claims(svid)["aud"], ["https://a.test"])
 
     for command in ("create -entryID e -spiffeID /ci/99 -parentID /spire/exchange/github -selector oidc:ref:main",
-                    "edit -entryID e -hint a"):
+                    "delete -entryID e"):
         has(command, s.cli("entry", *command.split(), code=None, entry_warnings=True)[2], "while /ci/99 has no entry")
 
 

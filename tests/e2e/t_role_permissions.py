@@ -23,6 +23,7 @@ CASES = {
     "entry show": ("", "/team/web"),
     "entry count": ("", ""),
     "export entries": ("", "/team/web"),
+    "holders": ("", "/team/web"),
     "explain": ("-spiffeID %s/team/web" % ID, "/team/web"),
     "entry create": (ENTRY, "/team/web"),
     "entry edit": ("-entryID {entry} -hint edited", "/team/web"),

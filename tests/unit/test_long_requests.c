@@ -181,6 +181,10 @@ static const struct row rows[] = {
 	{ "Cluster.SettingsChange", "set", ".key=backup.b# .value={}", "" },
 	{ "Cluster.SettingsChange", "unset", "=backup.b#", "" },
 	{ "Cluster.Settings", "keys", "=backup.b#", "" },
+	{ "Cluster.Holders", "entry_ids", "=e#", "" },
+	{ "Cluster.Usage", "entry_ids", "=e#", "" },
+	ENTRY_ROWS("Cluster.FindClashes", "e#"),
+	{ "Cluster.FindClashes", "removed", "=e#", ENTRY("entries", "e") },
 	{ "Cluster.Pods", "entry_ids", "=e#", "" },
 	{ "Cluster.RetireAuthorities", "ids", "=a#", "" },
 	/* The harness has no istio {} block, so this row covers the decoder only. */

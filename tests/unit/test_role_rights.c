@@ -17,7 +17,7 @@ static struct err err;
 static const struct {
 	const char *permissions, *methods;
 } decisions[] = {
-	{ ENTRY_READERS, "CountEntries ListEntries GetEntry ExplainToken CheckParent" },
+	{ ENTRY_READERS, "CountEntries ListEntries GetEntry ExplainToken FindClashes Usage Holders CheckParent" },
 	{ "entries:write", "BatchCreateEntry BatchUpdateEntry BatchDeleteEntry" },
 	{ AGENT_READERS, "CountAgents ListAgents GetAgent AgentContacts" },
 	{ "agents:write", "DeleteAgent BanAgent" },

@@ -20,7 +20,7 @@ static enum code first_response(const char *socket_path, const char *method, con
 	void *message;
 
 	TRY(channel_new(&(struct channel_options){ .unix_path = socket_path }, &channel, err));
-	stream = workload_call(channel, method, &empty, clock_mono_ms() + TIMEOUT_MS);
+	stream = workload_call(channel, method, &empty, NULL, clock_mono_ms() + TIMEOUT_MS);
 	TRY(channel_stream_recv(stream, type, arena, &message, err));
 	if (message == NULL)
 		return err_set(err, CODE_UNAVAILABLE, "the stream ended without a response");

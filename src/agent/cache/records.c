@@ -339,6 +339,8 @@ struct record *cache_put(struct cache *cache, const Pb__Entry *entry)
 	record = record_new(entry, id.text);
 	if (old != NULL) {
 		record->used = old->used;
+		record->fetched_s = old->fetched_s;
+		record->workloads = old->workloads;
 		if (old->svid != NULL && strcmp(old->spiffe_id, record->spiffe_id) == 0 && old->is_stored == record->is_stored) {
 			record->svid = TAKE(old->svid);
 			record->svid->renew_at_s = 0;

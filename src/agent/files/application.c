@@ -253,7 +253,6 @@ static enum code reload(struct files *files, uint64_t changes, struct err *err)
 void files_reload_task(void *arg)
 {
 	struct files *files = arg;
-	struct files_retry retry = { 0 };
 	struct err err = { 0 };
 
 	for (int64_t next_ms = INT64_MAX; files_wait(&files->wake_reloader, next_ms);) {
@@ -264,11 +263,12 @@ void files_reload_task(void *arg)
 			if (files->reloaded != changes)
 				wait_done(&files->wake_writer);
 			files->reloaded = changes;
-			retry = (struct files_retry){ 0 };
+			files_recovered(files, &files->reloading);
 		} else if (files->options->once) {
 			files_stop(files, 1, &err);
 		} else {
-			next_ms = files_failed(files, &retry, "Failed to reload the application; retrying", &err);
+			next_ms = files_failed(files, &files->reloading, "Failed to reload the application; retrying",
+					       &err);
 			if (files->is_withdrawn) /* many servers refuse an empty key, and will do so again */
 				next_ms += RELOAD_MS;
 		}

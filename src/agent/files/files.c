@@ -57,14 +57,22 @@ int64_t files_failed(struct files *files, struct files_retry *retry, const char 
 	if (message != retry->logged)
 		retry->logged_ms = 0;
 	retry->logged = message;
-	if (!files->is_stopped && log_is_due(&retry->logged_ms, LOG_EVERY_MS)) {
+	if (!files->is_stopped && log_is_due(&retry->logged_ms, LOG_EVERY_MS))
 		log_warn(message, KV("path", files->directory.path), KV("error", err->text));
-		if (!files->is_ready)
-			systemd_say("", message);
-	}
-	files->problem = *err;
+	if (!files->is_ready)
+		systemd_say("", message);
+	files->problem = retry->error = *err;
+	retry->since_ms = retry->since_ms ?: clock_mono_ms();
+	wait_done(&files->wake_reporter);
 	retry->pause_ms = MIN(2 * retry->pause_ms + PAUSE_MIN_MS, PAUSE_MAX_MS);
 	return clock_mono_ms() + retry->pause_ms;
+}
+
+void files_recovered(struct files *files, struct files_retry *retry)
+{
+	if (retry->since_ms != 0)
+		wait_done(&files->wake_reporter);
+	*retry = (struct files_retry){ 0 };
 }
 
 /* --- writing --- */
@@ -113,20 +121,19 @@ static enum code write_files(struct files *files, bool is_routine, struct err *e
 static void write_task(void *arg)
 {
 	struct files *files = arg;
-	struct files_retry retry = { 0 };
 	struct err err = { 0 };
 
 	for (int64_t next_ms = INT64_MAX; task_wait(&files->wake_writer, next_ms) != CODE_CANCELLED;) {
-		bool is_routine = retry.pause_ms == 0 && !files->wake_writer.done;
+		bool is_routine = files->writing.since_ms == 0 && !files->wake_writer.done;
 
 		files->wake_writer = (struct wait){ 0 };
 		next_ms = clock_mono_ms() + fault_number("files.compare_ms", COMPARE_MS);
 		if (write_files(files, is_routine, &err) == CODE_OK)
-			retry = (struct files_retry){ 0 };
+			files_recovered(files, &files->writing);
 		else if (files->options->once)
 			files_stop(files, 1, &err);
 		else
-			next_ms = files_failed(files, &retry, "Failed to write the files; retrying", &err);
+			next_ms = files_failed(files, &files->writing, "Failed to write the files; retrying", &err);
 		if (files->options->once && files->is_ready && files->is_withdrawn)
 			files_stop(files, 1, &files->problem);
 	}
@@ -235,6 +242,7 @@ static enum code run_tasks(struct files *files, struct loop *loop, struct err *e
 	(void)err_set(&files->problem, CODE_UNAVAILABLE, "the agent does not answer");
 	if (!files_watch(files, loop) || task_spawn(loop, "write the files", write_task, files) == NULL ||
 	    task_spawn(loop, "reload the application", files_reload_task, files) == NULL ||
+	    task_spawn(loop, "report the state", files_report_task, files) == NULL ||
 	    task_spawn(loop, "limit the first wait", timeout_task, files) == NULL)
 		out_of_memory(0);
 	loop_disable_heartbeat(loop);

@@ -33,6 +33,14 @@ struct token_file {
 	struct wait wake;
 };
 
+/* The failures of one task. */
+struct files_retry {
+	int64_t pause_ms, logged_ms;
+	int64_t since_ms; /* 0: the task works */
+	const char *logged;
+	struct err error;
+};
+
 struct files {
 	const struct files_options *options;
 	struct cli *cli; /* cli->rest is the wrapped program */
@@ -45,7 +53,8 @@ struct files {
 	bool is_withdrawn;
 	struct token_file *tokens; /* one for each of options->jwts */
 
-	struct wait wake_writer, wake_reloader;
+	struct wait wake_writer, wake_reloader, wake_reporter;
+	struct files_retry watching, writing, reloading;
 	uint64_t changes, reloaded; /* the number of writes that need a reload, and of those that have had one */
 	bool needs_preparation;
 	bool is_complete;           /* each file is written, and none is withdrawn */
@@ -71,17 +80,19 @@ void files_stop(struct files *files, int exit_code, const struct err *why);
 /* Waits for wait_done(wake), which may have been called already, or until the deadline. False: the command exits. */
 bool files_wait(struct wait *wake, int64_t deadline_ms);
 
-struct files_retry {
-	int64_t pause_ms, logged_ms;
-	const char *logged;
-};
-/* Logs a failure, but repeats a message only once a minute. Returns the time for the next attempt. Zero `retry` after
- * a success. */
+/* The task that has `retry` works again. */
+void files_recovered(struct files *files, struct files_retry *retry);
+/* Logs a failure, but repeats a message only once a minute. Returns the time for the next attempt. */
 int64_t files_failed(struct files *files, struct files_retry *retry, const char *message, const struct err *err);
 
 /* --- watch.c --- */
 
 bool files_watch(struct files *files, struct loop *loop); /* false: a task could not start */
+enum code files_call(struct files *files, struct rpc rpc, struct arena *arena, struct err *err); /* a unary call */
+
+/* --- report.c --- */
+
+void files_report_task(void *arg);
 
 /* --- application.c --- */
 

@@ -9,7 +9,9 @@
 #include "bundle/jws.h"
 #include "ca/x509.h"
 #include "grpc/workload.h"
+#include "proto/holding_key.h"
 
+#include <inttypes.h>
 #include <limits.h>
 #include <string.h>
 #include <sys/param.h>
@@ -33,6 +35,18 @@ static void end_call(struct agent_call *call)
 }
 #define OWN_CALL __attribute__((cleanup(end_call))) struct agent_call
 
+static struct header *choice_header(const struct files *files, struct arena *arena)
+{
+	const struct svid_choice *choice = &files->options->choice;
+	const char *domain = strstr(choice->spiffe_id, "://");
+	const char *name = choice->hint[0] != '\0' ? choice->hint
+			   : domain != NULL        ? strchrnul(domain + 3, '/')
+						   : choice->spiffe_id;
+	const struct header header = { NULL, METADATA_CHOICE, arena_printf(arena, "%" PRIx64, holding_hash(name)) };
+
+	return name[0] != '\0' ? arena_memdup(arena, &header, sizeof header) : NULL;
+}
+
 /* Starts the call if necessary, and waits for its next response. */
 static enum code receive(struct files *files, struct agent_call *call, struct rpc rpc, int64_t deadline_ms,
 			 struct arena *arena, struct err *err)
@@ -43,7 +57,7 @@ static enum code receive(struct files *files, struct agent_call *call, struct rp
 		const struct channel_options options = { .unix_path = ask_trusted_socket(files->cli) };
 
 		TRY(channel_new(&options, &call->channel, err));
-		call->stream = workload_call(call->channel, rpc.method, rpc.request, 0);
+		call->stream = workload_call(call->channel, rpc.method, rpc.request, choice_header(files, arena), 0);
 		deadline_ms = clock_mono_ms() + ANSWER_MS;
 	}
 	TRY(channel_stream_wait(call->stream, deadline_ms, err));
@@ -52,6 +66,13 @@ static enum code receive(struct files *files, struct agent_call *call, struct rp
 		return err_set(err, CODE_UNAVAILABLE, "the agent ended the call");
 	rpc_set_reply(rpc, reply);
 	return CODE_OK;
+}
+
+enum code files_call(struct files *files, struct rpc rpc, struct arena *arena, struct err *err)
+{
+	OWN_CALL call = { 0 };
+
+	return receive(files, &call, rpc, 0, arena, err);
 }
 
 static struct svid_choice chosen(struct files *files)
@@ -79,7 +100,6 @@ static enum code fetch_token(struct token_file *token, int64_t *next_ms, struct 
 {
 	struct files *files = token->files;
 	OWN_STRUCT(arena) arena = arena_new();
-	OWN_CALL call = { 0 };
 	Pb__WorkloadJwtRequest request = PB__WORKLOAD_JWT_REQUEST__INIT;
 	Pb__WorkloadJwtResponse *reply;
 	const struct json *claims, *expiry;
@@ -90,7 +110,7 @@ static enum code fetch_token(struct token_file *token, int64_t *next_ms, struct 
 	request.audience = &token->audience;
 	request.n_audience = 1;
 	request.spiffe_id = buf_text(&files->spiffe_id);
-	TRY(receive(files, &call, RPC(FetchJWTSVID, &request, &reply), 0, arena, err));
+	TRY(files_call(files, RPC(FetchJWTSVID, &request, &reply), arena, err));
 	choice = chosen(files);
 	if (svid_choose_jwt(&choice, reply, err) == CODE_NOT_FOUND) /* if several match, all have the right ID */
 		return CODE_NOT_FOUND;
@@ -271,19 +291,18 @@ static enum code follow_x509(struct files *files, struct files_retry *retry, int
 		rc = accept_svid(files, reply, overdue_s, err);
 		workload_wipe(reply);
 		TRY(rc);
-		*retry = (struct files_retry){ 0 };
+		files_recovered(files, retry);
 	}
 }
 
 static void x509_task(void *arg)
 {
 	struct files *files = arg;
-	struct files_retry retry = { 0 };
 	struct err err = { 0 };
 	int64_t overdue_s = 0, pause_ms;
 
 	do {
-		enum code rc = follow_x509(files, &retry, &overdue_s, &err);
+		enum code rc = follow_x509(files, &files->watching, &overdue_s, &err);
 		bool is_denied = rc == CODE_PERMISSION_DENIED || rc == CODE_NOT_FOUND;
 		const char *message = "The agent is unavailable; keeping the files and retrying";
 
@@ -299,7 +318,7 @@ static void x509_task(void *arg)
 		} else if (!files->is_withdrawn && clock_wall_s() >= overdue_s) {
 			message = "The X509-SVID is about to expire or has expired; check the agent and its servers";
 		}
-		pause_ms = files_failed(files, &retry, message, &err) - clock_mono_ms();
+		pause_ms = files_failed(files, &files->watching, message, &err) - clock_mono_ms();
 	} while (task_sleep(MAX(pause_ms, 0)) == CODE_OK);
 }
 

@@ -3,6 +3,7 @@
 
 #include "agent/serve/rate_limit.h"
 #include "agent/serve/selectors_log.h"
+#include "agent/serve/usage.h"
 #include "base/clock.h"
 #include "base/parallel.h"
 #include "base/sum.h"
@@ -165,11 +166,13 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 	fetches.renew_until_ms = clock_mono_ms() + JWT_RENEWALS_MS;
 	TRY(parallel_run(*n, width, fetch_next_jwt, &fetches, err));
 	for (size_t i = 0; i < *n; i++) {
-		const struct record *now = cache_find(call->agent->cache, entries[i]->id);
+		struct record *now = cache_find(call->agent->cache, entries[i]->id);
 
 		if (now == NULL || !record_is_of(now, entries[i]))
 			return err_set(err, CODE_UNAVAILABLE,
 				       "could not fetch JWT-SVID: the entry changed during the request");
+		now->fetched_s = (uint32_t)clock_wall_s();
+		usage_changed(call->agent);
 		(*out)[i]->id = entries[i]->spiffe_id;
 		(*out)[i]->hint = entries[i]->hint;
 		log_debug("Fetched JWT SVID", RPC_ABOUT(call), KV("spiffe_id", now->spiffe_id), KV_BOOL("registered", true));

@@ -3,10 +3,12 @@
 #include "agent/serve/rpc.h"
 
 #include "agent/serve/attestation.h"
+#include "agent/serve/usage.h"
 #include "base/clock.h"
 #include "base/reason.h"
 #include "base/task.h"
 #include "grpc/h2_request.h"
+#include "grpc/workload.h"
 #include "proto/pb.h"
 
 #include <linux/sockios.h>
@@ -193,6 +195,8 @@ enum code rpc_send_raw(struct rpc_call *call, struct buf *message, struct err *e
 	if (call->attestation != NULL && (!call->grpc.has_responded || call->version != call->attestation->version)) {
 		TRY(caller_check(&conn_of(call)->caller, err));
 		call->version = call->attestation->version;
+		if (call->method->uses != NULL)
+			usage_changed(call->agent);
 	}
 	return grpc_send(&call->grpc, message, err);
 }
@@ -338,6 +342,7 @@ static enum code on_admit(struct grpc_call *grpc, struct header *headers, struct
 	call->open = &socket->open[i];
 	++*call->open;
 	call->started_us = clock_mono_us();
+	call->choice = strtoull(header_find(headers, METADATA_CHOICE) ?: "0", NULL, 16);
 	list_init(&call->link);
 	caller_state(grpc->conn->account)->n_calls++;
 	if (call->service->needs_header && !has_security_header(headers))
@@ -405,6 +410,7 @@ static void on_done(struct grpc_call *grpc)
 
 	if (call->agent->config->metrics_enabled && call->service->metric != NULL)
 		count(call);
+	usage_note_end(call);
 	--*call->open;
 	list_remove(&call->link);
 	schedule_cancel(&call->step);

@@ -13,6 +13,7 @@
 /* The agent's services on a gRPC server: the security header, quotas, metrics, and watches. A call starts in a task,
  * which may wait. A watcher then continues as a parked call, because a stack would be most of its memory. */
 
+struct identities;
 struct rpc_call;
 
 struct rpc_method {
@@ -26,6 +27,8 @@ struct rpc_method {
 	enum code (*push)(struct rpc_call *call, struct arena *arena, struct err *err);
 	/* Handles a later request of a bidirectional stream; `push` follows. Must not wait. */
 	void (*receive)(struct rpc_call *call, const void *request);
+	/* The entries whose X509-SVIDs a watcher uses (usage.h); may be NULL. */
+	void (*uses)(const struct rpc_call *call, struct arena *arena, struct identities *out);
 };
 
 struct rpc_service {
@@ -74,6 +77,7 @@ struct rpc_call {
 	uint64_t arrived;                         /* how many attestations of the process had begun before this call */
 	uint32_t version;                         /* of `attestation`, when the caller was last checked */
 	pid_t pid;
+	uint64_t choice; /* see METADATA_CHOICE; 0: the caller uses all its SVIDs */
 	void *state; /* the method's; freed with the call */
 	size_t state_size;
 	size_t charged; /* see rpc_reserve */

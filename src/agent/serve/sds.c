@@ -279,9 +279,23 @@ static enum code push_once(struct rpc_call *call, struct arena *arena, struct er
 	return has_changed ? rpc_send_raw(call, &out, err) : CODE_OK;
 }
 
+static void list_used(const struct rpc_call *call, struct arena *arena, struct identities *out)
+{
+	const char *names = ((const struct sds *)call->state)->names;
+	size_t n = 0;
+
+	identities_of(call->agent, call->attestation->selectors, 0, arena, out);
+	for (size_t i = 0; i < out->n; i++)
+		if (names[0] == '\0' || texts_have(names, out->records[i]->spiffe_id) ||
+		    (i == 0 && texts_have(names, call->agent->config->agent->sds.svid)))
+			out->records[n++] = out->records[i];
+	out->n = n;
+}
+
 static const struct rpc_method methods[] = {
-	{ "StreamSecrets", GRPC_BIDI_STREAM, &pb__sds_request__descriptor, begin, push_stream, take_request },
-	{ "FetchSecrets", GRPC_UNARY, &pb__sds_request__descriptor, begin, push_once },
+	{ "StreamSecrets", GRPC_BIDI_STREAM, &pb__sds_request__descriptor, begin, push_stream, take_request,
+	  list_used },
+	{ "FetchSecrets", GRPC_UNARY, &pb__sds_request__descriptor, begin, push_once, .uses = list_used },
 	{ "DeltaSecrets", GRPC_BIDI_STREAM },
 	{ 0 },
 };

@@ -3,6 +3,7 @@
 
 #include "agent/attest/probes.h"
 #include "agent/serve/handover.h"
+#include "agent/serve/usage.h"
 #include "base/blocking.h"
 #include "base/file.h"
 #include "base/job.h"
@@ -267,6 +268,7 @@ void sockets_notify(struct agent *agent)
 	if (!has_deferred(agent->sockets))
 		agent->open_rounds = 0;
 	agent->cache->round++;
+	usage_changed(agent);
 	if (agent->sockets->public.listener != NULL)
 		rpc_notify(&agent->sockets->public);
 	if (agent->sockets->admin.listener != NULL)

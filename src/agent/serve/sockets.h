@@ -19,6 +19,7 @@ struct sockets {
 	struct buf rate_buckets; /* rate_limit.c */
 	struct metric_page_options page;
 	char host[256];
+	struct wait usage_is_due; /* usage.c */
 };
 
 enum code pages_open(struct agent *agent, struct err *err);   /* health and metrics: from the start */

@@ -3,6 +3,7 @@
  * machine learns more than the verdict. The call never waits for a server. */
 #include "agent/serve/sockets.h"
 
+#include "agent/serve/usage.h"
 #include "agent_status.pb-c.h"
 #include "base/clock.h"
 #include "base/file.h"
@@ -152,6 +153,7 @@ static enum code get_status(struct rpc_call *call, const void *request __attribu
 
 static const struct rpc_method methods[] = {
 	{ "Status", GRPC_UNARY, &pb__empty__descriptor, get_status },
+	{ "ReportFiles", GRPC_UNARY, &pb__files_report__descriptor, usage_take_files_report },
 	{ 0 },
 };
 const struct rpc_service status_service = { NAME ".agent.v1.Agent", "Agent", NULL, NULL, false, methods };

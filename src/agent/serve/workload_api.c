@@ -4,6 +4,7 @@
 
 #include "base/id.h"
 #include "base/reason.h"
+#include "proto/holding_key.h"
 #include "proto/pb.h"
 
 enum { TOKEN_MAX = 128 << 10 };                  /* its parsed claims can take 50 times as much memory */
@@ -50,6 +51,18 @@ static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, str
 		bundle->value = pb_bytes(ids.bundles[i]->roots);
 	}
 	return rpc_send(call, &out, err);
+}
+
+static void list_used(const struct rpc_call *call, struct arena *arena, struct identities *out)
+{
+	size_t n = 0;
+
+	identities_of(call->agent, call->attestation->selectors, ONE_A_HINT, arena, out);
+	for (size_t i = 0; i < out->n; i++)
+		if (call->choice == 0 || call->choice == holding_hash(out->records[i]->hint) ||
+		    call->choice == holding_hash(strchrnul(out->records[i]->spiffe_id + strlen("spiffe://"), '/')))
+			out->records[n++] = out->records[i];
+	out->n = n;
 }
 
 static enum code push_its_bundles(struct rpc_call *call, bool jwt, struct arena *arena, struct err *err)
@@ -119,7 +132,7 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 }
 
 static const struct rpc_method methods[] = {
-	{ "FetchX509SVID", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_x509_svids },
+	{ "FetchX509SVID", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_x509_svids, .uses = list_used },
 	{ "FetchX509Bundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_x509_bundles },
 	{ "FetchJWTSVID", GRPC_UNARY, &pb__workload_jwt_request__descriptor, fetch_jwts },
 	{ "FetchJWTBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_jwt_bundles },

@@ -110,10 +110,12 @@ struct agent {
 	bool is_failing; /* the last sync or signing has failed: nobody waits for the next */
 	bool is_unready; /* as last logged */
 	struct refusal *refusals; /* report.c */
-	uint64_t problems_sum;    /* of the problems that were last reported */
-	uint64_t bootstrap_sum;   /* of the trust_bundle_path and the SVID that last matched */
-	int64_t server_boot_ms;   /* a server's wall clock minus clock_boot_ms; 0: unknown */
-	unsigned clock_failures;  /* in a row */
+	struct delivery_problem *delivery_problems; /* holdings.h */
+	uint64_t holdings_sum;                      /* of the holdings that were last reported */
+	uint64_t problems_sum;                      /* of the problems that were last reported */
+	uint64_t bootstrap_sum;                     /* of the trust_bundle_path and the SVID that last matched */
+	int64_t server_boot_ms;                     /* a server's wall clock minus clock_boot_ms; 0: unknown */
+	unsigned clock_failures;                    /* in a row */
 	struct fresh_key *spare_keys;
 	size_t batch;
 	uint32_t open_rounds;   /* the latest rounds of the cache that some streams have not seen yet */

@@ -11,6 +11,7 @@
  * entry is new, or if one of more than DIGEST_ABOVE entries has changed. */
 #include "agent/sync/inside.h"
 
+#include "agent/sync/holdings.h"
 #include "agent/sync/report.h"
 #include "base/clock.h"
 #include "base/limits.h"
@@ -184,9 +185,17 @@ static enum code call_with_report(struct agent *agent, Pb__AgentSyncRequest *req
 {
 	enum { PROMPT_MS = 10 * 1000 }; /* the time in a later response may be old */
 	int64_t began_ms = clock_boot_ms();
+	uint64_t sum = holdings_sum(agent), connection = agent->delta_connection;
 
 	report_add(agent, request, arena);
+	if (sum != agent->holdings_sum || !is_delta_current(agent))
+		request->holdings = pb_bytes(holdings_encode(agent, arena));
+	agent->holdings_sum = 0;
 	TRY(call_delta(agent, request, arena, out, err));
+	if (request->holdings.len > 0 || connection == uplink_connection(agent->uplink))
+		agent->holdings_sum = sum;
+	else /* the call has reached another server */
+		sync_soon(agent);
 	if (clock_boot_ms() - began_ms < PROMPT_MS)
 		agent->server_boot_ms = (*out)->clock_ms > 0 ? (*out)->clock_ms - clock_boot_ms() : 0;
 	return CODE_OK;

@@ -3,6 +3,7 @@
 #include "agent/sync/report.h"
 
 #include "agent/attest/workload.h"
+#include "agent/sync/holdings.h"
 #include "agent/sync/inside.h"
 #include "base/clock.h"
 #include "base/redact.h"
@@ -104,6 +105,8 @@ void report_free(struct agent *agent)
 {
 	while (agent->refusals != NULL)
 		remove_at(&agent->refusals);
+	for (struct delivery_problem *at; (at = agent->delivery_problems) != NULL; free(at))
+		agent->delivery_problems = at->next;
 }
 
 bool selector_may_be_shown(const struct config_agent *config, const char *selector)

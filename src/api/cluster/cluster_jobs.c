@@ -6,11 +6,13 @@
 #include "base/string_list.h"
 #include "proto/job_problems.h"
 #include "raft/job_reports.h"
+#include "server/holder_table.h"
+#include "store/agent_name.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-enum { REPORT_MS = 1000 };
+enum { REPORT_MS = 1000, PRUNE_MS = 60 * 1000 };
 
 static Pb__JobProblems *own_problems(struct arena *arena)
 {
@@ -29,8 +31,16 @@ static enum code update_report(void *arg, struct err *err __attribute__((unused)
 	return CODE_OK;
 }
 
+static enum code prune_holders(void *arg __attribute__((unused)), struct err *err __attribute__((unused)))
+{
+	holders_prune();
+	return CODE_OK;
+}
+
 void cluster_jobs_start(struct server *server, struct loop *loop)
 {
+	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "prune holders", prune_holders, NULL, PRUNE_MS,
+					    .waits_first = true });
 	if (server->config->cluster.enabled)
 		job_start(loop,
 			  &(struct job_plan){ JOB_MAINTENANCE, "report problems", update_report, server, REPORT_MS });
@@ -69,9 +79,17 @@ static void add_report(struct groups *groups, const Pb__JobProblems *list, const
 	}
 }
 
-/* The remedy comes from this program's table, so that no agent can give an administrator a command to run. */
-static void add_group(const struct group *group, bool is_role, struct arena *arena, Pb__ClusterStatus *status)
+static const char *name_of(struct call *call, const char *agent_id)
 {
+	OWN_STRUCT(view) view = NULL;
+
+	return call_view(call, &view) == CODE_OK ? view_agent_name(view, agent_id, call->arena) ?: agent_id : agent_id;
+}
+
+/* The remedy comes from this program's table, so that no agent can give an administrator a command to run. */
+static void add_group(struct call *call, const struct group *group, Pb__ClusterStatus *status)
+{
+	struct arena *arena = call->arena;
 	const Pb__JobProblem *example = group->example;
 	enum job_kind kind = job_kind_of(example->code);
 	struct cluster_problem problem = {
@@ -84,15 +102,16 @@ static void add_group(const struct group *group, bool is_role, struct arena *are
 		.deadline_s = example->deadline,
 	};
 
-	if (group->agents > 0 && is_role) /* the example can be outside the role's paths */
+	if (group->agents > 0 && call->caller->roles != NULL) /* the example can be outside the role's paths */
 		problem.text =
 			arena_printf(arena, "%" PRIu64 " of the agents reported %s; an administrator sees the details",
 				     group->agents, problem.code);
 	else if (group->agents > 1)
 		problem.text = arena_printf(arena, "%" PRIu64 " agents, such as %s, report: %s", group->agents,
-					    example->subject, example->text);
+					    name_of(call, example->subject), example->text);
 	else if (group->agents == 1)
-		problem.text = arena_printf(arena, "agent %s reports: %s", example->subject, example->text);
+		problem.text =
+			arena_printf(arena, "agent %s reports: %s", name_of(call, example->subject), example->text);
 	else if (group->members.n > 0)
 		problem.text =
 			arena_printf(arena, "%s: %s", strings_join(arena, group->members.items, group->members.n, ", "),
@@ -119,5 +138,5 @@ void cluster_add_job_problems(struct call *call, Pb__ClusterStatus *status)
 				   job_problems_decode(job_reports_get(server->replica, members[i].id, arena), arena),
 				   members[i].name, arena);
 	for (size_t i = 0; i < groups.n; i++)
-		add_group(&groups.items[i], call->caller->roles != NULL, arena, status);
+		add_group(call, &groups.items[i], status);
 }

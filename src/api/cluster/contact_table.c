@@ -14,6 +14,7 @@
 #include "base/sum.h"
 #include "proto/pb.h"
 #include "raft/link/link.h"
+#include "server/holder_table.h"
 
 #include <pthread.h>
 #include <stdlib.h>
@@ -182,6 +183,7 @@ void contact_disconnect(struct contact *contact)
 	pthread_mutex_lock(&lock);
 	if (--record->n_connections == 0) {
 		list_push(&disconnected, &record->idle);
+		holders_note_disconnect(record->id);
 		replace_bytes(&record->refusals, (struct span){ 0 }, &refusals_bytes);
 		agent_problems_set(&record->problems, record->id, (struct span){ 0 });
 	}

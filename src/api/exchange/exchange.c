@@ -16,6 +16,7 @@
 #include "base/utf8.h"
 #include "ca/csr.h"
 #include "server/admin_ids.h"
+#include "server/holder_table.h"
 #include "store/role.h"
 
 #include <string.h>
@@ -149,6 +150,7 @@ struct exchange {
 	struct oidc_token token;
 	struct exchange_grant grant;
 	const char *serial, *audience;
+	struct span certificate;
 	int64_t expires_s;
 };
 
@@ -169,6 +171,15 @@ static const char *requested_id(const struct exchange *x)
 	return id_parse(text, arena, &(struct spiffe_id){ 0 }, &(struct err){ 0 }) == CODE_OK ? text : NULL;
 }
 
+static void note_holder(const struct exchange *x)
+{
+	const char *holder =
+		arena_printf(x->call->arena, "%s:%s", x->token.issuer->name, json_text_of(x->token.claims, "sub"));
+
+	holders_note_signed(&(struct issuance_note){ "exchange", holder, x->grant.id.text, x->grant.entry->id,
+						     x->certificate, x->expires_s });
+}
+
 /* Anyone can send invalid or expired tokens, so those get only a line in the log, which has a quota. */
 static enum code finish(struct exchange *x, enum code rc)
 {
@@ -177,6 +188,8 @@ static enum code finish(struct exchange *x, enum code rc)
 
 	if (rc == CODE_OK && clock_mono_ms() - call->authorized_ms >= AUTH_AGAIN_MS) /* the entry may be gone */
 		rc = exchange_decide(call, &x->token, x->grant.id.text, &(struct exchange_grant){ 0 });
+	if (rc == CODE_OK)
+		note_holder(x);
 	if (rc == CODE_OK && !call_audits(call))
 		return rc;
 	fields = CALL_PAIRS(call, KV("method", x->method), KV("issuer", x->token.issuer ? x->token.issuer->name : NULL),
@@ -240,6 +253,7 @@ static enum code issue_x509(struct exchange *x, const char *token, struct span b
 	    CODE_OK)
 		return call_sign_failed(call, "failed to sign X509-SVID");
 	x->serial = arena_strdup(call->arena, chain.svid.serial);
+	x->certificate = chain.svid.cert;
 	x->expires_s = chain.svid.not_after_s;
 	pem_write(chain_pem, "CERTIFICATE", chain.svid.cert);
 	for (size_t i = 0; i < chain.n_above; i++)

@@ -62,6 +62,9 @@ unary_handler cluster_list_authorities, cluster_begin_rotation, cluster_retire_a
 
 /* svc_contacts.c */
 unary_handler cluster_check_parent;
+unary_handler cluster_holders;
+unary_handler cluster_usage;
+unary_handler cluster_find_clashes;
 unary_handler cluster_agent_contacts;
 
 /* svc_diagnostics.c */

@@ -18,6 +18,7 @@
 #include "base/pem_text.h"
 #include "ca/csr.h"
 #include "istio.pb-c.h"
+#include "server/holder_table.h"
 #include "server/server.h"
 
 #include <string.h>
@@ -167,5 +168,8 @@ enum code istio_create_certificate(struct call *call, const void *request, void 
 	if (clock_mono_ms() - begin_ms >= AUTH_AGAIN_MS) /* another member has signed, maybe: is it banned meanwhile? */
 		TRY(limit(call, &who, id.text, &ttl_s));
 	CALL_AUDIT_ADD(call, KV("expires_at", audit_time(call->arena, svid.svid.not_after_s)), KV("serial_num", svid.svid.serial));
+	holders_note_signed(&(struct issuance_note){
+		"istio", arena_printf(call->arena, "%s at %s", who.cluster, call->caller->ip ?: ""), id.text, NULL,
+		svid.svid.cert, svid.svid.not_after_s });
 	return write_chain(call, &svid, reply);
 }

@@ -13,7 +13,9 @@
 #include "ca/csr.h"
 #include "ca/jwt.h"
 #include "ca/x509.h"
+#include "server/holder_table.h"
 #include "server/server.h"
+#include "store/agent_name.h"
 #include "svid.pb-c.h"
 
 #include <sys/param.h>
@@ -21,6 +23,16 @@
 static const char *sha256_hex(struct call *call, ProtobufCBinaryData bytes)
 {
 	return audit_sha256(call->arena, bytes.data, bytes.len);
+}
+
+/* For the audit log; NULL: it is off, or the agent has no name. No view may be open. */
+static const char *audited_agent_name(struct call *call)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	return call_audits(call) && call_view(call, &view) == CODE_OK
+		       ? view_agent_name(view, call->caller->id, call->arena)
+		       : NULL;
 }
 
 /* --- BatchNewX509SVID --- */
@@ -61,6 +73,7 @@ struct batch {
 	struct x509_request *requests;
 	struct spiffe_id *ids;
 	size_t n;
+	const char *agent_name;
 };
 
 /* An entry of the caller's. That there is none, or that it is not the caller's, is said only once the leader has
@@ -102,11 +115,13 @@ static enum code add_item(struct batch *batch, struct view **view, const Pb__New
 	return CODE_OK;
 }
 
-static void audit_new_x509(struct call *call, const Pb__NewX509SVIDParams *params, enum code rc,
-			   const Pb__X509SVID *svid)
+static void audit_new_x509(const struct batch *batch, const Pb__NewX509SVIDParams *params, enum code rc,
+			   const Pb__X509SVID *svid, const char *serial)
 {
+	struct call *call = batch->call;
+
 	CALL_AUDIT_ITEM(call, rc, call->err->text, KV("csr", sha256_hex(call, params->csr)),
-			KV("entry_id", params->entry_id),
+			KV("entry_id", params->entry_id), KV("serial_num", serial), KV("agent_name", batch->agent_name),
 			KV("spiffe_id", svid == NULL ? NULL : audit_id(call->arena, svid->id)),
 			KV("expires_at", svid == NULL ? NULL : audit_time(call->arena, svid->expires_at)));
 }
@@ -122,20 +137,23 @@ static void log_refused(struct call *call, const Pb__NewX509SVIDParams *params)
 }
 
 /* Reports the next item. A failure is in call->err. */
-static void add_result(struct batch *batch, enum code rc, Pb__X509SVID *svid)
+static void add_result(struct batch *batch, enum code rc, const struct spiffe_id *id, const struct signed_x509 *chain)
 {
 	struct call *call = batch->call;
 	const Pb__NewX509SVIDParams *params = batch->in->params[batch->out->n_results];
 	Pb__BatchNewX509SVIDResponse__Result *result =
 		pb_new(&pb__batch_new_x509_svidresponse__result__descriptor, call->arena);
 
-	if (rc == CODE_OK)
+	if (chain != NULL) {
 		call->err->text[0] = '\0';
-	else
+		result->svid = svid_to_proto(call, chain, id->td, id->path);
+		holders_note_signed(&(struct issuance_note){ NULL, call->caller->id, id->text, params->entry_id,
+							     chain->svid.cert, chain->svid.not_after_s });
+	} else {
 		log_refused(call, params);
-	result->svid = svid;
+	}
 	result->status = status_new(call->arena, rc, call->err);
-	audit_new_x509(call, params, rc, svid);
+	audit_new_x509(batch, params, rc, result->svid, chain != NULL ? chain->svid.serial : NULL);
 	batch->out->results[batch->out->n_results++] = result;
 }
 
@@ -153,9 +171,9 @@ static void sign_items(struct batch *batch, struct view **view)
 
 		if (all != NULL || sign_x509(call->server, batch->keyring, &batch->requests[i],
 					     call_sign_until_ms(call), call->arena, &one, call->err) == CODE_OK)
-			add_result(batch, CODE_OK, svid_to_proto(call, all != NULL ? &all[i] : &one, id->td, id->path));
+			add_result(batch, CODE_OK, id, all != NULL ? &all[i] : &one);
 		else
-			add_result(batch, call_sign_failed(call, "failed to sign X509-SVID"), NULL);
+			add_result(batch, call_sign_failed(call, "failed to sign X509-SVID"), NULL, NULL);
 	}
 	batch->n = 0;
 }
@@ -168,7 +186,7 @@ static void refuse_item(struct batch *batch, struct view **view, enum code rc)
 	sign_items(batch, view);
 	*batch->call->err = why;
 	if (!task_cancelled())
-		add_result(batch, rc, NULL);
+		add_result(batch, rc, NULL, NULL);
 }
 
 static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest *req, key_reader *read_key,
@@ -187,6 +205,7 @@ static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest
 	out->results = arena_alloc(call->arena, req->n_params * sizeof *out->results);
 	size = MIN(sign_batch_size(call->server, keyring), req->n_params);
 	batch.keyring = keyring;
+	batch.agent_name = audited_agent_name(call);
 	batch.requests = arena_alloc(call->arena, size * sizeof *batch.requests);
 	batch.ids = arena_alloc(call->arena, size * sizeof *batch.ids);
 	for (size_t i = 0; i < req->n_params; i++) {
@@ -270,6 +289,11 @@ static enum code may_mint(struct call *call, const struct spiffe_id *id, const c
 	return auth_role_require(call, &(struct role_request){ PERMIT_MINT, .after = &identity });
 }
 
+static const char *minter(struct call *call)
+{
+	return call->caller->id ?: arena_printf(call->arena, "local user %d", (int)call->caller->uid);
+}
+
 enum code svid_mint_jwt(struct call *call, const void *request, void *reply)
 {
 	const Pb__MintJWTSVIDRequest *req = request;
@@ -284,7 +308,10 @@ enum code svid_mint_jwt(struct call *call, const void *request, void *reply)
 	if (req->n_audience == 0)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "at least one audience is required");
 	TRY(may_mint(call, &id, NULL, 0));
-	return svid_sign_jwt(call, &id, req->audience, req->n_audience, req->ttl, false, &out->svid);
+	TRY(svid_sign_jwt(call, &id, req->audience, req->n_audience, req->ttl, false, &out->svid));
+	holders_note_signed(
+		&(struct issuance_note){ "mint", minter(call), id.text, .expires_s = out->svid->expires_at });
+	return CODE_OK;
 }
 
 enum code svid_new_jwt(struct call *call, const void *request, void *reply)
@@ -307,7 +334,10 @@ enum code svid_new_jwt(struct call *call, const void *request, void *reply)
 	TRY(svid_sign_jwt(call, &id, req->audience, req->n_audience, entry->jwt_svid_ttl,
 			  entry->additional_attributes != NULL && entry->additional_attributes->jwt_svid_include_jti,
 			  &out->svid));
-	CALL_AUDIT_ADD(call, KV("spiffe_id", id.text), KV_NUM("ttl", entry->jwt_svid_ttl));
+	CALL_AUDIT_ADD(call, KV("spiffe_id", id.text), KV_NUM("ttl", entry->jwt_svid_ttl),
+		       KV("agent_name", audited_agent_name(call)));
+	holders_note_signed(&(struct issuance_note){ NULL, call->caller->id, id.text, req->entry_id,
+						     .expires_s = out->svid->expires_at });
 	return CODE_OK;
 }
 
@@ -366,7 +396,9 @@ enum code svid_mint_x509(struct call *call, const void *request, void *reply)
 		    CODE_OK)
 		return call_sign_failed(call, "failed to sign X509-SVID");
 	out->svid = svid_to_proto(call, &svid, id.td, id.path);
-	CALL_AUDIT_ADD(call, KV("spiffe_id", id.text),
+	holders_note_signed(
+		&(struct issuance_note){ "mint", minter(call), id.text, NULL, svid.svid.cert, svid.svid.not_after_s });
+	CALL_AUDIT_ADD(call, KV("spiffe_id", id.text), KV("serial_num", arena_strdup(call->arena, svid.svid.serial)),
 		       KV("dns_name", strings_join(call->arena, csr.dns_names, csr.n_dns_names, ",")),
 		       KV("expires_at", audit_time(call->arena, svid.svid.not_after_s)));
 	return CODE_OK;
@@ -411,6 +443,7 @@ enum code svid_new_downstream_ca(struct call *call, const void *request, void *r
 		arena_alloc(call->arena, (bundle->n_x509_authorities + 1) * sizeof *out->x509_authorities);
 	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
 		out->x509_authorities[out->n_x509_authorities++] = bundle->x509_authorities[i]->asn1;
-	CALL_AUDIT_ADD(call, KV("expires_at", audit_time(call->arena, ca.svid.not_after_s)));
+	CALL_AUDIT_ADD(call, KV("expires_at", audit_time(call->arena, ca.svid.not_after_s)),
+		       KV("serial_num", arena_strdup(call->arena, ca.svid.serial)));
 	return CODE_OK;
 }

@@ -10,11 +10,13 @@
 #include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
 #include "cmd/commands.h"
+#include "cmd/explain/deletion_warnings.h"
 #include "cmd/input/convert.h"
 #include "proto/mask.h"
 
 #include "agent.pb-c.h"
 #include "base/gotext.h"
+#include "store/codec.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -196,6 +198,7 @@ static enum code run_ban(struct cli *cli, const void *options, struct err *err)
 	Pb__Empty *reply;
 
 	TRY(get_id(options, cli->arena, &request.id, err));
+	deletion_warn_agent(cli, spiffe_id_text(request.id, cli->arena));
 	TRY(cli_call(cli, RPC(BanAgent, &request, &reply), err));
 	return finish(cli, reply, "Agent banned successfully", err);
 }
@@ -206,6 +209,7 @@ static enum code run_evict(struct cli *cli, const void *options, struct err *err
 	Pb__Empty *reply;
 
 	TRY(get_id(options, cli->arena, &request.id, err));
+	deletion_warn_agent(cli, spiffe_id_text(request.id, cli->arena));
 	TRY(cli_call(cli, RPC(DeleteAgent, &request, &reply), err));
 	return finish(cli, reply, "Agent evicted successfully", err);
 }

@@ -8,7 +8,9 @@
 #include "cmd/admin/entry_edit.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
+#include "cmd/explain/deletion_warnings.h"
 #include "cmd/explain/entry_warnings.h"
+#include "cmd/explain/explain_chain.h"
 #include "cmd/input/convert.h"
 #include "cmd/input/entry_input.h"
 #include "cmd/short_forms.h"
@@ -300,6 +302,7 @@ static bool has_entry_flags(const struct write_options *o)
 
 static enum code check_part(void *warnings, const struct entry_part *part, struct err *err __attribute__((unused)))
 {
+	explain_prepare_clashes(&((struct entry_warnings *)warnings)->lookups, part->entries, part->n);
 	for (size_t i = 0; i < part->n; i++)
 		entry_warnings_check(warnings, part->entries[i]);
 	return CODE_OK;
@@ -412,6 +415,7 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 
 	request.ids = part->ids;
 	request.n_ids = part->n;
+	deletion_warn_entries(w->cli, part->ids, part->n);
 	TRY(call_part(w, part, RPC(BatchDeleteEntry, &request, &reply), err));
 	if (cli_json(w->cli)) {
 		put_results(w, reply->results, reply->n_results);

@@ -95,7 +95,7 @@ static void put_chain(struct buf *out, const struct explain_chain *chain, struct
 		json_write(&pod, J_OBJECT("pod", J_STR("cluster", chain->pod->cluster), J_STR("node", chain->pod->node),
 					  J_STR("namespace", chain->pod->namespace_), J_STR("name", chain->pod->name)));
 	json_write_object(out, J_STR("entry_id", chain->entry_id), J_BOOL("issued", explain_verdict(chain) == LINK_OK),
-			  J_ARRAY("steps", J_FROM(&steps)), J_FROM(&pod));
+			  J_ARRAY("steps", J_FROM(&steps)), J_OPT("use", chain->use), J_FROM(&pod));
 }
 
 /* --- pods that request the SPIFFE ID in their annotation, and are refused --- */

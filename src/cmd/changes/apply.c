@@ -9,6 +9,7 @@
 #include "cmd/changes/batch_write.h"
 #include "cmd/commands.h"
 #include "cmd/explain/entry_warnings.h"
+#include "cmd/explain/explain_chain.h"
 #include "cmd/input/entry_set.h"
 #include "store/role.h"
 
@@ -182,12 +183,15 @@ static void warn_of_entries(const struct job *job)
 {
 	const struct plan_step *steps = job->plan.steps;
 	OWN_WARNINGS warnings = { { job->cli } };
+	const Pb__Entry **written = arena_alloc(job->cli->arena, job->plan.n * sizeof *written);
 
+	for (size_t i = 0; i < job->plan.n; i++) {
+		written[i] = pending_entry(&steps[i], steps[i].after);
+		lookups_plan(&warnings.lookups, pending_entry(&steps[i], steps[i].before), written[i]);
+	}
+	explain_prepare_clashes(&warnings.lookups, (Pb__Entry *const *)written, job->plan.n);
 	for (size_t i = 0; i < job->plan.n; i++)
-		lookups_plan(&warnings.lookups, pending_entry(&steps[i], steps[i].before),
-			     pending_entry(&steps[i], steps[i].after));
-	for (size_t i = 0; i < job->plan.n; i++)
-		entry_warnings_check(&warnings, pending_entry(&steps[i], steps[i].after));
+		entry_warnings_check(&warnings, written[i]);
 }
 
 static enum code refuse(const struct job *job, struct err *err)
@@ -196,6 +200,7 @@ static enum code refuse(const struct job *job, struct err *err)
 	TRY(plan_refuse_problems(&job->plan, err));
 	TRY(refuse_mass_deletion(job, err));
 	warn_of_entries(job);
+	plan_warn_of_deletions(job->cli, &job->plan);
 	return CODE_OK;
 }
 

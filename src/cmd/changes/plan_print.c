@@ -2,14 +2,18 @@
 /* A plan as text and as JSON. */
 #include "cmd/changes/plan.h"
 
+#include "base/string_list.h"
+#include "base/sum.h"
 #include "cli/print_json.h"
 #include "cli/terminal.h"
 #include "cmd/changes/field_diff.h"
+#include "cmd/explain/deletion_warnings.h"
 #include "store/codec.h"
 #include "store/object.h"
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -283,4 +287,36 @@ void plan_print_json(FILE *out, const struct plan *plan, struct buf *members)
 		   J_IF(plan->change != 0, J_NUM("history_change", plan->change)),
 		   J_IF(plan->revision != 0, J_NUM("revision", plan->revision)));
 	print_object(out, J_FROM(&head), J_ARRAY("steps", J_FROM(&steps)));
+}
+
+static int by_text(const void *a, const void *b)
+{
+	return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+static const char *delivery_of(const Pb__Entry *entry, struct arena *arena)
+{
+	uint64_t selectors = 0;
+
+	for (size_t i = 0; i < entry->n_selectors; i++)
+		selectors += sum_add(0, entry->selectors[i]->value, strlen(entry->selectors[i]->value));
+	return arena_printf(arena, "%s %s %" PRIx64, entry->spiffe_id->path, entry->parent_id->path, selectors);
+}
+
+/* An entry that only gets another entry ID, as with -adopt, stays with its workloads. */
+void plan_warn_of_deletions(struct cli *cli, const struct plan *plan)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct strings created = { 0 }, deleted = { 0 };
+
+	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++)
+		if (step->state == STEP_PENDING && step->kind == PB__OBJECT_KIND__ENTRY && step->before == NULL)
+			ARENA_PUSH(arena, created.items, created.n, delivery_of(step->after->entry, arena));
+	created.n = strings_sort_unique(created.items, created.n);
+	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++)
+		if (step->state == STEP_PENDING && step->kind == PB__OBJECT_KIND__ENTRY && step->after == NULL &&
+		    (created.n == 0 || bsearch(&(const char *){ delivery_of(step->before->entry, arena) },
+					       created.items, created.n, sizeof *created.items, by_text) == NULL))
+			ARENA_PUSH(arena, deleted.items, deleted.n, step->name);
+	deletion_warn_entries(cli, deleted.items, deleted.n);
 }

@@ -10,8 +10,10 @@
 #include "proto/pb.h"
 
 #include <search.h>
+#include <stdlib.h>
+#include <sys/param.h>
 
-enum { INTERVAL_MS = 100, TIMEOUT_MS = 4000, REST = 10, SCRATCH_BYTES = 1 << 18 };
+enum { INTERVAL_MS = 100, TIMEOUT_MS = 4000, REST = 10, SCRATCH_BYTES = 1 << 18, CLASH_CANDIDATES_MAX = 1000 };
 
 /* --- rows as messages, with the fields that the checks need --- */
 
@@ -36,6 +38,11 @@ static Pb__Selector **selector_messages(const struct row *row, struct arena *are
 	return selectors;
 }
 
+static const char *first_dns_name(const struct row *row)
+{
+	return row->n_dns_names > 0 ? row_text(row, ROW_FIXED_TEXTS + row->n_selectors) : "";
+}
+
 static Pb__Entry *entry_message(const struct row *row, struct arena *arena)
 {
 	Pb__Entry *entry = pb_new(&pb__entry__descriptor, arena);
@@ -45,6 +52,9 @@ static Pb__Entry *entry_message(const struct row *row, struct arena *arena)
 	entry->parent_id = id_message(row_text(row, ENTRY_PARENT_ID), arena);
 	entry->selectors = selector_messages(row, arena, &entry->n_selectors);
 	entry->expires_at = row->expires_at;
+	entry->hint = row_text(row, ENTRY_HINT);
+	if (row->n_dns_names > 0)
+		ARENA_PUSH(arena, entry->dns_names, entry->n_dns_names, first_dns_name(row));
 	entry->admin = row->admin;
 	entry->downstream = row->downstream;
 	entry->store_svid = row->store_svid;
@@ -92,6 +102,55 @@ static void provide_parents(struct lookups *lookups, const struct listing *listi
 			parents[n++] = entry_message(listing->rows[i], arena);
 	tdestroy(ids, keep_text);
 	lookups_set_entries(lookups, parents, n);
+}
+
+struct named_row {
+	const char *name;
+	const struct row *row;
+};
+
+static int by_name(const void *a, const void *b)
+{
+	return strcasecmp(((const struct named_row *)a)->name, ((const struct named_row *)b)->name);
+}
+
+static int newest_first(const void *left, const void *right)
+{
+	const struct row *a = ((const struct named_row *)left)->row, *b = ((const struct named_row *)right)->row;
+
+	return (a->created_at < b->created_at) - (a->created_at > b->created_at);
+}
+
+/* The server examines the newest entries that share a hint, or else a first DNS name, with another SPIFFE ID. */
+static void provide_clashes(struct lookups *lookups, const struct listing *listing, bool by_hint)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct named_row *rows = arena_alloc(arena, (listing->n + 1) * sizeof *rows);
+	Pb__Entry **entries = arena_alloc(arena, CLASH_CANDIDATES_MAX * sizeof *entries);
+	size_t n = 0, kept = 0;
+
+	for (size_t i = 0; i < listing->n; i++) {
+		const struct row *row = listing->rows[i];
+
+		rows[n] = (struct named_row){ by_hint ? row_text(row, ENTRY_HINT) : first_dns_name(row), row };
+		n += rows[n].name[0] != '\0';
+	}
+	qsort(rows, n, sizeof *rows, by_name);
+	for (size_t from = 0, to = 0; from < n; from = to) {
+		bool is_shared = !roles_see_all(lookups->roles);
+
+		for (; to < n && by_name(&rows[from], &rows[to]) == 0; to++)
+			is_shared |= strcmp(rows[from].row->texts, rows[to].row->texts) != 0;
+		while (is_shared && from < to)
+			rows[kept++] = rows[from++];
+	}
+	qsort(rows, kept, sizeof *rows, newest_first);
+	for (n = 0; n < MIN(kept, CLASH_CANDIDATES_MAX); n++) {
+		entries[n] = entry_message(rows[n].row, arena);
+		entries[n]->hint = by_hint ? entries[n]->hint : "";
+		entries[n]->n_dns_names = !by_hint;
+	}
+	explain_prepare_clashes(lookups, entries, n);
 }
 
 /* --- the checks --- */
@@ -154,7 +213,6 @@ __attribute__((noinline)) static struct entry_checks *check_all(struct lookups *
 	struct entry_checks *checks = arena_zalloc(arena, sizeof *checks);
 
 	checks->entries = entries;
-	checks->is_complete = roles_see_all(lookups->roles) && lookups->contacts != NULL;
 	checks->problems = arena_zalloc(arena, entries->n * sizeof(struct entry_problem *));
 	for (size_t i = 0; i < entries->n;) {
 		OWN_STRUCT(arena) scratch = arena_new();
@@ -198,6 +256,8 @@ static enum code fetch_checks(struct session *session, const struct feed_copy *l
 	lookups.contacts = contacts.failure.code == CODE_OK ? feed_data(&contacts) : NULL;
 	provide_parents(&lookups, listing, arena);
 	provide_agents(&lookups, feed_data(&agents), arena);
+	provide_clashes(&lookups, listing, true);
+	provide_clashes(&lookups, listing, false);
 	next->data = check_all(&lookups, listing, next->arena);
 	next->base = TAKE(entries.copy);
 	session->work_ms = clock_mono_ms() - next->listed_ms;

@@ -18,7 +18,6 @@ enum { CAUSES_SHOWN = 5 };
 struct entry_checks {
 	const struct listing *entries;
 	struct entry_problem **problems; /* for each row; NULL: none */
-	bool is_complete;                /* the checks could see all entries, agents and connections */
 	size_t n_broken, n_doubtful;
 	const struct entry_problem *causes[CAUSES_SHOWN]; /* the worst problems first, and then NULL */
 };

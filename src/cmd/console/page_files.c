@@ -17,6 +17,7 @@
 	X(format, "js", SCRIPT)                                                                                        \
 	X(guides, "js", SCRIPT)                                                                                        \
 	X(history, "js", SCRIPT)                                                                                       \
+	X(holders, "js", SCRIPT)                                                                                       \
 	X(main, "js", SCRIPT)                                                                                          \
 	X(overview, "js", SCRIPT)                                                                                      \
 	X(records, "js", SCRIPT)                                                                                       \

@@ -31,6 +31,8 @@ server_query_fn query_changes;
 server_query_fn query_change;
 /* The newest records of an entry. Parameter: id. */
 server_query_fn query_entry_history;
+/* Parameters: ids (of entries, separated by spaces), and id (of one entry). */
+server_query_fn query_usage, query_holders;
 server_query_fn query_roles, query_logins;
 /* Parameter: id, of the agent. */
 server_query_fn query_agent_refusals;

@@ -161,6 +161,10 @@ static void answer_api(const struct console *console, const char *name, const st
 		answer_feed(console, console->refusals, answer);
 	} else if (strcmp(name, "agent-refusals") == 0) {
 		defer(console, request, (struct job){ .call = query_agent_refusals });
+	} else if (strcmp(name, "usage") == 0) {
+		defer(console, request, (struct job){ .call = query_usage });
+	} else if (strcmp(name, "holders") == 0) {
+		defer(console, request, (struct job){ .call = query_holders });
 	} else if (strcmp(name, "roles") == 0) {
 		defer(console, request, (struct job){ .call = query_roles });
 	} else if (strcmp(name, "logins") == 0) {

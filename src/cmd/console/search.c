@@ -260,7 +260,6 @@ void query_entries(const struct console *console, const char *query, struct buf 
 			continue;
 		parent = row_text(&row, ENTRY_PARENT_ID);
 		json_write(&rows, J_BEGIN_OBJECT(NULL), J_BOOL("checked", checks != NULL && !row.is_token_alias),
-			   J_BOOL("complete", checks != NULL && checks->is_complete),
 			   J_OPT("set", set_of_id(row_text(&row, ENTRY_ID), arena)),
 			   J_OPT("parent_name", name_of_agent(listing_find_agent(feed_data(&agents), id_path(parent)),
 							      listing_agent_alias(listing, parent))));

@@ -29,7 +29,7 @@ static bool has_asterisk(const Pb__Entry *entry)
 	return false;
 }
 
-const char *explain_template_of(struct lookups *lookups, const Pb__SPIFFEID *id)
+const char *explain_template_of(struct lookups *lookups, const char *path)
 {
 	const Pb__ExplainTokenRequest request = PB__EXPLAIN_TOKEN_REQUEST__INIT;
 	const Pb__TokenExplanation *known;
@@ -37,7 +37,7 @@ const char *explain_template_of(struct lookups *lookups, const Pb__SPIFFEID *id)
 	if (lookup_call(lookups, RPC(ExplainToken, &request, &known), &(struct err){ 0 }) != CODE_OK)
 		return NULL;
 	for (size_t i = 0; i < known->n_paths; i++)
-		if (issuer_template_covers(known->paths[i], id->path))
+		if (issuer_template_covers(known->paths[i], path))
 			return known->paths[i];
 	return NULL;
 }

@@ -26,6 +26,8 @@ struct chain {
 	size_t n_needs;
 	const char *alias; /* the path that the present agent got from its token; NULL: none */
 	bool is_brief;     /* only problems get a text, and it names agents by their aliases */
+	const struct Pb__Coverage *coverage;
+	const char *use; /* of the present entry */
 };
 
 static inline void check_part(struct chain *chain, enum explain_part part, const char *subject, const Pb__Entry *entry)
@@ -151,6 +153,11 @@ static inline enum code find_agent(const struct chain *chain, const Pb__SPIFFEID
 enum code chain_climb_from(struct chain *chain, const Pb__Entry *entry, struct err *err);
 enum code chain_climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth, struct err *err);
 struct explain_chain *chain_copy_steps(const struct chain *chain, size_t from);
+
+void chain_add_clashes(struct chain *chain, const Pb__Entry *entry);
+/* Asks for the use of these entries. chain_add_use then adds an entry's step, and returns its state or NULL. */
+void chain_prepare_use(struct chain *chain, const Pb__ListEntriesResponse *entries);
+const char *chain_add_use(struct chain *chain, const Pb__Entry *entry);
 
 const char *chain_issuer_of(const Pb__Entry *entry); /* NULL unless the entry is for the token exchange */
 enum code chain_check_issuer(struct chain *chain, const Pb__Entry *entry, struct err *err);

@@ -7,9 +7,9 @@
 
 enum { PRINTED_MAX = 10, CHECKED_MAX = 100000, CHECK_MS = 5000 };
 
-void entry_warnings_template(struct lookups *lookups, const Pb__Entry *entry)
+void entry_warnings_template(struct lookups *lookups, const char *path)
 {
-	const char *template = explain_template_of(lookups, entry->spiffe_id);
+	const char *template = explain_template_of(lookups, path);
 	void **printed = template != NULL ? lookup_slot(lookups, template) : NULL;
 
 	if (printed == NULL || *printed != NULL)
@@ -18,7 +18,27 @@ void entry_warnings_template(struct lookups *lookups, const Pb__Entry *entry)
 	terminal_say(
 		"Warning: while %s has no entry, the issuer's path %s gives that ID to every token that fits, also "
 		"to pull requests. To block an ID, keep an entry that matches no token.",
-		printable(entry->spiffe_id->path), printable(template));
+		printable(path), printable(template));
+}
+
+static void print_problem(struct entry_warnings *warnings, const Pb__Entry *entry, const struct explain_step *problem)
+{
+	struct cli *cli = warnings->lookups.cli;
+	void **printed;
+
+	if (warnings->n_printed == PRINTED_MAX ||
+	    *(printed = lookup_slot(&warnings->lookups, problem->finding)) != NULL) {
+		warnings->n_more++;
+		return;
+	}
+	*printed = warnings;
+	warnings->n_printed++;
+	fflush(stdout);
+	terminal_say("Warning: %s %s: %s", printable(entry->spiffe_id->path),
+		     problem->link == LINK_BROKEN        ? "cannot be issued"
+		     : problem->part == EXPLAIN_WORKLOAD ? "clashes"
+							 : "may not be issued",
+		     printable(explain_step_text(problem, cli->arena)));
 }
 
 void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entry)
@@ -26,7 +46,7 @@ void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entr
 	struct cli *cli = warnings->lookups.cli;
 	const struct explain_step *problem;
 	struct err ignored;
-	void **printed;
+	const struct explain_chain *clashes;
 
 	if (flags_are_spires() || entry == NULL || entry->parent_id == NULL || entry->spiffe_id == NULL)
 		return;
@@ -38,20 +58,12 @@ void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entr
 		cli->lost = false; /* the calls were reads */
 		return;
 	}
-	entry_warnings_template(&warnings->lookups, entry);
-	if (problem == NULL)
-		return;
-	if (warnings->n_printed == PRINTED_MAX ||
-	    *(printed = lookup_slot(&warnings->lookups, problem->finding)) != NULL) {
-		warnings->n_more++;
-		return;
-	}
-	*printed = warnings;
-	warnings->n_printed++;
-	fflush(stdout);
-	terminal_say("Warning: %s %s be issued: %s", printable(entry->spiffe_id->path),
-		     problem->link == LINK_BROKEN ? "cannot" : "may not",
-		     printable(explain_step_text(problem, cli->arena)));
+	entry_warnings_template(&warnings->lookups, entry->spiffe_id->path);
+	if (problem != NULL && problem->part != EXPLAIN_WORKLOAD)
+		print_problem(warnings, entry, problem);
+	clashes = explain_clashes(&warnings->lookups, entry);
+	for (size_t i = 0; i < clashes->n_steps; i++)
+		print_problem(warnings, entry, &clashes->steps[i]);
 }
 
 void entry_warnings_end(struct entry_warnings *warnings)

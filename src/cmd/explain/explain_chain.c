@@ -255,6 +255,8 @@ enum code explain_entry(struct lookups *lookups, const Pb__Entry *entry, const s
 	chain = (struct chain){ lookups->cli, lookups, lookups->roles, lookups->td, .steps = steps, .is_brief = true };
 	check_part(&chain, EXPLAIN_ENTRY, "", entry);
 	TRY(check_entry(&chain, entry, err));
+	if (lookups->has_clashes)
+		chain_add_clashes(&chain, entry);
 	for (size_t i = 0; i < chain.n && *problem == NULL; i++) {
 		if (steps[i].label == NULL)
 			continue;
@@ -280,6 +282,7 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 	const char *wanted = selectors_text(chain, entry->selectors, entry->n_selectors), *missing;
 
 	chain->n = chain->n_climbs = 0;
+	chain->use = NULL;
 	check_part(chain, EXPLAIN_ENTRY, id_text(chain, entry->spiffe_id), entry);
 	if (explain_certificate_cluster(entry) != NULL) { /* explain_add_certificates replaces the second step */
 		SAY(chain, LINK_OK, "entry %s has options for Pod Certificates", entry->id);
@@ -309,6 +312,11 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 		SAY(chain, LINK_OK, "the workload has all of the entry's selectors");
 	else if (chain->n_needs > 0)
 		look_at_refusals(chain, entry);
+	chain_add_clashes(chain, entry);
+	if (is_broken(chain))
+		return CODE_OK;
+	if (chain->n_needs > 0 || chain_issuer_of(entry) != NULL)
+		chain->use = chain_add_use(chain, entry);
 	if (entry->store_svid)
 		SAY(chain, LINK_NOTE,
 		    "the entry has -storeSVID: the agent passes the SVID to an SVIDStore plugin, not to workloads");
@@ -401,6 +409,7 @@ static void keep_chain(const struct chain *chain, const char *entry_id, struct e
 
 	*kept = *chain_copy_steps(chain, 0);
 	kept->entry_id = entry_id;
+	kept->use = chain->use;
 	out->issued = out->issued || explain_verdict(kept) == LINK_OK;
 	out->unknown = !out->issued && (out->unknown || explain_verdict(kept) == LINK_UNKNOWN);
 }
@@ -421,6 +430,7 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 	TRY(read_question(&chain, question, &id, err));
 	TRY(resolve_agent(&chain, err));
 	TRY(find_entries(&chain, id, &found, err));
+	chain_prepare_use(&chain, found);
 	result.spiffe_id = id_text(&chain, id);
 	result.chains = arena_alloc(cli->arena, (found->n_entries + 1) * sizeof *result.chains);
 	if (found->n_entries == 0) {

@@ -52,6 +52,7 @@ struct explain_chain {
 	struct explain_step *steps;
 	size_t n_steps;
 	const Pb__ClusterPod *pod; /* for which the registrar keeps the entry; NULL: none is known */
+	const char *use;           /* EntryUsage.state; NULL: the server does not track it */
 };
 
 struct explain_question {
@@ -80,7 +81,12 @@ enum code explain_entry(struct lookups *lookups, const Pb__Entry *entry, const s
 			struct err *err);
 
 /* The `path` of an issuer that gives this ID to tokens while the ID has no entry; NULL: none is known. */
-const char *explain_template_of(struct lookups *lookups, const Pb__SPIFFEID *id);
+const char *explain_template_of(struct lookups *lookups, const char *path);
+
+/* The entry's clashes with other entries, as steps of the part EXPLAIN_WORKLOAD. explain_prepare_clashes asks about
+ * many entries at once; other entries then count as free of clashes. */
+const struct explain_chain *explain_clashes(struct lookups *lookups, const Pb__Entry *entry);
+void explain_prepare_clashes(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
 
 enum explain_link explain_verdict(const struct explain_chain *chain); /* LINK_OK, LINK_BROKEN or LINK_UNKNOWN */
 const char *explain_link_name(enum explain_link link);                /* "ok", "note", "broken", "unknown" */

@@ -134,6 +134,8 @@ void lookups_plan(struct lookups *lookups, const Pb__Entry *before, const Pb__En
 {
 	if (before != NULL)
 		group_add(lookups, group_of(lookups, "replaced", before->id, ""), before);
+	if (before != NULL)
+		ARENA_PUSH(lookups->cli->arena, lookups->replaced.items, lookups->replaced.n, before->id);
 	if (after == NULL)
 		return;
 	group_add(lookups, group_of(lookups, "added", after->spiffe_id->path, ""), after);

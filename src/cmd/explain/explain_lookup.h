@@ -22,7 +22,9 @@ struct lookups {
 	struct err failure; /* of a call that no server has answered; later calls then fail at once */
 
 	/* Private. */
-	bool has_all_entries, has_all_agents, has_parents, has_token_agents;
+	bool has_all_entries, has_all_agents, has_parents, has_token_agents, has_clashes;
+	struct strings replaced; /* the IDs of the entries that lookups_plan has replaced */
+	int64_t clashes_ms;      /* the time that the search for clashes has taken */
 	struct strings parents; /* the paths of aliases */
 	size_t n_contact_calls, n_guesses;
 };

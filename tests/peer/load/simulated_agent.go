@@ -38,11 +38,13 @@ var errNoSVID = errors.New("the server returned no usable SVID")
 type lifetime struct {
 	issuer          string // the key ID of the CA; empty: there is no SVID yet
 	renewAt, expiry time.Time
+	serial          [16]byte
 }
 
 // An item is an entry with its SVID, or a bundle.
 type item struct {
 	hash, entryID string
+	key           uint64 // see holdingKey
 	lifetime
 }
 
@@ -69,6 +71,7 @@ type simulatedAgent struct {
 	await          *lightCall
 	nextPing       time.Time
 	mustSync       bool
+	hasReported    bool // its holdings, on this connection
 	isSettled      bool
 	probe          atomic.Pointer[probe]
 }
@@ -101,7 +104,7 @@ func (a *simulatedAgent) backOff(err error, wasSynced bool) {
 
 // serve uses one connection. It returns nil when the agent wants a new one for its renewed SVID.
 func (a *simulatedAgent) serve() error {
-	a.mustSync = true
+	a.mustSync, a.hasReported = true, false
 	if err := a.connect(); err != nil {
 		return err
 	}
@@ -406,7 +409,7 @@ func (a *simulatedAgent) accept(svid *lifetime, message []byte) [][]byte {
 		a.expired.Add(1)
 	}
 	life := expiry.Sub(now)
-	*svid = lifetime{issuer, now.Add(life*45/100 + randomPart(life/10)), expiry}
+	*svid = lifetime{issuer, now.Add(life*45/100 + randomPart(life/10)), expiry, serialOf(chain[0])}
 	if a.trust.tainted[issuer] {
 		svid.renewAt = now.Add(longestPause)
 	}
@@ -460,6 +463,9 @@ func (a *simulatedAgent) syncRequest(due []*item, renews bool) (request []byte) 
 	for _, it := range due {
 		request = withBytes(request, 4, withBytes(withBytes(nil, 1, []byte(it.entryID)), 2, a.publicKey))
 	}
+	if a.mustSync && !a.hasReported {
+		request, a.hasReported = withBytes(request, 9, holdings(a.items)), true
+	}
 	if renews {
 		request = withBytes(request, 5, renewRequest(a.csr))
 	}
@@ -474,6 +480,7 @@ func (a *simulatedAgent) takeItems(response *syncResponse) {
 	})
 	for _, message := range response.items {
 		it := &item{hash: string(fieldAt(message, 1)), entryID: string(fieldAt(message, 2, 1))}
+		it.key = holdingKey(fieldAt(message, 2))
 		if a.items = append(a.items, it); it.entryID == "" {
 			a.setBundle(a.trustOf(it.hash, fieldAt(message, 3)))
 		} else if p := a.probe.Load(); p != nil && p.entryID == it.entryID {

@@ -37,7 +37,7 @@ export async function get(name, parameters = {}, signal = undefined) {
 export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms));
 
 // Repeats a request until `signal` aborts. A hidden tab pauses, and then the command stops calling the servers.
-export async function poll(name, parameters, signal, receive) {
+export async function poll(name, parameters, signal, receive, intervalMs = 1000) {
   for (let first = true; !signal.aborted; first = false) {
     let loading = false;
     if (first || !document.hidden) {
@@ -47,7 +47,7 @@ export async function poll(name, parameters, signal, receive) {
       loading = !reading.lost && !reading.error && (!reading.data || first && reading.age_ms > 3000);
       if (!reading.lost && !loading) receive(reading);
     }
-    await sleep(loading ? 150 : 1000);
+    await sleep(loading ? 150 : intervalMs);
   }
 }
 

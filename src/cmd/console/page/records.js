@@ -5,6 +5,7 @@ import {card, chips, empty, facts, finding, h, href, link, prose, quiet, state, 
 import {agentName, count, duration, moment, number, relative, spiffeId, spiffePath} from "./format.js";
 import {guides} from "./guides.js";
 import {entryHistory} from "./history.js";
+import {entryHolders, entryUse, useState} from "./holders.js";
 import {agentRefusals} from "./refusals.js";
 
 const TYPING_PAUSE_MS = 120, SELECTORS_SHOWN = 3;
@@ -23,8 +24,8 @@ function entryTags(entry) {
 }
 
 const agentState = agent => state(AGENT_TONES[agent.state], agent.state);
-const entryState = ({problem, checked, complete}) => problem ? state(PROBLEM_TONES[problem.link], problem.label)
-  : !checked ? quiet("–") : complete ? state("good", "ready") : state("quiet", "no visible problem");
+const entryState = ({problem, checked, use}) => problem && use !== "failing"
+  ? state(PROBLEM_TONES[problem.link], problem.label) : checked && use ? useState(use) : quiet("–");
 export const entryProblem = (problem, subject) =>
   finding(PROBLEM_TONES[problem.link], problem.label, subject, problem.finding, problem.remedy);
 
@@ -116,6 +117,7 @@ function listView(kind, {parameters, signal, redraw}) {
     spellcheck: "false", autocomplete: "off", maxlength: 1000, value: parameters.get("q") ?? ""});
   const select = h("select", {name: "filter", "aria-label": "Filter"}, h("option", {value: ""}, `All ${kind.name}`),
     Object.entries(kind.filters).map(([value, label]) => h("option", {value}, label)));
+  const withUse = kind === ENTRIES ? entryUse({signal, redraw}) : rows => rows;
   let reading, search, timer, polling = new AbortController();
 
   function start(offset) {
@@ -147,7 +149,8 @@ function listView(kind, {parameters, signal, redraw}) {
   return {
     title: kind.title,
     controls: h("div.controls", input, select),
-    render: status => [h("div", whenLoaded(reading, page => results(kind, search, page, status))), guides([kind.name])],
+    render: status => [h("div", whenLoaded(reading,
+      page => results(kind, search, {...page, rows: withUse(page.rows)}, status))), guides([kind.name])],
   };
 }
 
@@ -210,10 +213,13 @@ function detailView(kind, details, {parameters, signal, redraw}) {
     redraw();
   });
   const related = id && (kind === ENTRIES ? entryHistory : agentRefusals)(id, signal, redraw);
+  const withUse = kind === ENTRIES ? entryUse({signal, redraw}) : rows => rows;
+  const holders = id && kind === ENTRIES && entryHolders(id, {signal, redraw});
   const render = status => [
     h("p.back", link(kind.name, {}, `← All ${kind.name}`)),
-    whenLoaded(reading, page => id && page.rows.length > 0 ? details(page.rows[0])
+    whenLoaded(reading, page => id && page.rows.length > 0 ? details(withUse(page.rows)[0])
       : empty(`There is no ${kind.one} with the ID "${id ?? ""}"${withinRoles(status)}.`)),
+    holders && holders(),
     related && related(),
   ];
   return {title: kind.title, render};

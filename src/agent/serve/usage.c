@@ -1,0 +1,216 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A call remembers nothing about its entries, so a task derives the counts from the open calls after each change. */
+#include "agent/serve/usage.h"
+
+#include "agent/serve/sockets.h"
+#include "agent/sync/holdings.h"
+#include "agent/sync/report.h"
+#include "agent_status.pb-c.h"
+#include "base/clock.h"
+#include "base/job.h"
+#include "proto/holding_key.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+enum {
+	SETTLE_MS = 500,
+	REST = 100, /* counting takes at most this part of the time */
+	PROBLEM_MS = 60 * 1000,
+	PROBLEMS_MAX = 64,
+	OWN_PROBLEMS_MAX = 8,
+	QUOTED_MAX = 120,
+};
+
+/* --- workloads --- */
+
+static bool has_svids(const struct rpc_call *call)
+{
+	return call->method->uses != NULL && call->grpc.has_responded;
+}
+
+static void note_use(const struct rpc_call *call, bool is_open)
+{
+	int64_t began_s = clock_wall_s() - (clock_mono_us() - call->started_us) / 1000000;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct identities ids = { 0 };
+
+	call->method->uses(call, arena, &ids);
+	for (size_t i = 0; i < ids.n; i++) {
+		struct record *record = ids.records[i];
+		int64_t fetched_s = record->svid != NULL ? MAX(began_s, record->svid->valid_from_s) : 0;
+
+		record->fetched_s = (uint32_t)MAX(record->fetched_s, fetched_s);
+		record->workloads += is_open && record->workloads < UINT16_MAX;
+	}
+}
+
+void usage_changed(struct agent *agent)
+{
+	if (!agent->sockets->usage_is_due.done)
+		wait_done(&agent->sockets->usage_is_due);
+}
+
+void usage_note_end(struct rpc_call *call)
+{
+	if (!has_svids(call))
+		return;
+	note_use(call, false);
+	usage_changed(call->agent);
+}
+
+/* Calls are alike if one process has received the same SVIDs in both. */
+static int by_process(const void *left, const void *right)
+{
+	const struct rpc_call *a = *(struct rpc_call *const *)left, *b = *(struct rpc_call *const *)right;
+
+	return a->pid - b->pid ?: holding_key_compare(&a->sent, &b->sent);
+}
+
+static void count_watchers(const struct rpc_socket *socket)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct rpc_call **calls = NULL;
+	size_t n = 0;
+
+	if (socket->listener == NULL)
+		return;
+	LIST_FOR (item, &socket->watchers)
+		if (has_svids(LIST_ITEM(item, struct rpc_call, link)))
+			ARENA_PUSH(arena, calls, n, LIST_ITEM(item, struct rpc_call, link));
+	if (n > 1)
+		qsort(calls, n, sizeof *calls, by_process);
+	for (size_t i = 0; i < n; i++)
+		if (i == 0 || calls[i]->subject != NULL || by_process(&calls[i - 1], &calls[i]) != 0)
+			note_use(calls[i], true);
+}
+
+/* --- the problems of `files` --- */
+
+/* Removes the expired problems, and the predecessor of `new`, which may be NULL. Returns the next expiry. */
+static int64_t prune_problems(struct agent *agent, const struct delivery_problem *new)
+{
+	int64_t next_ms = INT64_MAX;
+
+	for (struct delivery_problem **at = &agent->delivery_problems, *old; (old = *at) != NULL;) {
+		if (old->expires_ms <= clock_mono_ms() || (new != NULL &&new->source == old->source)) {
+			*at = old->next;
+			free(old);
+		} else {
+			next_ms = MIN(next_ms, old->expires_ms);
+			at = &old->next;
+		}
+	}
+	return next_ms;
+}
+
+static void report_job(const struct agent *agent, enum job_kind kind)
+{
+	const struct delivery_problem *at = agent->delivery_problems;
+
+	while (at != NULL && at->kind != kind)
+		at = at->next;
+	job_report(kind, NULL, at != NULL ? CODE_UNAVAILABLE : CODE_OK, at != NULL ? at->text : NULL);
+}
+
+/* Administrators read this text, and the console offers a text in backticks as a command. */
+static const char *quoted(const char *untrusted, struct arena *arena)
+{
+	char *text = arena_printf(arena, "\"%.*s\"", QUOTED_MAX, untrusted);
+
+	for (char *at = text + 1; at[1] != '\0'; at++)
+		if (*at < ' ' || *at > '~' || *at == '`' || *at == '"')
+			*at = '?';
+	return text;
+}
+
+static void describe(const Pb__FilesReport *in, const struct identities *ids, struct arena *arena,
+		     struct delivery_problem *out)
+{
+	bool waits = in->state == PB__FILES_REPORT__STATE__WAITING;
+
+	out->kind = waits ? JOB_FILES_WAITING : JOB_FILES_FAILING;
+	for (size_t i = 0; i < ids->n && out->n_keys < DELIVERY_KEYS; i++)
+		if (waits || (strcmp(ids->records[i]->spiffe_id, in->spiffe_id) == 0 &&
+			      strcmp(ids->records[i]->hint, in->hint) == 0))
+			out->keys[out->n_keys++] = holding_key(ids->records[i]->spiffe_id, ids->records[i]->id);
+	if (waits)
+		snprintf(out->text, sizeof out->text,
+			 "the files in %s need the %s %s, which no entry of that process has",
+			 quoted(in->directory, arena), in->hint[0] != '\0' ? "hint" : "SPIFFE ID",
+			 quoted(in->hint[0] != '\0' ? in->hint : in->spiffe_id, arena));
+	else
+		snprintf(out->text, sizeof out->text, "the %s for %.100s fails in %s: %s",
+			 in->state == PB__FILES_REPORT__STATE__WRITE_FAILING ? "write" : "reload", in->spiffe_id,
+			 quoted(in->directory, arena), quoted(in->error, arena));
+}
+
+enum code usage_take_files_report(struct rpc_call *call, const void *request, struct arena *arena, struct err *err)
+{
+	struct delivery_problem new = { .expires_ms = clock_mono_ms() + job_time_ms(PROBLEM_MS) };
+	const Pb__FilesReport *in = request;
+	struct agent *agent = call->agent;
+	size_t all = 0, own = 0;
+	struct identities ids;
+
+	TRY(rpc_attest(call, false, arena, err));
+	TRY(rpc_send_raw(call, &(struct buf){ 0 },
+			 err)); /* first, because it checks that the caller is still the same */
+	identities_of(agent, call->attestation->selectors, ONE_A_HINT, arena, &ids);
+	TEXTS_FOR (selector, call->attestation->selectors)
+		new.owner += holding_hash(selector);
+	new.source = sum_add(new.owner, in->directory, strlen(in->directory));
+	describe(in, &ids, arena, &new);
+	prune_problems(agent, &new);
+	new.next = agent->delivery_problems;
+	for (const struct delivery_problem *at = new.next; at != NULL; at = at->next, all++)
+		own += at->owner == new.owner || at->keys[0] == new.keys[0];
+	if (in->state != PB__FILES_REPORT__STATE__WORKING && new.n_keys > 0 && all < PROBLEMS_MAX &&
+	    own < OWN_PROBLEMS_MAX)
+		agent->delivery_problems = xmemdup(&new, sizeof new);
+	usage_changed(agent);
+	return CODE_OK;
+}
+
+/* --- the task --- */
+
+static void count(struct agent *agent)
+{
+	size_t bucket;
+
+	CACHE_FOR (record, bucket, agent->cache)
+		record->workloads = record->is_stored;
+	count_watchers(&agent->sockets->public);
+	count_watchers(&agent->sockets->admin);
+	report_job(agent, JOB_FILES_WAITING);
+	report_job(agent, JOB_FILES_FAILING);
+}
+
+static void keep_counting(void *arg)
+{
+	struct agent *agent = arg;
+	struct wait *is_due = &agent->sockets->usage_is_due;
+	int64_t next_ms = INT64_MAX, pause_ms = 0, report_ms = 0;
+
+	while (task_wait(is_due, next_ms) != CODE_CANCELLED && task_sleep(MAX(pause_ms, SETTLE_MS)) == CODE_OK) {
+		int64_t began_ms = clock_mono_ms();
+
+		*is_due = (struct wait){ 0 };
+		next_ms = prune_problems(agent, NULL);
+		count(agent);
+		pause_ms = MIN(REST * (clock_mono_ms() - began_ms), PROBLEM_MS / 6);
+		if (holdings_sum(agent) == agent->holdings_sum)
+			continue;
+		if (began_ms < report_ms) {
+			next_ms = MIN(next_ms, report_ms);
+		} else {
+			report_soon(agent);
+			report_ms = began_ms + holdings_interval_ms(agent);
+		}
+	}
+}
+
+void usage_start(struct agent *agent)
+{
+	task_spawn(loop_self(), "count the workloads", keep_counting, agent);
+}

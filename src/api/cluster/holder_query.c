@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/cluster/holder_query.h"
+
+#include "api/cluster/ask_members.h"
+#include "api/cluster/member_calls.h"
+#include "base/clock.h"
+#include "base/cond.h"
+#include "proto/holding_key.h"
+#include "server/holder_table.h"
+#include "server/server.h"
+#include "store/codec.h"
+#include "store/role.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+enum { ASK_MS = 3000, UNHEARD_MS = 2000 };
+
+enum code keyed_entries_add(const struct entry_row *row, void *ctx, struct err *err __attribute__((unused)))
+{
+	struct keyed_entries *all = ctx;
+	const struct keyed_entry entry = { holding_key(row->spiffe_id, row->id), arena_strdup(all->arena, row->id),
+					   arena_strdup(all->arena, row->spiffe_id),
+					   arena_strdup(all->arena, row->parent_id) };
+
+	ARENA_PUSH(all->arena, all->items, all->n, entry);
+	return CODE_OK;
+}
+
+enum code keyed_entries_read(struct call *call, struct view *view, const char *const *ids, size_t n,
+			     struct keyed_entries *out)
+{
+	if (n > HOLDER_ENTRIES_MAX)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "name at most %d entries", HOLDER_ENTRIES_MAX);
+	for (size_t i = 0; i < n; i++) {
+		OWN_STRUCT(arena) arena = arena_new();
+		struct entry_row row = { .id = ids[i] };
+		Pb__Entry *entry;
+		enum code rc = view_entry(view, ids[i], arena, &entry, call->err);
+
+		if (rc == CODE_NOT_FOUND)
+			continue;
+		TRY(rc);
+		row.spiffe_id = spiffe_id_text(entry->spiffe_id, arena);
+		row.parent_id = spiffe_id_text(entry->parent_id, arena);
+		if (roles_see(call->caller->roles, PERMIT_ENTRIES_READ, row.spiffe_id))
+			TRY(keyed_entries_add(&row, out, call->err));
+	}
+	return CODE_OK;
+}
+
+void keyed_entries_request(struct keyed_entries *entries, Pb__MemberHoldersRequest *request)
+{
+	if (entries->n > 1)
+		qsort(entries->items, entries->n, sizeof *entries->items, holding_key_compare);
+	request->key_mask = UINT64_MAX;
+	for (size_t i = 0; i < entries->n; i++)
+		if (i == 0 || entries->items[i].key != entries->items[i - 1].key)
+			ARENA_PUSH(entries->arena, request->keys, request->n_keys, entries->items[i].key);
+}
+
+static Pb__MemberHolders *search(struct call *call, const Pb__MemberHoldersRequest *request)
+{
+	Pb__MemberHolders *found = holders_search(request, call->arena);
+
+	found->uptime_s = (uint32_t)((clock_mono_ms() - call->server->started_ms) / 1000);
+	return found;
+}
+
+enum code holders_answer(struct call *call, const void *request, struct buf *out)
+{
+	pb_encode(search(call, request), out);
+	return CODE_OK;
+}
+
+enum code holders_ask(struct call *call, const Pb__MemberHoldersRequest *request, struct holder_answers *out)
+{
+	const struct member_request question = { REPLICA_HOLDERS, request, &pb__member_holders__descriptor,
+						 .deadline_ms = clock_sooner(call->deadline_ms, ASK_MS) };
+	Pb__Coverage *coverage = pb_new(&pb__coverage__descriptor, call->arena);
+	struct replica_member *members;
+	size_t n = replica_members(call->server->replica, call->arena, &members);
+	struct member_answer *answers = arena_zalloc(call->arena, n * sizeof *answers);
+
+	for (size_t i = 0; i < n; i++)
+		if (!members[i].self && members[i].up && clock_mono_ms() - members[i].heard_ms <= UNHEARD_MS)
+			answers[i].member = members[i].id;
+	TRY(ask_members(call, &question, answers, n, call->arena));
+	*out = (struct holder_answers){ .coverage = coverage };
+	coverage->now = clock_wall_s();
+	for (size_t i = 0; i < n; i++) {
+		const Pb__MemberHolders *answer = members[i].self ? search(call, request) : answers[i].reply;
+
+		if (answer == NULL || answer->n_reporting != request->n_agents ||
+		    (request->sums && answer->n_sums != request->n_keys)) {
+			ARENA_PUSH(call->arena, coverage->silent, coverage->n_silent, members[i].name);
+			continue;
+		}
+		ARENA_PUSH(call->arena, out->items, out->n, answer);
+		coverage->since = MAX(coverage->since, coverage->now - answer->uptime_s);
+		coverage->overflowed |= answer->overflowed;
+	}
+	return CODE_OK;
+}
+
+const char *usage_state(const char *problem, uint32_t workloads, int64_t fetched_s, int64_t since_s, bool is_watched)
+{
+	if (problem[0] != '\0')
+		return "failing";
+	if (workloads > 0 || (fetched_s != 0 && fetched_s >= since_s))
+		return USAGE_IN_USE;
+	return is_watched ? "unused" : "unknown";
+}

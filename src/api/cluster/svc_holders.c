@@ -1,0 +1,379 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Cluster.Holders: merges the members' rows, and turns their keys back into entries. An agent could report any key, so
+ * its workloads and problems count only if it is authorized for the entry. */
+#include "api/cluster/holder_query.h"
+#include "api/handlers/svc.h"
+#include "base/string_list.h"
+#include "base/task.h"
+#include "ca/serial.h"
+#include "proto/holding_key.h"
+#include "server/holder_table.h"
+#include "server/server.h"
+#include "store/agent_name.h"
+#include "store/codec.h"
+#include "store/role.h"
+
+#include <stdlib.h>
+#include <sys/param.h>
+
+enum { EXPECTED_MAX = 1000, ABSENT_MAX = 20 };
+
+struct query {
+	struct call *call;
+	const Pb__HoldersRequest *in;
+	Pb__MemberHoldersRequest question;
+	struct keyed_entries entries; /* that the request names, sorted */
+	Pb__Holders *out;
+};
+
+/* --- the question --- */
+
+/* Entries lose their parent only with the last entry that has its ID. */
+static enum code add_dependents(struct query *q, struct view *view)
+{
+	struct keyed_entries *all = &q->entries;
+
+	for (size_t i = 0; i < all->n && all->n < HOLDER_ENTRIES_MAX; i++) {
+		const struct entry_filter children = { .parent_id = all->items[i].spiffe_id,
+						       .roles = q->call->caller->roles };
+		size_t before = all->n, removed = 0;
+		uint64_t stored;
+
+		TRY(view_entries(view, &children, 0, HOLDER_ENTRIES_MAX - all->n, keyed_entries_add, all,
+				 q->call->err));
+		if (all->n == before)
+			continue;
+		for (size_t k = 0; k <= i; k++)
+			removed += strcmp(all->items[k].spiffe_id, children.parent_id) == 0;
+		TRY(view_entry_count(view, &(struct entry_filter){ .spiffe_id = children.parent_id }, &stored,
+				     q->call->err));
+		if (removed != stored)
+			all->n = before;
+	}
+	return CODE_OK;
+}
+
+static enum code add_expected_agents(struct query *q, struct view *view)
+{
+	struct strings parents = { 0 }, found;
+	struct call *call = q->call;
+
+	if (q->in->agent_id[0] != '\0') {
+		if (roles_see(call->caller->roles, PERMIT_AGENTS_READ, q->in->agent_id))
+			ARENA_PUSH(call->arena, q->question.agents, q->question.n_agents, q->in->agent_id);
+		return CODE_OK;
+	}
+	for (size_t i = 0; i < q->entries.n && MAX(q->question.n_agents, parents.n) < EXPECTED_MAX; i++) {
+		if (strings_have(&parents, q->entries.items[i].parent_id))
+			continue;
+		ARENA_PUSH(call->arena, parents.items, parents.n, q->entries.items[i].parent_id);
+		TRY(view_agents_of_parent(view, q->entries.items[i].parent_id, call_now_s(call), EXPECTED_MAX,
+					  call->arena, &found, call->err));
+		for (size_t k = 0; k < found.n; k++)
+			ARENA_PUSH(call->arena, q->question.agents, q->question.n_agents, found.items[k]);
+	}
+	q->question.n_agents = strings_sort_unique(q->question.agents, q->question.n_agents);
+	return CODE_OK;
+}
+
+static void ask_for_key(struct query *q, uint64_t key, uint64_t mask)
+{
+	q->question.keys = arena_memdup(q->call->arena, &(uint64_t){ key & mask }, sizeof key);
+	q->question.n_keys = 1;
+	q->question.key_mask = mask;
+}
+
+static enum code prepare(struct query *q)
+{
+	const Pb__HoldersRequest *in = q->in;
+	struct call *call = q->call;
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(call, &view));
+	TRY(keyed_entries_read(call, view, in->entry_ids, in->n_entry_ids, &q->entries));
+	for (size_t i = 0; i < q->entries.n && in->page == 0; i++)
+		ARENA_PUSH(call->arena, q->out->paths, q->out->n_paths,
+			   path_in_trust_domain(q->entries.items[i].spiffe_id, call->server->td) ?: "");
+	if (in->with_dependents)
+		TRY(add_dependents(q, view));
+	if (in->n_entry_ids == 0 && in->spiffe_id[0] != '\0')
+		TRY(view_entries(view, &(struct entry_filter){ .spiffe_id = in->spiffe_id }, 0, HOLDER_ENTRIES_MAX,
+				 keyed_entries_add, &q->entries, call->err));
+	keyed_entries_request(&q->entries, &q->question);
+	if (in->n_entry_ids == 0 && in->spiffe_id[0] != '\0')
+		ask_for_key(q, holding_key(in->spiffe_id, ""), HOLDING_ID_BITS);
+	else if (in->n_entry_ids > 0 && q->entries.n == 0)
+		ask_for_key(q, 0, UINT64_MAX);
+	q->question.id = in->agent_id;
+	q->question.from_bucket = in->page;
+	return in->page == 0 ? add_expected_agents(q, view) : CODE_OK;
+}
+
+/* The state of an SVID also depends on its successors, so the serial number only finds the holder and the entry. */
+static enum code narrow_to_serial(struct query *q)
+{
+	struct holder_answers answers;
+
+	q->question.serial = q->in->serial;
+	TRY(holders_ask(q->call, &q->question, &answers));
+	for (size_t i = 0; i < answers.n; i++)
+		for (size_t k = 0; k < answers.items[i]->n_holders; k++) {
+			const Pb__MemberHolder *holder = answers.items[i]->holders[k];
+
+			if (holder->n_holdings == 0 ||
+			    (q->question.serial.len == 0 && holder->holdings[0]->signed_at == 0))
+				continue;
+			q->question.id = holder->id;
+			q->question.serial.len = 0;
+			ask_for_key(q, holder->holdings[0]->key, UINT64_MAX);
+		}
+	return CODE_OK;
+}
+
+/* --- the answer --- */
+
+struct found {
+	const Pb__MemberHolder *holder;
+	Pb__Holding *holding;
+};
+
+/* By holder and entry, and then the newest X509-SVID first. */
+static int by_holder(const void *left, const void *right)
+{
+	const Pb__Holding *a = ((const struct found *)left)->holding, *b = ((const struct found *)right)->holding;
+
+	return strcmp(((const struct found *)left)->holder->id, ((const struct found *)right)->holder->id)
+	       ?: holding_key_compare(&a->key, &b->key)
+	       ?: (a->serial.len < b->serial.len) - (a->serial.len > b->serial.len)
+	       ?: (a->expires_at < b->expires_at) - (a->expires_at > b->expires_at)
+	       ?: a->serial.len > 0 ? memcmp(b->serial.data, a->serial.data, a->serial.len) : 0;
+}
+
+static enum code add_authorized(struct span blob, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Entry *entry;
+
+	TRY(pb_parse(&pb__entry__descriptor, blob, arena, (void **)&entry, err));
+	return keyed_entries_add(&(struct entry_row){ .id = entry->id,
+						      .spiffe_id = spiffe_id_text(entry->spiffe_id, arena),
+						      .parent_id = "" },
+				 ctx, err);
+}
+
+static const struct keyed_entry *find_entry(const struct keyed_entries *all, uint64_t key)
+{
+	return all->n > 0 ? bsearch(&key, all->items, all->n, sizeof *all->items, holding_key_compare) : NULL;
+}
+
+/* The fields that all rows of a holder share, and the holder's entries once they are needed. */
+struct subject {
+	Pb__Holder common;
+	struct keyed_entries entries;
+	bool has_entries;
+};
+
+static void describe_holder(struct query *q, struct view *view, const char *id, Pb__Holder *out)
+{
+	char *rest = arena_strdup(q->call->arena, id);
+
+	out->via = holder_is_agent(id) ? "agent" : strsep(&rest, " ");
+	out->spiffe_id = holder_is_agent(id) ? q->in->spiffe_id : strsep(&rest, " ") ?: "";
+	out->id = rest ?: "";
+	out->name = (holder_is_agent(id) ? view_agent_name(view, id, q->call->arena) : NULL) ?: out->id;
+}
+
+/* *out is NULL unless the holder may have such an entry now. */
+static enum code resolve(struct query *q, struct view *view, struct subject *s, uint64_t key,
+			 const struct keyed_entry **out)
+{
+	const struct entry_filter same_id = { .spiffe_id = s->common.spiffe_id };
+	bool is_agent = strcmp(s->common.via, "agent") == 0;
+	struct call *call = q->call;
+
+	*out = find_entry(&q->entries, key);
+	if (*out != NULL &&
+	    (!is_agent || view_authorized_entry(view, s->common.id, (*out)->id, call_now_s(call), s->entries.arena,
+						&(Pb__Entry *){ 0 }, NULL) == CODE_OK))
+		return CODE_OK;
+	if (!s->has_entries) {
+		TRY(is_agent ? view_authorized_blobs(view, s->common.id, call_now_s(call), add_authorized, &s->entries,
+						     call->err)
+			     : view_entries(view, &same_id, 0, HOLDER_ENTRIES_MAX, keyed_entries_add, &s->entries,
+					    call->err));
+		keyed_entries_request(&s->entries, &(Pb__MemberHoldersRequest){ 0 });
+	}
+	s->has_entries = true;
+	*out = find_entry(&s->entries, key);
+	return CODE_OK;
+}
+
+static bool same_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
+{
+	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
+/* After a lifetime has been shortened, the newest X509-SVID is not the last to expire. */
+static bool is_signed_later(const Pb__Holding *a, const Pb__Holding *b)
+{
+	if (a->serial.len != SERIAL_LEN || b->serial.len != SERIAL_LEN || b->signed_at == 0)
+		return false;
+	return a->signed_at != b->signed_at ? a->signed_at > b->signed_at
+					    : memcmp(a->serial.data, b->serial.data, SERIAL_LEN) > 0;
+}
+
+/* Merges the `n` rows of one entry at one holder, and returns how many remain. The first one gets the entry's use. */
+static size_t merge_rows(struct found *rows, size_t n)
+{
+	Pb__Holding use = PB__HOLDING__INIT, *first = rows[0].holding;
+	size_t kept = 1;
+
+	for (size_t i = 0; i < n; i++) {
+		Pb__Holding *row = rows[i].holding, *last = rows[kept - 1].holding;
+
+		use.workloads = MAX(use.workloads, row->workloads);
+		use.fetched_at = MAX(use.fetched_at, row->fetched_at);
+		use.problem = row->problem[0] != '\0' ? row->problem : use.problem;
+		row->workloads = 0;
+		row->problem = "";
+		if (same_bytes(row->serial, last->serial))
+			last->signed_at = MAX(last->signed_at, row->signed_at);
+		else if (row->serial.len > 0 || row->expires_at > first->expires_at) /* a JWT-SVID that lasts longer */
+			rows[kept++] = rows[i];
+	}
+	for (size_t i = 1; i < kept; i++)
+		if (is_signed_later(rows[i].holding, first)) {
+			rows[0].holding = rows[i].holding;
+			rows[i].holding = first;
+			first = rows[0].holding;
+		}
+	first->workloads = use.workloads;
+	first->fetched_at = use.fetched_at;
+	first->problem = use.problem;
+	if (first->workloads > 0) /* the agent delivers a renewal without a new report */
+		first->fetched_at = MAX(first->fetched_at, first->signed_at);
+	return kept;
+}
+
+static void add_rows(struct query *q, const Pb__Holder *common, struct found *rows, size_t n)
+{
+	const struct roles *roles = q->call->caller->roles;
+	int64_t since_s = q->out->coverage->now - USED_WITHIN_S;
+
+	if (common->spiffe_id[0] == '\0' ? !roles_see_all(roles)
+					 : !roles_see(roles, PERMIT_ENTRIES_READ, common->spiffe_id))
+		return;
+	n = merge_rows(rows, n);
+	for (size_t i = 0; i < n; i++) {
+		Pb__Holding *row = rows[i].holding;
+		Pb__Holder *out = arena_memdup(q->call->arena, common, sizeof *common);
+
+		out->holding = row;
+		if (i > 0 && row->serial.len > 0 && strcmp(out->via, "agent") == 0)
+			out->state = "replaced";
+		else if (out->entry_id[0] == '\0' && strcmp(out->via, "agent") == 0)
+			out->state = "withdrawn";
+		else
+			out->state = usage_state(row->problem, row->workloads, row->fetched_at, since_s,
+						 out->counts_workloads);
+		if (q->in->serial.len == 0 || same_bytes(row->serial, q->in->serial))
+			ARENA_PUSH(q->call->arena, q->out->holders, q->out->n_holders, out);
+	}
+}
+
+static enum code add_holder(struct query *q, struct found *rows, size_t n)
+{
+	OWN_STRUCT(arena) scratch = arena_new();
+	struct subject s = { PB__HOLDER__INIT, { scratch } };
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(q->call, &view));
+	describe_holder(q, view, rows[0].holder->id, &s.common);
+	for (size_t i = 0; i < n; i++)
+		s.common.counts_workloads |= rows[i].holder->is_reporting;
+	for (size_t from = 0, to = 0; from < n; from = to) {
+		const struct keyed_entry *entry;
+		Pb__Holder holder = s.common;
+
+		while (to < n && rows[to].holding->key == rows[from].holding->key)
+			to++;
+		TRY(resolve(q, view, &s, rows[from].holding->key, &entry));
+		if (entry != NULL) {
+			holder.entry_id = arena_strdup(q->call->arena, entry->id);
+			holder.spiffe_id = arena_strdup(q->call->arena, entry->spiffe_id);
+		}
+		for (size_t i = from; i < to && entry == NULL; i++) {
+			rows[i].holding->problem = "";
+			rows[i].holding->workloads = 0;
+		}
+		add_rows(q, &holder, rows + from, to - from);
+	}
+	return CODE_OK;
+}
+
+static enum code add_absent_agents(struct query *q, const struct holder_answers *answers)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(q->call, &view));
+	for (size_t i = 0; i < q->question.n_agents && q->out->n_absent_agents < ABSENT_MAX; i++) {
+		const char *id = q->question.agents[i];
+		bool reports = false;
+
+		for (size_t k = 0; k < answers->n; k++)
+			reports |= answers->items[k]->reporting[i];
+		if (!reports)
+			ARENA_PUSH(q->call->arena, q->out->absent_agents, q->out->n_absent_agents,
+				   view_agent_name(view, id, q->call->arena) ?: id);
+	}
+	return CODE_OK;
+}
+
+/* A page stops at the first bucket that any member has left out, so it has all rows of its holders. */
+static size_t list_page(struct query *q, const struct holder_answers *answers, struct found **out)
+{
+	uint32_t end = UINT32_MAX;
+	size_t n = 0;
+
+	for (size_t i = 0; i < answers->n; i++)
+		if (answers->items[i]->next_bucket > q->in->page)
+			end = q->out->next_page = MIN(end, answers->items[i]->next_bucket);
+	for (size_t i = 0; i < answers->n; i++)
+		for (size_t k = 0; k < answers->items[i]->n_holders; k++) {
+			const Pb__MemberHolder *holder = answers->items[i]->holders[k];
+
+			for (size_t row = 0; row < holder->n_holdings && holder->bucket < end; row++)
+				ARENA_PUSH(q->call->arena, *out, n, ((struct found){ holder, holder->holdings[row] }));
+		}
+	if (n > 1)
+		qsort(*out, n, sizeof **out, by_holder);
+	return n;
+}
+
+enum code cluster_holders(struct call *call, const void *request, void *reply)
+{
+	struct query q = { call, request, PB__MEMBER_HOLDERS_REQUEST__INIT, { call->arena }, reply };
+	struct holder_answers answers;
+	struct found *rows = NULL;
+	size_t n;
+
+	if (q.in->serial.len != 0 && q.in->serial.len != SERIAL_LEN)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "a serial number has %d bytes", SERIAL_LEN);
+	if (q.in->spiffe_id[0] != '\0' && !roles_see(call->caller->roles, PERMIT_ENTRIES_READ, q.in->spiffe_id))
+		return err_set(call->err, CODE_PERMISSION_DENIED,
+			       "the SPIFFE ID is outside the paths of the caller's roles");
+	TRY(prepare(&q));
+	if (q.in->serial.len > 0)
+		TRY(narrow_to_serial(&q));
+	TRY(holders_ask(call, &q.question, &answers));
+	q.out->coverage = answers.coverage;
+	n = list_page(&q, &answers, &rows);
+	for (size_t from = 0, to = 0; from < n; from = to) {
+		while (to < n && strcmp(rows[to].holder->id, rows[from].holder->id) == 0)
+			to++;
+		TRY(add_holder(&q, rows + from, to - from));
+		if (task_slice_is_over())
+			task_yield_slice();
+	}
+	return add_absent_agents(&q, &answers);
+}

@@ -1,0 +1,169 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The steps about what reaches the workload: clashes with other entries, and the entry's use. SPIRE and releases up to
+ * 0.4.0 lack both calls, so a failure only leaves the steps out. */
+#include "base/clock.h"
+#include "cmd/explain/chain_steps.h"
+#include "cmd/holders.h"
+#include "entry_checks.pb-c.h"
+
+#include <sys/param.h>
+
+enum { CLASHES_MS = 5000, USAGE_MAX = 5000, REMOVED_MAX = 10000 };
+
+/* A new entry may have no ID yet. */
+static void **clash_slot(struct lookups *lookups, const Pb__Entry *entry)
+{
+	OWN_BUF key = { 0 };
+
+	buf_printf(&key, "clashes %s %s %s", entry->id, entry->spiffe_id->path, entry->parent_id->path);
+	return lookup_slot(lookups, buf_text(&key));
+}
+
+static struct explain_step describe_clash(const Pb__Entry *entry, const Pb__Clash *clash, struct arena *arena)
+{
+	const char *other = clash->other_path[0] == '\0'
+				    ? "an entry outside your paths"
+				    : arena_printf(arena, "%s (entry %s)", clash->other_path, clash->other_entry_id);
+	struct explain_step step = { clash->kind == PB__CLASH__KIND__HIDDEN ? LINK_BROKEN : LINK_NOTE, EXPLAIN_WORKLOAD,
+				     "" };
+
+	if (clash->kind == PB__CLASH__KIND__DNS_NAME) {
+		step.label = "same DNS name";
+		step.finding = arena_printf(
+			arena,
+			"%s has the same first DNS name, %s, so servers such as nginx and PostgreSQL cannot "
+			"distinguish the two",
+			other, entry->n_dns_names > 0 ? entry->dns_names[0] : "");
+		step.remedy = "Change -dns of one of them with `" NAME " entry edit`";
+		return step;
+	}
+	step.label = "same hint";
+	step.finding = arena_printf(arena, "%s has the same hint, and a workload that matches both gets only %s", other,
+				    clash->kind == PB__CLASH__KIND__HIDES ? "this older entry" : "that older entry");
+	step.remedy = "Change -hint of one of them with `" NAME " entry edit`";
+	return step;
+}
+
+static void ask_for_clashes(struct lookups *lookups, Pb__Entry **entries, size_t n)
+{
+	Pb__FindClashesRequest request = PB__FIND_CLASHES_REQUEST__INIT;
+	struct arena *arena = lookups->cli->arena;
+	int64_t began_ms = clock_mono_ms();
+	const Pb__Clashes *found;
+
+	request.entries = entries;
+	request.n_entries = n;
+	request.removed = lookups->replaced.items;
+	request.n_removed = MIN(lookups->replaced.n, REMOVED_MAX);
+	if (flags_are_spires() || lookups->clashes_ms >= CLASHES_MS || lookups->failure.code != CODE_OK ||
+	    cli_call(lookups->cli, RPC(FindClashes, &request, &found), &(struct err){ 0 }) != CODE_OK) {
+		lookups->clashes_ms = CLASHES_MS;
+		return;
+	}
+	lookups->clashes_ms += clock_mono_ms() - began_ms;
+	for (size_t i = 0; i < found->n_clashes && found->clashes[i]->index < n; i++) {
+		const Pb__Entry *entry = entries[found->clashes[i]->index];
+		void **slot = clash_slot(lookups, entry);
+		struct explain_chain *list = *slot = *slot ?: arena_zalloc(arena, sizeof *list);
+
+		ARENA_PUSH(arena, list->steps, list->n_steps, describe_clash(entry, found->clashes[i], arena));
+	}
+}
+
+static bool may_clash(const Pb__Entry *entry)
+{
+	return entry != NULL && entry->spiffe_id != NULL && entry->parent_id != NULL &&
+	       (entry->hint[0] != '\0' || entry->n_dns_names > 0);
+}
+
+void explain_prepare_clashes(struct lookups *lookups, Pb__Entry *const *entries, size_t n)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Entry **named = NULL;
+	size_t n_named = 0;
+
+	lookups->has_clashes = true;
+	for (size_t i = 0; i < n; i++)
+		if (may_clash(entries[i]))
+			ARENA_PUSH(arena, named, n_named, entries[i]);
+	for (size_t i = 0; i < n_named; i += PB__CLASH_LIMIT__ENTRIES_MAX)
+		ask_for_clashes(lookups, named + i, MIN(n_named - i, PB__CLASH_LIMIT__ENTRIES_MAX));
+}
+
+const struct explain_chain *explain_clashes(struct lookups *lookups, const Pb__Entry *entry)
+{
+	static const struct explain_chain none;
+
+	if (!may_clash(entry))
+		return &none;
+	if (!lookups->has_clashes)
+		explain_prepare_clashes(lookups, (Pb__Entry *const *)&entry, 1);
+	return *clash_slot(lookups, entry) ?: (const void *)&none;
+}
+
+void chain_add_clashes(struct chain *chain, const Pb__Entry *entry)
+{
+	const struct explain_chain *clashes = explain_clashes(chain->lookups, entry);
+
+	for (size_t i = 0; i < clashes->n_steps && !is_broken(chain); i++) {
+		chain->next = clashes->steps[i];
+		add(chain, clashes->steps[i].link, clashes->steps[i].finding);
+	}
+	check_part(chain, EXPLAIN_WORKLOAD, "", NULL);
+}
+
+static void **use_slot(struct chain *chain, const char *entry_id)
+{
+	return lookup_slot(chain->lookups, arena_printf(chain->cli->arena, "use %s", entry_id));
+}
+
+void chain_prepare_use(struct chain *chain, const Pb__ListEntriesResponse *entries)
+{
+	Pb__UsageRequest request = PB__USAGE_REQUEST__INIT;
+	struct arena *arena = chain->cli->arena;
+	Pb__Entry **probes = arena_alloc(arena, entries->n_entries * sizeof *probes);
+	const Pb__Usage *usage;
+
+	for (size_t i = 0; i < entries->n_entries; i++) {
+		probes[i] = arena_memdup(arena, entries->entries[i], sizeof **probes);
+		if (chain->n_selectors > 0) { /* the workload may match entries with unrelated selectors */
+			probes[i]->selectors = chain->selectors;
+			probes[i]->n_selectors = chain->n_selectors;
+		}
+		if (i < USAGE_MAX)
+			ARENA_PUSH(arena, request.entry_ids, request.n_entry_ids, probes[i]->id);
+	}
+	explain_prepare_clashes(chain->lookups, probes, entries->n_entries);
+	if (entries->n_entries == 0 ||
+	    cli_call(chain->cli, RPC(Usage, &request, &usage), &(struct err){ 0 }) != CODE_OK ||
+	    usage->coverage == NULL)
+		return;
+	chain->coverage = usage->coverage;
+	for (size_t i = 0; i < usage->n_entries; i++)
+		*use_slot(chain, usage->entries[i]->entry_id) = usage->entries[i];
+}
+
+const char *chain_add_use(struct chain *chain, const Pb__Entry *entry)
+{
+	const Pb__EntryUsage *use = *use_slot(chain, entry->id);
+	struct arena *arena = chain->cli->arena;
+
+	if (use == NULL)
+		return NULL;
+	if (use->problem[0] != '\0') {
+		SAY(chain, LINK_NOTE, "the entry is failing: %s", use->problem);
+		LABEL(chain, "the SVID does not reach the application");
+	} else if (use->workloads > 0) {
+		SAY(chain, LINK_OK, "the entry is in use by %u %s", use->workloads,
+		    cli_plural(use->workloads, "workload", "workloads"));
+	} else if (strcmp(use->state, "unknown") == 0) {
+		SAY(chain, LINK_OK, "the entry's use is unknown, because a member or an agent does not report it");
+	} else if (use->fetched_at != 0) {
+		SAY(chain, LINK_OK, "the entry is %s; it was last fetched %s", use->state,
+		    holders_time(use->fetched_at, chain->coverage, arena));
+	} else {
+		SAY(chain, LINK_OK, "the entry is %s; the servers began to watch %s", use->state,
+		    holders_time(chain->coverage->since, chain->coverage, arena));
+	}
+	return use->state;
+}

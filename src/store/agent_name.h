@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef STORE_AGENT_NAME_H
+#define STORE_AGENT_NAME_H
+
+#include "base/arena.h"
+#include "types.pb-c.h"
+
+#include <stdbool.h>
+#include <string.h>
+
+/* The sources of an agent's name (cmd/agent_names.h). */
+
+#define AGENT_NAME_PREFIX "/host/"
+
+static inline bool entry_is_for_nodes(const Pb__Entry *entry)
+{
+	return entry->parent_id != NULL && strcmp(entry->parent_id->path, "/spire/server") == 0;
+}
+
+const char *agent_name_in_selectors(const Pb__Agent *agent);
+/* The name that the entry gives to the agent whose ID is the value of its only selector; NULL for other entries. */
+const char *agent_name_in_alias(const Pb__Entry *entry);
+
+struct view;
+const char *view_agent_name(struct view *view, const char *id, struct arena *arena); /* NULL: it has none */
+
+#endif

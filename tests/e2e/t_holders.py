@@ -1,0 +1,279 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Who holds each identity, whether it reaches the application, and what a deletion breaks."""
+import json
+import os
+import re
+import socket
+
+from browser import Browser
+from cluster import Cluster
+from console import Console
+from history import latest, recording
+from issuers import Issuer, exchange_server, rule
+from lib import OUR_AGENT, OWN_UID, PATIENCE, STOCK_AGENT, Process, check, has, same, test, tool, until
+from problems import FAST, clears, problems, shows
+from roles import role_caller
+from t_exchange import ready
+from t_mistakes import ID, named_agent
+from t_svid_files import CREDENTIALS
+from workloads import Caller, ask, field, served
+
+REPORT = "/trefoil.agent.v1.Agent/ReportFiles"
+
+
+def warnings(server, *args, **more):
+    status, _, err = server.cli(*args, code=None, entry_warnings=True, **more)
+    check(status in (0, 3), err)
+    return err
+
+
+def create(server, name, *flags, parent="web1", selector=OWN_UID):
+    return warnings(server, "entry", "create", "-entryID", name.replace("/", "-"), "-spiffeID", "/" + name,
+                    "-parentID", "/host/" + parent, "-selector", selector, *flags)
+
+
+def report(client, *args):
+    return json.loads(client.cli("holders", *args, "-output", "json"))
+
+
+def holders(client, *args):
+    return sorted((h["name"], h["state"], h.get("workloads")) for h in report(client, *args)["holders"])
+
+
+def states(client, *flags):
+    return {entry["path"][1:]: entry["state"] for entry in report(client, *flags)["entries"]}
+
+
+def becomes(read, want):
+    try:
+        until("the result is %s" % (want,), lambda: read() == want, 10)
+    finally:
+        same("the last result", read(), want)
+
+
+def files(w, agent, name, *flags, **env):
+    argv = [OUR_AGENT, "files", "-socketPath", agent.sock, "-dir", "%s/files/%s" % (w.dir, name), *flags]
+    w.servers.append(Process(w, "files-" + name, argv, {**FAST, **env}).spawn())
+    return w.servers[-1]
+
+
+def serial_in(w, name):
+    path = "%s/files/%s/%s" % (w.dir, name, CREDENTIALS)
+    until("the files exist", lambda: os.path.exists(path), 10)
+    return tool("openssl", "x509", "-in", path, "-noout", "-serial").strip()
+
+
+@test("holders-search")
+def search(w):
+    s = w.server(server="audit_log_enabled = true", env={"TREFOIL_SET": "holders.page_bytes=1"}).start()
+    agent = named_agent(w, s, "web1")
+    for name in "web", "team/idle":
+        create(s, name)
+    create(s, "nowhere", parent="db1")
+    writers = [files(w, agent, name, "-spiffeID", ID + "/web") for name in "ab"]
+    becomes(lambda: holders(s, "/web"), [("web1", "in use", 2)])
+    same("the states", states(s), {"web": "in use", "team/idle": "unused", "nowhere": "unknown"})
+    same("-unused", set(states(s, "-unused", "1h")), {"team/idle", "nowhere"})
+    has("a long time", warnings(s, "holders", "-unused", "720h"), "an earlier use may be unknown")
+    has("explain", s.cli("explain", "/web") + s.cli("explain", "/team/idle"), "in use by 2 workloads", "is unused")
+
+    serial = serial_in(w, "a")
+    number = int(serial.split("=")[1], 16)
+    for text in serial, str(number), number.to_bytes(16, "big").hex(":"):
+        found, = report(s, "-serial", text)["holders"]
+        same(text, (found["spiffe_id"], found["name"], found["ca"]),
+             (ID + "/web", "web1", s.active_authority()["authority_id"]))
+    has("the audit record", re.search(".*serial_num=%d.*" % number, s.log())[0], "agent_name=web1")
+    has("a bad number", s.cli("holders", "-serial", "xyz", code=None)[2], "no serial number")
+    has("the table", s.cli("holders", "-agent", "web1"), "/team/idle", "%032x" % number, "Watching since")
+
+    team = role_caller(w, s, "team", "-allow", "entries:read", "-path", "/team/")
+    same("a role", (states(team), holders(team, "-serial", serial)), ({"team/idle": "unused"}, []))
+    same("its view of an agent", holders(team, "-agent", found["id"]), [("web1", "unused", 0)])
+    has("another path", team.error("holders", "/web"), "outside the paths")
+
+    s.cli("entry", "edit", "/web", "-x509SVIDTTL", "30m")
+    becomes(lambda: holders(s, "-serial", serial), [("web1", "replaced", 0)])
+    writers[0].kill()
+    w.mint(s, "minted", ID + "/web")
+    becomes(lambda: sorted((h["via"], h.get("workloads")) for h in report(s, "/web")["holders"]),
+            [("agent", 0), ("agent", 1), ("mint", None)])
+    s.cli("entry", "delete", "/web")
+    same("after the deletion", [name for name, *_ in holders(s, "-serial", serial)], ["web1"])
+    agent.kill()
+    becomes(lambda: report(s, "/team/idle")["absent_agents"], ["web1"])
+    same("without the agent", states(s)["team/idle"], "unknown")
+
+
+@test("holders-stock-agent", agent=True)
+def stock_agent(w):
+    s = w.server().start()
+    agent = named_agent(w, s, "web1", binary=STOCK_AGENT)
+    create(s, "web")
+    agent.wait_x509("web")
+    same("the holders", (holders(s, "/web"), states(s)), ([("web1", "unknown", None)], {"web": "unknown"}))
+    has("the table", s.cli("holders", "/web"), "SPIRE's or older: web1")
+    has("the deletion", warnings(s, "entry", "delete", "/web"), "may be in use on web1", "stay valid until")
+
+
+@test("holders-exchange")
+def exchange(w):
+    issuer = Issuer(w)
+    s = exchange_server(w, issuer.block()).start()
+    rule(s, "ci", "repository_id:99")
+    rule(s, "old", "repository_id:1")
+    ready(s, issuer.token())
+    same("the states", states(s), {"ci": "in use", "old": "unused"})
+    has("the table", s.cli("holders", "/ci"), "exchange github")
+    has("the deletion", warnings(s, "entry", "delete", "/ci"), "by exchange github")
+
+
+@test("holders-full-table")
+def full_table(w):
+    s = w.server(env={"TREFOIL_SET": "holders.table_bytes=1"}).start()
+    create(s, "web")
+    served(named_agent(w, s, "web1"), "web")
+    same("the state", states(s), {"web": "unknown"})
+    has("the table", s.cli("holders", "/web"), "holders are missing")
+
+
+@test("holders-cluster", limit=240)
+def cluster(w):
+    c = Cluster(w)
+    first, second, third = c.nodes
+    agent = named_agent(w, second, "web1")
+    create(first, "web")
+    create(first, "idle", selector="unix:uid:4242")
+    files(w, agent, "web")
+    serial, want = serial_in(w, "web"), [("web1", "in use", 1)]
+    becomes(lambda: [holders(node, "-serial", serial) for node in c.nodes], [want] * 3)
+    for node in c.nodes:
+        node.kill()
+    for node in c.nodes:
+        node.spawn()
+    until("the nodes serve", lambda: all(node.cli("entry", "count", code=None)[0] == 0 for node in c.nodes), 30)
+    becomes(lambda: holders(third, "-serial", serial), want)
+    becomes(lambda: states(first), {"web": "in use", "idle": "unused"})
+    leader, frozen = c.leader(), c.follower()
+    frozen.freeze()
+    same("beside a frozen member", report(leader, "/web")["silent_members"], [frozen.name])
+    same("the idle entry", states(leader)["idle"], "unknown")
+    frozen.resume()
+
+
+@test("holders-deletions")
+def deletions(w):
+    s = recording(w.server().start())
+    agent = named_agent(w, s, "web1")
+    entry = {"spiffe_id": ID + "/web", "parent_id": ID + "/host/web1",
+             "selectors": [{"type": "unix", "value": "uid:%d" % os.getuid()}]}
+    s.cli("apply", "-set", "a", "-f", w.write("web.json", json.dumps({"entries": [entry]})))
+    change = latest(s)
+    files(w, agent, "web")
+    becomes(lambda: holders(s, "/web"), [("web1", "in use", 1)])
+    other = w.write("other.json", json.dumps({"entries": [dict(entry, spiffe_id=ID + "/other")]}))
+    prune = "-set", "a", "-f", other, "-prune"
+    for args, undoes in ((("diff", *prune), False), (("history", "undo", change, "-dry-run"), False),
+                         (("apply", *prune, "-yes"), True), (("entry", "delete", "/web"), True),
+                         (("entry", "delete", "/host/web1"), True), (("agent", "ban", "-name", "web1"), False)):
+        until("the entry is in use", lambda: ("web1", "in use", 1) in holders(s, "/web"), 10)
+        has(" ".join(args), warnings(s, *args), ID + "/web ", "workload on web1", "stay valid until")
+        if undoes:
+            s.cli("history", "undo", latest(s), "-yes")
+
+
+@test("holders-clashes")
+def clashes(w):
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    named_agent(w, s, "db1")
+    same("the first entry", create(s, "a", "-hint", "h", "-dns", "a.test"), "")
+    same("another workload", create(s, "b", "-hint", "h", selector="unix:uid:4242"), "")
+    same("another agent", create(s, "c", "-hint", "h", "-dns", "c.test", "-dns", "a.test", parent="db1"), "")
+    has("a copied hint", create(s, "d", "-hint", "h"), "/d cannot be issued: /a (entry a) has the same hint")
+    served(agent, "a")
+    status, out, _ = s.cli("explain", "/d", "-selector", OWN_UID, code=None)
+    check(status == 1 and "same hint" in out, out)
+    has("an edit", warnings(s, "entry", "edit", "/c", "-dns", "A.test"), "/a (entry a) has the same first DNS name")
+    entries = [{"spiffe_id": ID + path, "parent_id": ID + "/host/db1", "dns_names": ["new.test"],
+                "selectors": [{"type": "unix", "value": "uid:7"}]} for path in ("/x", "/y")]
+    has("two new entries", warnings(s, "apply", "-set", "a", "-f", w.write("e.json", json.dumps({"entries": entries}))),
+        "same first DNS name, new.test")
+    create(s, "team/e", "-dns", "a.test")
+    team = role_caller(w, s, "team", "-allow", "entries:write", "-path", "/team/", "-parent", "/host/",
+                       "-dns", "a.test")
+    has("a role", team.cli("explain", "/team/e", code=None)[1], "an entry outside your paths has the same first DNS")
+
+
+@test("holders-files-problems")
+def files_problems(w):
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    create(s, "web", "-hint", "ngnix")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(w.dir + "/notify")
+        systemd.settimeout(10 * PATIENCE)
+        typo = w.write("typo", "")
+        files(w, agent, "web", "-hint", "nginx", "-reload", "! test -e " + typo, NOTIFY_SOCKET=w.dir + "/notify")
+        until("systemd has the status", lambda: re.search(b"STATUS=.*ngnix", systemd.recv(4096)), 10)
+    shows(agent, "files_waiting", 'the hint "nginx"')
+    shows(s, "files_waiting", "web1")
+    becomes(lambda: states(s, "-failing"), {"web": "failing"})
+    s.cli("entry", "edit", "/web", "-hint", "nginx")
+    serial_in(w, "web")
+    clears(s, "files_waiting")
+    s.cli("entry", "edit", "/web", "-dns", "a.test")
+    shows(s, "files_failing", "the reload for " + ID + "/web fails")
+    os.unlink(typo)
+    clears(s, "files_failing")
+    path = "%s/files/web/%s" % (w.dir, CREDENTIALS)
+    os.unlink(path)
+    os.makedirs(path + "/obstacle")
+    s.cli("entry", "edit", "/web", "-dns", "b.test")
+    shows(s, "files_failing", "the write for")
+
+
+@test("holders-untrusted-reports")
+def untrusted_reports(w):
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    create(s, "foreign", selector="unix:uid:4242")
+    create(s, "own")
+    served(agent, "own")
+    text = "\x1b[2J\n`trefoil logout`" + "x" * 5000
+    for i, name in enumerate(["foreign"] + ["own"] * 100):
+        same("the response", ask(agent, REPORT, field(1, 3) + field(2, "/%d" % i) + field(3, ID + "/" + name)
+                                 + field(5, text)), b"")
+    becomes(lambda: states(s), {"own": "failing", "foreign": "unused"})
+    shows(s, "files_failing", "/own")
+    for shown in report(s, "-failing")["entries"][0]["problem"], *(p["text"] for p in problems(s, "files_failing")):
+        check(shown.isprintable() and "`" not in shown and len(shown) < 500, shown)
+
+
+@test("holders-five-mistakes", limit=240, needs="chromium")
+def five_mistakes(w):
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    create(s, "a-web", "-hint", "nginx", "-dns", "web.test")
+    create(s, "copied-hint", "-hint", "nginx")
+    create(s, "copied-name", "-dns", "web.test", selector="unix:uid:4242")
+    create(s, "misspelled", "-hint", "postgers")
+    create(s, "wrong-user", selector="unix:user:nobdoy")
+    files(w, agent, "db", "-hint", "postgres")
+    files(w, agent, "web", "-hint", "nginx", "-reload", "false")
+    serial = serial_in(w, "web").split("=")[1].lower()
+    s.cli("entry", "edit", "/a-web", "-x509SVIDTTL", "30m")
+    with Caller(agent, uid=65534) as refused:
+        refused.begin().next()
+    mistakes = {"a-web": "the reload for", "copied-hint": "same hint", "copied-name": "same first DNS name",
+                "misspelled": 'need the hint "postgres"', "wrong-user": "refused"}
+    for name, phrase in mistakes.items():
+        until("explain finds " + name, lambda n=name, p=phrase: p in s.cli("explain", "/" + n, code=None)[1], 10)
+    with Browser(w) as browser:
+        browser.open(Console(w, "-socketPath", s.sock).url)
+        browser.shows(*list(mistakes.values())[:4], "Nearest entry: /wrong-user")
+        browser.click("Entries")
+        browser.shows("failing", "unused")
+        browser.evaluate("location.hash = '#/entry?id=a-web'")
+        browser.shows("Holders", "replaced", serial, "began to watch")
+        same("errors of the page", browser.errors, [])
