@@ -655,7 +655,7 @@ static const struct command commands[] = {
 static const struct term tasks[] = {
 	{ "Set up and run a node", "init join reload reset restart run validate" },
 	{ "Register agents and workloads", "agent apply diff entry history jwt token x509" },
-	{ "Monitor and troubleshoot", "bench console debug doctor explain healthcheck logger status" },
+	{ "Monitor and troubleshoot", "bench console debug doctor explain healthcheck holders logger status" },
 	{ "Operate and back up the cluster", "cluster drill settings snapshot" },
 	{ "Manage CAs and trust", "bundle ca federation localauthority upstreamauthority" },
 	{ "Control access", "context login logout role whoami" },

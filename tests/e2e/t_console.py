@@ -102,7 +102,7 @@ def search(w):
     same("the agent by its name", console.data("agents", q="host/web1")["rows"][0]["id"], agent_id)
     chain = console.data("explain", id="spiffe://example.org/shop/Web", selector=["unix:uid:7", "unix:gid:8"])
     same("the chain", [step["part"] for step in chain["chains"][0] if step["link"] == "ok"],
-         ["entry", "parent", "agent", "workload"])
+         ["entry", "parent", "agent", "workload", "workload"])
     same("a bad ID", console.get("explain", id="web")["code"], "InvalidArgument")
     server.cli("agent", "ban", "-spiffeID", agent_id)
     console.data("agents", lambda page: page["matches"] == 1, filter="banned")

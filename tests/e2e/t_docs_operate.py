@@ -87,6 +87,7 @@ def administration(room, access, cli):
     for heading in cli.blocks:
         cli.type(agent, heading)
 
+    room.fill["/host/web1"] = "/host"
     access.type(n1, from_agent, 0)
     agent.type("unset TREFOIL_SVID TREFOIL_SERVERS")
     room.fill["/run/trefoil-agent"] = "/tmp/spire-agent"

@@ -14,7 +14,8 @@ def explain(server, spiffe_id, *more, issued=False):
     answer = json.loads(out)
     if issued is not None:
         same("exit status, and what it says of %s" % spiffe_id, (status, answer["issued"]), (0, True) if issued else (1, False))
-    steps = [s for e in answer["entries"] for s in e["steps"]]
+    steps = [s for e in answer["entries"] for s in e["steps"]
+             if not s["text"].startswith(("the entry's use", "the entry is unused", "the entry is in use"))]
     return [(s["link"], s["text"]) for s in reversed(steps)], err
 
 

@@ -288,6 +288,6 @@ def selector_advice(w):
     s = exchange_server(w, issuer.block()).start()
     rule(s, "job", "groups:deploy")
     path = w.write("token", issuer.token(groups=["deploy"]))
-    until("advice on lists", lambda: "lists and objects" in s.cli("explain", "-tokenFile", path, code=None)[1], 20)
+    until("a member of a list matches", lambda: s.cli("explain", "-tokenFile", path, code=None)[0] == 0, 20)
     rule(s, "tags", "ref:refs/tags/*")
     has("explain", s.cli("explain", "/tags", code=None)[1], "no wildcards")
