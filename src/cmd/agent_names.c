@@ -213,7 +213,7 @@ static enum code check_alias_is_unique(struct cli *cli, const char *name, const 
 		const char *id = spiffe_id_text(found.items[i]->id, cli_replies(cli));
 		bool is_excused = found.items[i]->banned;
 
-		for (size_t k = 0; k < aliases->n_entries; k++)
+		for (size_t k = 0; aliases != NULL && k < aliases->n_entries; k++)
 			is_excused |= is_alias_of(aliases->entries[k], found.items[i], id);
 		if (!is_excused)
 			return err_set(err, CODE_FAILED_PRECONDITION,

@@ -315,8 +315,9 @@ void plan_warn_of_deletions(struct cli *cli, const struct plan *plan)
 	created.n = strings_sort_unique(created.items, created.n);
 	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++)
 		if (step->state == STEP_PENDING && step->kind == PB__OBJECT_KIND__ENTRY && step->after == NULL &&
-		    (created.n == 0 || bsearch(&(const char *){ delivery_of(step->before->entry, arena) },
-					       created.items, created.n, sizeof *created.items, by_text) == NULL))
+		    (created.items == NULL ||
+		     bsearch(&(const char *){ delivery_of(step->before->entry, arena) }, created.items, created.n,
+			     sizeof *created.items, by_text) == NULL))
 			ARENA_PUSH(arena, deleted.items, deleted.n, step->name);
 	deletion_warn_entries(cli, deleted.items, deleted.n);
 }
