@@ -17,9 +17,10 @@
 #include "proto/pb.h"
 
 #include <openssl/err.h>
+#include <sys/param.h>
 
 enum { REREAD_MS = 250, REREADS = 12 };
-enum { SWITCH_WITHIN_MS = 5 * 60 * 1000 };
+enum { SWITCH_WITHIN_MS = 5 * 60 * 1000, SWITCH_AFTER_MAX_MS = 15 * 60 * 1000, SPREADS_IN_A_RETURN = 40 };
 
 enum origin { LOADED, ATTESTED, RENEWED };
 
@@ -310,16 +311,18 @@ enum code own_svid_request(struct agent *agent, struct arena *arena, Pb__RenewAg
 	return new_request(agent, key_to_keep(agent), arena, &(*out)->params, err);
 }
 
-/* A fleet that returns together would otherwise make its second handshakes while others wait for their first. */
+/* A fleet that returns together would otherwise make its second handshakes while others wait for their first.
+ * The delay grows with the fleet, and takes at most half of the time that the previous SVID has left. */
 enum code own_svid_take_later(struct agent *agent, const Pb__RenewAgentResponse *response, struct arena *arena,
 			      struct err *err)
 {
 	int64_t within_ms = (agent->own.not_after_s - clock_wall_s()) * 1000 / 4;
 	bool is_urgent = agent->own.renew_at_s == 0 || within_ms <= 0;
+	int64_t after_ms = MIN(SPREADS_IN_A_RETURN * (int64_t)agent->reconnect_spread_ms, SWITCH_AFTER_MAX_MS);
 
-	within_ms = within_ms < SWITCH_WITHIN_MS ? within_ms : SWITCH_WITHIN_MS;
-	return take_svid(agent, response->svid, false, RENEWED,
-			 is_urgent ? 0 : clock_mono_ms() + 1 + (int64_t)((double)within_ms * rand_unit()), arena, err);
+	after_ms = MIN(after_ms, within_ms) + (int64_t)((double)MIN(within_ms, SWITCH_WITHIN_MS) * rand_unit());
+	return take_svid(agent, response->svid, false, RENEWED, is_urgent ? 0 : clock_mono_ms() + 1 + after_ms, arena,
+			 err);
 }
 
 enum code own_svid_renew(struct agent *agent, struct err *err)

@@ -141,7 +141,7 @@ func newSimulation() (*simulation, error) {
 			simulation: s, agent: self, trust: bootstrap, number: int64(n),
 			server: n, allowance: leastAllowance,
 			source: net.IPv4(127, byte(16+n>>16), byte(n>>8), byte(n)), // each agent has its own address
-			own:    lifetime{bootstrap.issuerOf(leaf.Raw), renewAt, leaf.NotAfter}})
+			own:    lifetime{bootstrap.issuerOf(leaf.Raw), renewAt, leaf.NotAfter, serialOf(leaf.Raw)}})
 	}
 	s.publicKey, err = x509.MarshalPKIXPublicKey(&s.key.PublicKey)
 	return s, err

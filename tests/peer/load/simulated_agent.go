@@ -27,6 +27,7 @@ const (
 	firstPause     = 250 * time.Millisecond
 	longestPause   = 5 * time.Second
 	switchWithin   = 5 * time.Minute
+	switchAfterMax = 15 * time.Minute
 	syncTimeout    = 10 * time.Second
 	keysInACall    = 16
 )
@@ -508,7 +509,8 @@ func (a *simulatedAgent) sync(due []*item, renews bool) error {
 		if err := a.acceptOwn(response.renewal); err != nil {
 			return err
 		}
-		a.switchAt = time.Now().Add(randomPart(min(switchWithin, left/4)))
+		after := min(40*a.news.reconnectSpread, switchAfterMax, left/4)
+		a.switchAt = time.Now().Add(after + randomPart(min(switchWithin, left/4)))
 	}
 	for i, it := range due {
 		if i >= len(response.results) || a.accept(&it.lifetime, fieldAt(response.results[i], 2)) == nil {

@@ -5,6 +5,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"slices"
@@ -92,7 +93,7 @@ func (a *simulatedAgent) callStock(path string, request []byte) ([]byte, error) 
 	for !call.done {
 		a.conn.SetReadDeadline(deadline)
 		if err := a.conn.step(); err != nil && (!isTimeout(err) || !time.Now().Before(deadline)) {
-			return nil, err
+			return nil, fmt.Errorf("in a call: %w", err)
 		}
 	}
 	return call.message()
