@@ -23,9 +23,9 @@ static struct harness *h;
 static struct endpoint *endpoint;
 
 REPLACE(oidc_keys_verify);
-enum code __wrap_oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, struct err *why)
+enum code __wrap_oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, bool *awaits_keys, struct err *why)
 {
-	(void)keys, (void)jws, (void)why;
+	(void)keys, (void)jws, (void)awaits_keys, (void)why;
 	return CODE_OK;
 }
 
