@@ -32,7 +32,7 @@ static void done(void *ctx, int fd, int number, const char *why)
 	loop_stop(f->loop);
 }
 
-/* Port 0: any; the port that it got. */
+/* Port 0: any. Returns the port, or -1 if it is in use. */
 static int listen_at(int family, int port, int backlog, int *fd)
 {
 	struct sockaddr_in6 six = { .sin6_family = AF_INET6,
@@ -45,7 +45,11 @@ static int listen_at(int family, int port, int backlog, int *fd)
 	socklen_t len = family == AF_INET6 ? sizeof six : sizeof four;
 
 	*fd = socket(family, SOCK_STREAM, 0);
-	CHECK_NUM(bind(*fd, at, len), 0);
+	if (bind(*fd, at, len) != 0) {
+		CHECK(port != 0 && errno == EADDRINUSE);
+		close(*fd);
+		return -1;
+	}
 	CHECK_NUM(listen(*fd, backlog), 0);
 	CHECK_NUM(getsockname(*fd, at, &len), 0);
 	return ntohs(family == AF_INET6 ? six.sin6_port : four.sin_port);
@@ -122,7 +126,10 @@ TEST(an_address_that_swallows_packets_is_not_waited_for)
 	int dead, live, fillers[FILLERS], port = listen_at(AF_INET6, 0, 0, &dead);
 	struct fixture f;
 
-	CHECK_NUM(listen_at(AF_INET, port, 8, &live), port);
+	while (listen_at(AF_INET, port, 8, &live) != port) { /* another process has the same port for IPv4 */
+		close(dead);
+		port = listen_at(AF_INET6, 0, 0, &dead);
+	}
 	fill(port, fillers);
 	dial(&f, localhost(port));
 	CHECK(f.fd >= 0);
