@@ -30,6 +30,7 @@
 #include "proto/entry_fields.h"
 #include "proto/pb_wire.h"
 #include "server/server.h"
+#include "store/read_cache.h"
 
 #include <search.h>
 #include <stdlib.h>
@@ -163,6 +164,7 @@ static enum code add_entries(struct diff *diff)
 	OWN_STRUCT(view) view = NULL;
 
 	TRY(call_view(call, &view));
+	cache_listed_entries(view, 4 * diff->request->n_keys); /* caching four entries costs less than one lookup */
 	if (call_authorized_blobs(call, view, add_entry, diff) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
 	return CODE_OK;

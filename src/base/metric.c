@@ -179,17 +179,34 @@ void metric_set(struct metric *m, double value)
 	atomic_store_explicit(&m->count, 1, memory_order_relaxed);
 }
 
+/* 2 to the power of (bucket + QUANTILE_LOWEST) / 4. With exp2, the agent would load libm, which takes 350 KiB. */
+static double upper_bound(int bucket)
+{
+	static const double quarters[] = { 1, 1.189207115002721, 1.4142135623730951, 1.681792830507429 };
+
+	return quarters[bucket % 4] * (1 << bucket / 4) / (1 << -QUANTILE_LOWEST / 4);
+}
+
+static int quantile_bucket(double value)
+{
+	int bucket = 0;
+
+	for (int step = 64; step > 0; step /= 2)
+		if (bucket + step < QUANTILE_BUCKETS && upper_bound(bucket + step - 1) < value)
+			bucket += step;
+	return bucket;
+}
+
 static void observe_window(struct metric *m, double value)
 {
 	int64_t number = clock_mono_ms() / WINDOW_MS;
 	struct window *window = &m->windows[number & 1];
 	int64_t old = atomic_load_explicit(&window->number, memory_order_relaxed);
-	int bucket = value > 0 ? (int)ceil(log2(value) * 4) - QUANTILE_LOWEST : 0;
+	int bucket = quantile_bucket(value);
 
 	if (old != number && atomic_compare_exchange_strong(&window->number, &old, number))
 		for (int i = 0; i < QUANTILE_BUCKETS; i++)
 			atomic_store_explicit(&window->buckets[i], 0, memory_order_relaxed);
-	bucket = bucket < 0 ? 0 : bucket >= QUANTILE_BUCKETS ? QUANTILE_BUCKETS - 1 : bucket;
 	atomic_fetch_add_explicit(&window->buckets[bucket], 1, memory_order_relaxed);
 }
 
@@ -432,7 +449,7 @@ static double quantile(const struct metric *m, double q)
 	for (int i = 0; i < QUANTILE_BUCKETS && total > 0; i++) {
 		seen += counts[i];
 		if ((double)seen >= q * (double)total)
-			return exp2((i + QUANTILE_LOWEST) / 4.0);
+			return upper_bound(i);
 	}
 	return NAN;
 }

@@ -431,6 +431,8 @@ Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, struc
 	Pb__MemberHolders *out = pb_new(&pb__member_holders__descriptor, arena);
 	struct search s = { request, arena_zalloc(arena, 1 << (FILTER_BITS - 3)), out, 0, clock_wall_s(), arena };
 	size_t page_bytes = (size_t)fault_number("holders.page_bytes", PAGE_BYTES);
+	size_t first = request->id[0] != '\0' ? bucket_of(request->id) : 0;
+	size_t end = request->id[0] != '\0' ? first + 1 : BUCKETS;
 
 	for (size_t i = 0; i < request->n_keys; i++) {
 		size_t bit = request->keys[i] >> (64 - FILTER_BITS);
@@ -441,7 +443,7 @@ Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, struc
 	}
 	for (size_t i = 0; i < request->n_agents; i++)
 		ARENA_PUSH(arena, out->reporting, out->n_reporting, is_reporting(request->agents[i]));
-	for (size_t bucket = request->from_bucket; bucket < BUCKETS && out->next_bucket == 0; bucket++) {
+	for (size_t bucket = MAX(request->from_bucket, first); bucket < end && out->next_bucket == 0; bucket++) {
 		search_bucket(&s, bucket);
 		if (!request->sums && s.bytes >= page_bytes)
 			out->next_bucket = (uint32_t)bucket + 1;

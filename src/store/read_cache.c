@@ -11,6 +11,8 @@
  * Entries are shared by all connections of a reader, because many agents use the entries of one node alias. */
 #include "store/read_cache.h"
 
+#include "proto/entry_fields.h"
+#include "proto/pb_wire.h"
 #include "store/reader.h"
 #include "store/state.h"
 #include "store/topics.h"
@@ -217,6 +219,29 @@ static void keep_entry(struct cached_entry **slot, const char *id, const struct 
 	memcpy(mempcpy((*slot)->bytes, at->blob.data, at->blob.len), id, id_size);
 }
 
+static struct cached_entry **slot_of(struct reader *reader, const char *entry_id)
+{
+	return &reader_cache_of(reader)->entries[topic_of(entry_id) % ENTRY_SLOTS];
+}
+
+void cache_listed_entries(struct view *view, size_t n)
+{
+	view->entries_to_cache = n;
+}
+
+void reader_cache_entry(struct view *view, int64_t key, struct span blob)
+{
+	const struct entry_at at = { .found = true, .key = key, .blob = blob };
+	struct pb_wire_field field;
+	const char *id;
+
+	view->entries_to_cache--;
+	if (blob.len == 0 || !pb_wire_next(&blob, &field) || field.number != ENTRY_ID)
+		return;
+	id = arena_strndup(view_arena(view), (const char *)field.bytes.data, field.bytes.len);
+	keep_entry(slot_of(view->reader, id), id, &at, view->moment);
+}
+
 /* Returns NULL if the caches cannot authorize the entry, or if it is damaged. */
 static Pb__Entry *decode_if_authorized(const struct agent_cache *cache, const struct entry_at *at, struct arena *arena)
 {
@@ -246,7 +271,7 @@ enum code cached_authorized_entry(struct reader *reader, struct view **view, str
 				  const char *agent_id, const char *entry_id, int64_t now_s, struct arena *arena,
 				  Pb__Entry **out, struct err *err)
 {
-	struct cached_entry **slot = &reader_cache_of(reader)->entries[topic_of(entry_id) % ENTRY_SLOTS];
+	struct cached_entry **slot = slot_of(reader, entry_id);
 	bool may_cache = cache != NULL && now_s == 0;
 	Pb__Entry *entry = NULL;
 	struct entry_at at;

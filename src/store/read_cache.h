@@ -24,6 +24,10 @@ enum code cached_authorized_entry(struct reader *reader, struct view **view, str
 				  const char *agent_id, const char *entry_id, int64_t now_s, struct arena *arena,
 				  Pb__Entry **out, struct err *err);
 
+/* The next `n` entries that view_authorized_blobs reads with this view enter the cache. An agent's entries share a page
+ * or two, while each lookup by ID reads other pages of the index. */
+void cache_listed_entries(struct view *view, size_t n);
+
 /* Like view_bundle_blob. A reader caches one bundle, so always pass the same `td`.
  * *out is valid until the next call. */
 enum code cached_bundle_blob(struct reader *reader, struct view **view, const char *td, struct arena *arena,

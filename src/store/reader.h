@@ -20,6 +20,7 @@ struct view {
 	uint64_t moment;     /* topics_now, from before the transaction began */
 	struct arena *arena; /* for what a view keeps; made at the first use */
 	struct start *start; /* view_authorized.c: where the walk of the last agent begins */
+	size_t entries_to_cache; /* see cache_listed_entries */
 };
 
 struct reader {
@@ -44,6 +45,7 @@ void reader_unfollow(struct reader *reader); /* no view is open, none will be */
 struct arena *view_arena(struct view *view);
 
 void reader_cache_free(struct reader_cache *cache); /* NULL is fine */
+void reader_cache_entry(struct view *view, int64_t key, struct span blob);
 
 /* The steps of view_authorized_entry after entry_by_id. If the entry is authorized, so is every entry of its parent
  * until one of the topics is published that this adds to `topics` (may be NULL). */

@@ -193,6 +193,8 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 		TRY(query_step(&q, &row, err));
 		if (!row)
 			return CODE_OK;
+		if (view->entries_to_cache > 0)
+			reader_cache_entry(view, column_int(&q, 1), column_blob(&q, 2));
 		if (!deeper && !first) { /* nothing of the row has to be looked at */
 			TRY(visitor->blob(column_blob(&q, 2), visitor->ctx, err));
 			continue;

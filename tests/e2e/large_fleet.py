@@ -221,6 +221,7 @@ class LargeFleet:
         admin = Administrator(self.nodes[1].cli, 0)
         admin.timed("entry show", "-selector", "unix:uid:0")
         admin.timed("agent list")
+        admin.timed("holders", "-serial", "ab" * 16)
         lib.same("failed commands", admin.failures, [])
         return {name: seconds for name, (seconds,) in admin.seconds.items()}
 
@@ -247,10 +248,16 @@ class LargeFleet:
 
     def return_polling(self, interval_s, seconds=LONGEST_S):
         """Like return_after_outage, for at most `seconds`. The last agents back off for up to eight minutes."""
+        def is_over(totals):
+            if totals["seconds"] >= marks[-1]["seconds"] + interval_s:
+                marks.append(totals)
+            return totals["caught_up"] >= self.n or totals["seconds"] > marks[0]["seconds"] + seconds
         self.restart(lambda: (self.tell("renew 0"), self.tell("poll %d" % interval_s)))
         with self.phase() as result:
-            end = time.monotonic() + seconds
-            self.watch("the agents return", lambda totals: totals["caught_up"] >= self.n or time.monotonic() > end)
+            marks = [self.totals()]
+            self.watch("the agents return", is_over)
+            done = [b["caught_up"] - a["caught_up"] for a, b in itertools.pairwise(marks)]
+            result.update(least_done=min(done, default=0), most_done=max(done, default=0))
             result["done_percent"] = 100 * self.totals()["caught_up"] / self.n
         return result
 

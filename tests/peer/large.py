@@ -79,12 +79,17 @@ class Report:
         searches = self.repeat("search", self.fleet.search)
         self.show("selector_s", "entry show -selector, s", median(searches, "entry show"), 0.05)
         self.show("agent_list_s", "agent list of all agents, s", median(searches, "agent list"))
+        self.show("holders_s", "holders -serial, s", median(searches, "holders"), 1)
 
     def event(self, name, phase):
         logged(name, phase)["failures"] = sum(phase[key] for key in phase if key.startswith("failed: "))
+        if "done_percent" in phase:
+            phase["failed_calls"] = sum(phase[key] for key in phase if key.startswith("failed: in a call"))
         for key, what in (("seconds", name + ", s"), ("half_s", "half of the agents are done, s"),
                           ("urgent_s", "the agents whose SVIDs expire soon are done, s"), ("polls", "polls"),
                           ("done_percent", "agents that are done, %"), ("signed", "SVIDs"),
+                          ("least_done", "agents done in the worst interval"), ("most_done", "in the best one"),
+                          ("failed_calls", "calls that failed after the handshake"),
                           ("login_p50_s", "admin commands through a login, median, s"), ("login_p99_s", "their p99, s"),
                           ("cpu_s", "CPU of all members, s"), ("client_s", "CPU of the agents, s"),
                           ("failures", "connections that the agents gave up")):

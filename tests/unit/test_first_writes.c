@@ -61,3 +61,11 @@ TEST(writes_of_established_connections_do_not_pause_handshakes)
 	connect_and_write(MANY, START_MS + 500, START_MS + 500);
 	CHECK(first_writes_are_behind(writes, START_MS + 600));
 }
+
+TEST(renewals_are_batched_only_while_handshakes_wait_longer)
+{
+	CHECK_NUM(first_writes_batch_delay_ms(-5000, 7010), 0);
+	CHECK_NUM(first_writes_batch_delay_ms(250, 7010), 0);
+	for (int64_t wall_ms = 7000; wall_ms < 7250; wall_ms++)
+		CHECK_NUM(wall_ms + first_writes_batch_delay_ms(2000, wall_ms), 7250);
+}

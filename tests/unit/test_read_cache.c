@@ -64,6 +64,21 @@ static void check_bundle(struct reader *reader, struct view *fresh, const char *
 		CHECK(got.len == want.len && memcmp(got.data, want.data, got.len) == 0);
 }
 
+static enum code ignore_blob(struct span blob __attribute__((unused)), void *ctx __attribute__((unused)),
+			     struct err *error __attribute__((unused)))
+{
+	return CODE_OK;
+}
+
+static void list_entries(struct reader *reader, const char *agent_id, size_t n_cached)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	CHECK_CODE(view_open(reader, &view, &err), CODE_OK);
+	cache_listed_entries(view, n_cached);
+	CHECK_CODE(view_authorized_blobs(view, agent_id, 0, ignore_blob, NULL, &err), CODE_OK);
+}
+
 /* Asks for the entries that existed before each step, so that a deleted entry is among them. */
 static void run(uint64_t seed, int steps, struct hits *hits)
 {
@@ -88,6 +103,7 @@ static void run(uint64_t seed, int steps, struct hits *hits)
 			const char *id = model_id(m, model_agent_path(n));
 
 			check_record(reader, state_view(&m->s), &caches[n], id, hits);
+			list_entries(reader, id, seed % 3);
 			for (size_t k = 0; k < n_ids; k++)
 				check_entry(reader, state_view(&m->s), &caches[n], id, ids[k],
 					    model_any(16) == 0 ? m->s.now_ms / 1000 : 0, hits);
@@ -146,6 +162,30 @@ TEST(only_related_changes_invalidate_an_entry)
 	topics_add(&topics, TOPIC_ALL); /* as when a snapshot replaces the file */
 	topics_publish(&topics);
 	CHECK(!is_hit(&s, reader, &cache, "own"));
+	agent_cache_free(cache);
+	reader_close(reader);
+	state_end(&s);
+}
+
+TEST(listed_entries_are_cached_but_still_need_authorization)
+{
+	struct agent_cache *cache = NULL;
+	struct reader *reader;
+	struct state s;
+
+	state_begin(&s);
+	state_add_agent(&s, AGENT);
+	state_create(&s, state_entry(&s, "first", "/spire/agent/a", "/first", "unix:uid:1"));
+	state_create(&s, state_entry(&s, "second", "/spire/agent/a", "/second", "unix:uid:1"));
+	state_create(&s, state_entry(&s, "third", "/spire/agent/a", "/third", "unix:uid:1"));
+	state_create(&s, state_entry(&s, "other", "/spire/agent/b", "/other", "unix:uid:1"));
+	CHECK_CODE(reader_open(s.path, &reader, &err), CODE_OK);
+	list_entries(reader, AGENT, 2);
+	list_entries(reader, "spiffe://example.org/spire/agent/b", 2);
+	CHECK(!is_hit(&s, reader, &cache, "first"));
+	CHECK(is_hit(&s, reader, &cache, "second"));
+	CHECK(!is_hit(&s, reader, &cache, "third"));
+	CHECK(!is_hit(&s, reader, &cache, "other"));
 	agent_cache_free(cache);
 	reader_close(reader);
 	state_end(&s);

@@ -287,14 +287,27 @@ static enum code propose_in_turn(struct call *call, Pb__Command **commands, size
 	return rc;
 }
 
+static void await_batch(const struct call *call, Pb__Command__KindCase kind)
+{
+	int64_t now_ms = clock_mono_ms(), delay_ms;
+
+	if (kind != PB__COMMAND__KIND_AGENT_RENEW && kind != PB__COMMAND__KIND_AGENT_ACTIVATE)
+		return;
+	delay_ms = first_writes_batch_delay_ms(call->api->crowded_until_ms - now_ms, clock_wall_ms());
+	if (delay_ms > 0 && now_ms + 2 * delay_ms < call->deadline_ms)
+		task_sleep(delay_ms); /* propose_in_turn reports a cancellation */
+}
+
 static enum code propose_counted(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
 {
 	struct first_writes *writes = call->conn != NULL ? call->api->first_writes : NULL;
 	struct first_write write;
 	enum code rc;
 
-	if (writes != NULL)
+	if (writes != NULL) {
+		await_batch(call, commands[0]->kind_case);
 		first_writes_begin(writes, &write, &call->conn->accepted_ms, clock_mono_ms());
+	}
 	rc = propose_in_turn(call, commands, n, outs);
 	if (writes != NULL)
 		first_writes_end(writes, &write, rc == CODE_OK, clock_mono_ms());

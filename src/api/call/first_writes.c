@@ -11,6 +11,7 @@ enum {
 	MANY = 32,         /* on each loop: still enough for large batches */
 	LATE_MS = 100,     /* longer than a write takes in a healthy cluster */
 	STOPPED_MS = 1000, /* half of the time that trefoil-agent gives its first attempt */
+	BATCH_MS = 250,
 };
 
 struct first_writes {
@@ -61,4 +62,9 @@ bool first_writes_are_behind(const struct first_writes *writes, int64_t now_ms)
 	progress_ms = oldest_ms > writes->outcome_ms ? oldest_ms : writes->outcome_ms;
 	return now_ms - oldest_ms >= LATE_MS &&
 	       now_ms - progress_ms < fault_number("first_writes.stopped_ms", STOPPED_MS);
+}
+
+int64_t first_writes_batch_delay_ms(int64_t queue_delay_ms, int64_t wall_ms)
+{
+	return queue_delay_ms > BATCH_MS ? BATCH_MS - wall_ms % BATCH_MS : 0;
 }

@@ -35,4 +35,10 @@ void first_writes_end(struct first_writes *writes, struct first_write *write, bo
  * then, and new clients may only need a signature. */
 bool first_writes_are_behind(const struct first_writes *writes, int64_t now_ms);
 
+/* How long an agent's renewal should wait before it is proposed, while handshakes wait for `queue_delay_ms`.
+ *
+ * Every Raft round costs each member several messages, a disk sync and a transaction, however few writes it has. So
+ * overloaded members propose their renewals at the same moments of the wall clock. Clock skew only adds rounds. */
+int64_t first_writes_batch_delay_ms(int64_t queue_delay_ms, int64_t wall_ms);
+
 #endif

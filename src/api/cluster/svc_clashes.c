@@ -37,20 +37,12 @@ struct search {
 	Pb__Clashes *out;
 };
 
-static int by_text(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 /* NULL: the request replaces or removes the entry. */
 static Pb__Entry *stored_entry(const struct search *s, struct span blob, struct arena *arena)
 {
 	Pb__Entry *entry = message_unpack(&pb__entry__descriptor, blob, arena);
 
-	return entry == NULL || (s->replaced.n > 0 && bsearch(&entry->id, s->replaced.items, s->replaced.n,
-							      sizeof entry->id, by_text) != NULL)
-		       ? NULL
-		       : entry;
+	return entry == NULL || strings_sorted_have(s->replaced.items, s->replaced.n, entry->id) ? NULL : entry;
 }
 
 static void add_clash(struct search *s, struct probe *probe, Pb__Clash__Kind kind, const Pb__Entry *other)

@@ -289,11 +289,6 @@ void plan_print_json(FILE *out, const struct plan *plan, struct buf *members)
 	print_object(out, J_FROM(&head), J_ARRAY("steps", J_FROM(&steps)));
 }
 
-static int by_text(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 static const char *delivery_of(const Pb__Entry *entry, struct arena *arena)
 {
 	uint64_t selectors = 0;
@@ -315,9 +310,7 @@ void plan_warn_of_deletions(struct cli *cli, const struct plan *plan)
 	created.n = strings_sort_unique(created.items, created.n);
 	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++)
 		if (step->state == STEP_PENDING && step->kind == PB__OBJECT_KIND__ENTRY && step->after == NULL &&
-		    (created.items == NULL ||
-		     bsearch(&(const char *){ delivery_of(step->before->entry, arena) }, created.items, created.n,
-			     sizeof *created.items, by_text) == NULL))
+		    !strings_sorted_have(created.items, created.n, delivery_of(step->before->entry, arena)))
 			ARENA_PUSH(arena, deleted.items, deleted.n, step->name);
 	deletion_warn_entries(cli, deleted.items, deleted.n);
 }

@@ -139,7 +139,7 @@ func newSimulation() (*simulation, error) {
 		renewAt := leaf.NotAfter.Add(-leaf.NotAfter.Sub(leaf.NotBefore) / 10)
 		s.agents = append(s.agents, &simulatedAgent{
 			simulation: s, agent: self, trust: bootstrap, number: int64(n),
-			server: n, allowance: leastAllowance,
+			server: n, allowance: leastAllowance, woken: make(chan struct{}, 1),
 			source: net.IPv4(127, byte(16+n>>16), byte(n>>8), byte(n)), // each agent has its own address
 			own:    lifetime{bootstrap.issuerOf(leaf.Raw), renewAt, leaf.NotAfter, serialOf(leaf.Raw)}})
 	}
@@ -167,6 +167,10 @@ func (s *simulation) wake() {
 	for _, a := range s.agents {
 		if conn := a.waiting.Load(); conn != nil {
 			conn.SetReadDeadline(time.Now())
+		}
+		select {
+		case a.woken <- struct{}{}:
+		default:
 		}
 	}
 }

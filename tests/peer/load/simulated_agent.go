@@ -62,6 +62,7 @@ type simulatedAgent struct {
 
 	conn           *lightConn
 	waiting        atomic.Pointer[lightConn] // `conn`, for the goroutine that wakes the agent
+	woken          chan struct{}             // wakes a polling agent that has no connection
 	server         int
 	connectsSlowly bool
 	allowance      time.Duration

@@ -55,7 +55,10 @@ func (a *simulatedAgent) restStock(pause time.Duration) {
 	interval := a.syncInterval.Load()
 	for end := time.Now().Add(pause); time.Now().Before(end); {
 		if a.conn == nil {
-			time.Sleep(min(time.Until(end), longestPause))
+			select {
+			case <-time.After(time.Until(end)):
+			case <-a.woken:
+			}
 		} else if a.conn.SetReadDeadline(end); interval == a.syncInterval.Load() {
 			if err := a.conn.step(); err != nil && !isTimeout(err) || a.conn.draining {
 				a.disconnect()
