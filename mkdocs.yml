@@ -5,20 +5,25 @@ strict: true
 use_directory_urls: false
 hooks: [deploy/site/hooks.py]
 extra_css: [site.css]
-extra_javascript: [search.js]
+extra_javascript: [search.js, copy.js]
 extra:
   generator: false
 
 theme:
   name: material
   custom_dir: deploy/site
+  logo: logo.svg
+  favicon: logo.svg
+  features: [content.code.copy]
   font: false # the theme's fonts come from the internet
   palette:
     - media: "(prefers-color-scheme: light)"
       scheme: default
+      primary: black
       toggle: {icon: material/weather-night, name: Switch to dark mode}
     - media: "(prefers-color-scheme: dark)"
       scheme: slate
+      primary: black
       toggle: {icon: material/weather-sunny, name: Switch to light mode}
 
 plugins:

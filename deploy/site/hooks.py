@@ -16,12 +16,12 @@ from mkdocs.structure.files import File
 
 ROOT = Path(__file__).resolve().parents[2]
 LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+(?=[#)])")  # the file in a relative link
-POINTER = re.compile(r"Moved to \[.*\]\(.*\)\.\n")
-REDIRECT = """<!doctype html><meta charset="utf-8"><meta name="robots" content="noindex"><title>Moved</title>%s
+LOGO = "src/cmd/console/page/icon.svg"
+REDIRECT = """<!doctype html><meta charset="utf-8"><meta name="robots" content="noindex"><title>Moved</title>
+<a href="%s">This page has moved.</a>
 <script>location.replace(new URL(location.hash || document.links[0].hash, document.links[0]))</script>
 """
 headings: collections.Counter[str] = collections.Counter()  # of the current page
-pointers: set[str] = set()
 rows: dict[str, dict[str, str]] = {}  # additional search entries, by location
 
 
@@ -54,7 +54,7 @@ def navigation() -> Iterator[dict[str, Any]]:
     """A section for each `##` of the index, with the pages whose links begin its rows. A page appears only once."""
     index = "docs/README.md"
     seen = {index}
-    yield {"Contents": uri_of(index)}
+    yield {"Home": uri_of(index)}
     for section in read(index).split("\n## ")[1:]:
         pages = []
         for title, link, anchor in re.findall(r"(?m)^(?:[|*-]|\d+\.) \[([^]]+)\]\(([^)#:]+\.md)(#?)", section):
@@ -87,7 +87,6 @@ def indent_lists(text: str) -> Iterator[str]:
 def on_config(config: Any) -> None:
     config.nav = list(navigation())
     config.mdx_configs["toc"]["slugify"] = github_anchor
-    pointers.clear()
     rows.clear()
 
 
@@ -110,8 +109,6 @@ def on_page_markdown(text: str, page: Any, **_: Any) -> str:
         return relpath(uri_of(path), dirname(page.file.src_uri) or ".") if (ROOT / path).is_file() else link[0]
 
     headings.clear()
-    if POINTER.fullmatch(text):
-        pointers.add(page.url)
     return "\n".join(indent_lists(LINK.sub(relink, text)))
 
 
@@ -130,20 +127,29 @@ def on_page_content(html: str, page: Any, **_: Any) -> str:
     return html
 
 
-def on_post_page(html: str, page: Any, **_: Any) -> str:
-    return REDIRECT % str(page.content) if page.url in pointers else html
+def write_redirects(site: Path) -> None:
+    for line in read("deploy/site/moved.txt").splitlines():
+        old, new = (uri_of(path.partition("#")[0]).removesuffix(".md") + ".html" for path in line.split())
+        (site / old).write_text(REDIRECT % (relpath(new, dirname(old) or ".") + "".join(line.partition("#")[1:])))
 
 
-def on_post_build(config: Any) -> None:
+def trim_search(site: Path) -> None:
     """Pages for contributors would hide the manual's answers. Of those, the search keeps only the design titles."""
-    file = Path(config.site_dir, "search/search_index.json")
+    file = site / "search/search_index.json"
     index = json.loads(file.read_bytes())
     entries = []
     for entry in index["docs"]:
         location = entry["location"]
         if re.fullmatch(r"design/[^#]*", location):
             entries.append({**entry, "text": ""})
-        elif location not in pointers and not re.match(r"design/|repository/(?!CHANGELOG|SECURITY)", location):
+        elif not re.match(r"design/|repository/(?!CHANGELOG|SECURITY)", location):
             entries.append(entry)
     index["docs"] = entries + [{"location": location, **row} for location, row in rows.items()]
     file.write_text(json.dumps(index))
+
+
+def on_post_build(config: Any) -> None:
+    site = Path(config.site_dir)
+    (site / "logo.svg").write_text(read(LOGO))
+    write_redirects(site)
+    trim_search(site)

@@ -279,10 +279,11 @@ class Shell:
 def manual(w):
     import yaml  # only the interop tier installs it
     page, github, gitlab, port = Page(PAGE), Provider(w), Provider(w, "gitlab"), free_port()
-    s = w.server(server=endpoint(w, port), env={"SSL_CERT_FILE": web_files(w)[0]}).start()
+    s = w.server(env={"SSL_CERT_FILE": web_files(w)[0]}).start()
     s.web_port = port
-    audience = web_url(s)
+    audience, (certificate, key) = web_url(s), web_files(w)[1]
     shell = Shell(s, {"https://token.actions.githubusercontent.com": github.url, "https://gitlab.com": gitlab.url,
+                      "/etc/trefoil/web.crt": certificate, "/etc/trefoil/web.key": key, "=8443": "=%d" % port,
                       AUDIENCE: audience, "spire.example.org:8081": "127.0.0.1:%d" % s.port})
     token = github.token(aud=audience)
     os.chmod(w.write("token", token + "\n"), 0o600)

@@ -7,11 +7,13 @@ import pathlib
 import re
 import runpy
 import shutil
+import textwrap
 import threading
 from urllib.parse import urldefrag, urljoin
 
 from browser import Browser
 from lib import ROOT, Skip, check, has, run, same, test, until
+from page_text import commands
 
 manual = runpy.run_path(ROOT + "/tests/manual.py")
 
@@ -39,12 +41,24 @@ def check_files(site):
             check((site / target).exists() and (not anchor or 'id="%s"' % anchor in pages[target]),
                   "%s has the broken link %s" % (name, link))
         source = ("docs/" + name).removeprefix("docs/repository/").replace("index.html", "README.html")[:-4] + "md"
+        if manual["moved_to"](source):
+            continue
         same("the anchors of " + name, re.findall(r'<h\d id="(.*?)"', html), list(manual["anchors"](source)))
         if article := re.search(r"(?s)<article.*</article>", html):
             same("the list items of " + name, article[0].count("<li"),
                  len(re.findall(r"(?m)^ *(-|\d+\.) ", manual["prose"](source))))
     found = [entry["location"] for entry in json.loads((site / "search/search_index.json").read_text())["docs"]]
-    same("pointers and design sections in the search", [at for at in found if re.match("cluster.h|design/.*#", at)], [])
+    same("old paths or design sections in the search", [at for at in found if re.match("cluster.h|design/.*#", at)], [])
+
+
+def check_copy_buttons(browser, origin):
+    """A button copies the commands that the tests of the manual type."""
+    browser.open(origin + "operate/backup-restore.html")
+    copied = until("the copy buttons", lambda: browser.evaluate(
+        "[...document.querySelectorAll('[data-clipboard-target]')].map(b => (b.click(), b.dataset.clipboardText))"), 30)
+    blocks = re.findall(r"(?s)```console\n(.*?)\n *```", manual["read"]("docs/operate/backup-restore.md"))
+    same("copied commands", list(filter(None, copied)),
+         ["\n".join(command[0] for command in commands(textwrap.dedent(block))) for block in blocks])
 
 
 def check_in_browser(browser, origin):
@@ -59,9 +73,11 @@ def check_in_browser(browser, origin):
     browser.open(origin + "reference/messages.html")
     message = max(browser.text("td:first-child code").split("\n"), key=lambda text: (": " in text, len(text)))
     browser.shows("Type to start searching", within=".md-search-result", seconds=120)
-    browser.type("query", "Error: " + message)
-    browser.call("Input.dispatchKeyEvent", type="keyUp")
-    browser.shows(message, within=".md-search-result__item:first-child")
+    for query, first in (("backup", "Backup and restore"), ("stolen key", "Handle a stolen workload key"),
+                         ("Error: " + message, message)):
+        browser.type("query", query)
+        browser.call("Input.dispatchKeyEvent", type="keyUp")
+        browser.shows(first, within=".md-search-result__item:first-child")
     has("the first result", browser.evaluate("document.querySelector('.md-search-result a').href"), "messages.html")
     same("requests to other hosts", [r for r in browser.requests if not r["url"].startswith((origin, "data:"))], [])
     same("errors", browser.errors, [])
@@ -76,4 +92,5 @@ def docs_site(w):
     check(code == 0, err)
     check_files(site)
     with served(site) as origin, Browser(w) as browser:
+        check_copy_buttons(browser, origin)
         check_in_browser(browser, origin)
