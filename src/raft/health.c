@@ -189,6 +189,11 @@ static bool is_much_slower(const struct health *health, unsigned i, int64_t (*me
 	return n > 0 && own_ms > at_least_ms && own_ms > HEALTH_FACTOR * others_ms[n / 2];
 }
 
+static bool has_slow_cpu(const struct health *health, unsigned i)
+{
+	return answers(health, i) && is_much_slower(health, i, cpu_delay_ms, health_margin_ms(health));
+}
+
 static void diagnose(struct member_health *verdict, bool applies, enum health_problem problem, int64_t measured_ms)
 {
 	if (!applies || (verdict->problem != HEALTH_OK && verdict->problem < problem))
@@ -209,8 +214,7 @@ static void assess_report(struct health *health, unsigned i)
 	diagnose(verdict, report->sign_wait_ms >= stall_ms, HEALTH_SIGNING_STALLED, report->sign_wait_ms);
 	diagnose(verdict, report->recovering, HEALTH_RECOVERING, 0);
 	diagnose(suspicion, is_much_slower(health, i, sync_ms, slow_ms(health)), HEALTH_SLOW_DISK, report->sync_ms);
-	diagnose(suspicion, is_much_slower(health, i, cpu_delay_ms, health_margin_ms(health)), HEALTH_SLOW_CPU,
-		 report->cpu_delay_ms);
+	diagnose(suspicion, has_slow_cpu(health, i), HEALTH_SLOW_CPU, report->cpu_delay_ms);
 	diagnose(verdict, member->unled_ms >= stall_ms, HEALTH_NOT_FOLLOWING, member->unled_ms);
 	diagnose(verdict, member->lag_ms >= stall_ms, HEALTH_LAGGING, member->lag_ms);
 	diagnose(verdict, report->out_of_service[0] != '\0', HEALTH_OUT_OF_SERVICE, 0);
@@ -238,12 +242,13 @@ static bool explains_bad_links(enum health_problem problem)
 	       problem == HEALTH_APPLY_STALLED;
 }
 
-/* If only one end of a bad link suffers, the other end is not named. */
+/* If only one end of a bad link suffers, the other end is not named. A slow CPU also delays disk syncs, and
+ * the verdict is then a slow disk. */
 static void clear_explained_links(struct health *health)
 {
 	for (unsigned i = 0; i < health->n; i++) {
 		if (!explains_bad_links(health->verdicts[i].problem) &&
-		    !explains_bad_links(health->suspicions[i].problem))
+		    !explains_bad_links(health->suspicions[i].problem) && !has_slow_cpu(health, i))
 			continue;
 		for (unsigned other = 0; other < health->n; other++)
 			health->links[i][other].problem = health->links[other][i].problem = HEALTH_OK;

@@ -231,6 +231,16 @@ TEST(a_link_that_one_end_has_just_reopened_is_not_cut)
 	CHECK_STR(assessed(), "survives 1");
 }
 
+TEST(a_slow_cpu_explains_slow_links_even_if_it_also_delays_the_disk)
+{
+	begin(3, 1);
+	delay_link(1, 0, 150);
+	health.members[1].report.sync_ms = 1000;
+	CHECK_STR(assessed(), "0-1:link_slow 1:slow_disk survives 1");
+	health.members[1].report.cpu_delay_ms = 500;
+	CHECK_STR(assessed(), "1:slow_disk survives 1");
+}
+
 TEST(slow_links_are_blamed_on_the_member_that_they_share)
 {
 	begin(3, 1);
