@@ -53,9 +53,12 @@ def check_files(site):
 
 def check_copy_buttons(browser, origin):
     """A button copies the commands that the tests of the manual type."""
+    browser.resize(1400, 15000)  # the theme adds a button when its block becomes visible
     browser.open(origin + "operate/backup-restore.html")
-    copied = until("the copy buttons", lambda: browser.evaluate(
-        "[...document.querySelectorAll('[data-clipboard-target]')].map(b => (b.click(), b.dataset.clipboardText))"), 30)
+    until("the copy buttons", lambda: browser.evaluate("!document.querySelector('pre:not(:has(button))')"), 30)
+    copied = browser.evaluate(
+        "[...document.querySelectorAll('[data-clipboard-target]')].map(b => (b.click(), b.dataset.clipboardText))")
+    browser.resize(1400, 900)
     blocks = re.findall(r"(?s)```console\n(.*?)\n *```", manual["read"]("docs/operate/backup-restore.md"))
     same("copied commands", list(filter(None, copied)),
          ["\n".join(command[0] for command in commands(textwrap.dedent(block))) for block in blocks])
