@@ -25,6 +25,11 @@ def calls(server, since=0):
     return list(found.values())
 
 
+def check_only_syncs(server, since=0):
+    """A sync writes its own record last, so one that is in progress looks like a call of SPIRE's API."""
+    until("all calls of the agent are syncs", lambda: {call[-1] for call in calls(server, since)} == {"Sync"}, 10)
+
+
 def serial(server):
     return server.call("Agent.ListAgents")["agents"][0]["x509svid_serial_number"]
 
@@ -62,11 +67,13 @@ def large(w):
     create(s, entry("b"))
     served(a, "a", "b")
     a.freeze()
+    check_only_syncs(s)
     s.kill()
+    since = s.mark()
     s.start().cli("entry", "delete", "-entryID", "a")
     a.child.send_signal(signal.SIGCONT)
     served(a, "b")
-    check(all(call[-1] == "Sync" for call in calls(s)), "the agent has used SPIRE's calls")
+    check_only_syncs(s, since)
 
 
 @test("agent-sync-revocations")
@@ -115,10 +122,10 @@ def mixed_cluster(w, release):
         create(third, entry("w%d" % n))
         third.cli("entry", "delete", "-entryID", "w%d" % (n - 1))
         served(a, "w%d" % n)
-        methods = {call[-1] for call in calls(stays, since)}
         if stays is new:
-            same("the calls at the new node", methods, {"Sync"})
+            check_only_syncs(new, since)
         else:
+            methods = {call[-1] for call in calls(stays, since)}
             check("BatchNewX509SVID" in methods, "the calls at the old node: %s" % methods)
 
 
