@@ -7,18 +7,20 @@
 #include "base/fault.h"
 #include "base/offload.h"
 #include "raft/raft_loop.h"
+#include "raft/status.h"
 
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-enum { UNIT = 64 << 10, MEASURE_MS = 100 };
+enum { UNIT = 64 << 10, MEASURE_MS = 100, MEASURE_IDLE_MS = 1000, AMPLE_BYTES = 1 << 30 };
 
 /* A worker thread measures, so the numbers are old while the disk hangs. */
 struct capacity {
 	struct replica *replica;
-	struct offload_job job; /* Raft loop, like the next two */
+	struct offload_job job; /* Raft loop, like the next four */
 	bool measuring;
-	int64_t reported_ms;
+	int64_t reported_ms, measured_ms;
+	uint64_t measured_commit;
 	_Atomic int64_t free_bytes, state_bytes; /* -1: unknown */
 };
 
@@ -92,6 +94,13 @@ static void measured(struct offload_job *job)
 	report_to_core(r);
 }
 
+/* Waking a worker ten times a second would be a tenth of an idle node's CPU time. */
+static bool is_measurement_due(struct replica *r, int64_t now_ms)
+{
+	return status_core(r)->commit != r->capacity->measured_commit || capacity_free_bytes(r) < AMPLE_BYTES ||
+	       now_ms - r->capacity->measured_ms >= MEASURE_IDLE_MS;
+}
+
 void capacity_report(struct replica *r)
 {
 	int64_t now_ms = clock_mono_ms();
@@ -100,8 +109,10 @@ void capacity_report(struct replica *r)
 		return;
 	r->capacity->reported_ms = now_ms;
 	report_to_core(r); /* a new core must not wait for the measurement */
-	if (r->capacity->measuring)
+	if (r->capacity->measuring || !is_measurement_due(r, now_ms))
 		return;
+	r->capacity->measured_ms = now_ms;
+	r->capacity->measured_commit = status_core(r)->commit;
 	r->capacity->measuring = true;
 	offload_start(&r->capacity->job, measure, measured);
 }
