@@ -139,6 +139,8 @@ def refused_workloads(w):
         create(s, name, parent, selector)
         until(says, lambda: says in s.cli("agent", "refusals"), 20)
         same("the nearest entry", refusals(s, 1)[0]["nearest"]["entry_id"], name)
+        if name == "uid":
+            has("the remedy", refusals(s, 1)[0]["remedy"], "entry edit -entryID uid -selector %s`" % OWN_UID)
         until("explain shows the refusal only for the nearest entry",
               lambda: ("refused a workload that has " + OWN_UID in explain(s, "uid")[1]) == (name == "uid"), 20)
     check("nearest" not in refusals(role_caller(w, s, "all", "-allow", "agents:read", "-agent", "/spire/agent/"), 1)[0],

@@ -126,6 +126,22 @@ static int compare_selectors(const Pb__Selector *wanted, const Pb__Selector *hav
 	return guess.best[0] != '\0' ? SCORE_TYPO : SCORE_SAME_KIND;
 }
 
+/* Returns the workload's selector that is most like `wanted`, or NULL if none scores more than *best. */
+static const Pb__Selector *nearest_selector(const struct search *s, const Pb__Selector *wanted, int *best)
+{
+	const Pb__Selector *nearest = NULL;
+
+	for (size_t i = 0; i < s->selectors.n_selectors; i++) {
+		int score = compare_selectors(wanted, s->selectors.selectors[i]);
+
+		if (score > *best) {
+			*best = score;
+			nearest = s->selectors.selectors[i];
+		}
+	}
+	return nearest;
+}
+
 /* The mean score of the entry's selectors. `differences` may be NULL. */
 static int similarity(const struct search *s, const Pb__Entry *entry, struct buf *differences)
 {
@@ -133,17 +149,10 @@ static int similarity(const struct search *s, const Pb__Entry *entry, struct buf
 	size_t sum = 0;
 
 	for (size_t i = 0; i < entry->n_selectors; i++) {
-		const Pb__Selector *wanted = entry->selectors[i], *nearest = NULL;
+		const Pb__Selector *wanted = entry->selectors[i];
 		int best = strings_have(&attestors, wanted->type) ? 0 : SCORE_NO_ATTESTOR;
+		const Pb__Selector *nearest = nearest_selector(s, wanted, &best);
 
-		for (size_t k = 0; k < s->selectors.n_selectors; k++) {
-			int score = compare_selectors(wanted, s->selectors.selectors[k]);
-
-			if (score > best) {
-				best = score;
-				nearest = s->selectors.selectors[k];
-			}
-		}
 		sum += (size_t)best;
 		if (differences == NULL || best == SCORE_EQUAL)
 			continue;
@@ -267,6 +276,24 @@ static const char *edit_remedy(const struct search *s, const char *flag)
 		s->arena, "If the entry is meant for this workload, run `" NAME " entry edit -entryID %s %s", id, flag);
 }
 
+/* Operators paste the command, and an agent chose the selectors. So only plain ones appear in it. */
+static const char *corrected_selectors(const struct search *s, const Pb__Entry *entry)
+{
+	static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789:/._@-";
+	OWN_BUF flags = { 0 };
+
+	for (size_t i = 0; i < entry->n_selectors; i++) {
+		const Pb__Selector *own = nearest_selector(s, entry->selectors[i], &(int){ 0 });
+		const char *text = own != NULL ? arena_printf(s->arena, "%s:%s", own->type, own->value) : NULL;
+
+		if (text == NULL || text[strspn(text, plain)] != '\0')
+			return "-selector TYPE:VALUE`, which replaces all of its selectors";
+		buf_printf(&flags, "%s-selector %s", i > 0 ? " " : "", text);
+	}
+	return arena_printf(s->arena, "%s`; workloads that match only the old selectors lose the identity",
+			    buf_text(&flags));
+}
+
 static void describe_stored(const struct search *s, const Pb__Entry *entry)
 {
 	const struct explain_step *problem = problem_of(s, entry);
@@ -282,7 +309,7 @@ static void describe_stored(const struct search *s, const Pb__Entry *entry)
 			 edit_remedy(s, "-parentID ID`"));
 	else if (differences.len > 0)
 		conclude(s, "other selectors", arena_printf(s->arena, "the workload %s", buf_text(&differences)),
-			 edit_remedy(s, "-selector TYPE:VALUE`, which replaces all of its selectors"));
+			 edit_remedy(s, corrected_selectors(s, entry)));
 	else
 		conclude(s, "matches now", "the entry matches, but the agent had not received it", NULL);
 }
