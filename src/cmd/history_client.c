@@ -2,6 +2,7 @@
 #include "cmd/history_client.h"
 
 #include "cli/listing.h"
+#include "store/object.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -195,7 +196,7 @@ bool history_has_expired(const Pb__ObjectValue *value, const Pb__HistoryStatus *
 {
 	const Pb__Entry *entry = value != NULL ? value->entry : NULL;
 
-	return entry != NULL && entry->expires_at != 0 && entry->expires_at <= status->now_ms / 1000;
+	return entry != NULL && entry_has_expired(entry, status->now_ms / 1000);
 }
 
 bool history_all_expired(const Pb__HistoryRecords *records)

@@ -3,6 +3,7 @@
 #include "daemon/control.h"
 
 #include "base/fault.h"
+#include "base/fd_passing.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/offload.h"
@@ -22,11 +23,6 @@
 #define SOCKET_NAME "control.sock"
 
 enum { REQUEST_MAX = 2048, REPLY_MAX = 32 << 10, REQUEST_MS = 5000, REPLY_S = 60 };
-
-union descriptor_space {
-	struct cmsghdr header;
-	char bytes[CMSG_SPACE(sizeof(int))];
-};
 
 const char *control_runtime_path(const char *name, struct arena *arena)
 {
@@ -58,22 +54,14 @@ struct connection {
 static void receive_request(void *arg)
 {
 	struct connection *conn = arg;
-	union descriptor_space space;
-	struct msghdr message = { .msg_iov = &(struct iovec){ conn->bytes, REQUEST_MAX },
-				  .msg_iovlen = 1,
-				  .msg_control = &space,
-				  .msg_controllen = CMSG_LEN(sizeof(int)) };
 	int timeout_ms = (int)fault_number("control.request_ms", REQUEST_MS);
-	const struct cmsghdr *header;
+	size_t n_fds = 1;
 
 	if (poll(&(struct pollfd){ .fd = conn->fd, .events = POLLIN }, 1, timeout_ms) <= 0 ||
-	    recvmsg(conn->fd, &message, MSG_CMSG_CLOEXEC) <= 0)
+	    receive_with_fds(conn->fd, (struct iovec){ conn->bytes, REQUEST_MAX }, &conn->request.fd, &n_fds, 0) <= 0)
 		return;
 	conn->request.command = (enum control_command)conn->bytes[0];
 	conn->request.text = conn->bytes + 1;
-	header = CMSG_FIRSTHDR(&message);
-	if (header != NULL && header->cmsg_level == SOL_SOCKET && header->cmsg_type == SCM_RIGHTS)
-		memcpy(&conn->request.fd, CMSG_DATA(header), sizeof(int));
 }
 
 static void shorten(struct buf *text)
@@ -199,18 +187,8 @@ static enum code connect_to(int fd, const char *path, struct err *err)
 static bool send_request(int fd, const struct control_request *request, struct arena *arena)
 {
 	char *bytes = arena_printf(arena, "%c%.*s", (char)request->command, REQUEST_MAX - 1, request->text);
-	struct msghdr message = { .msg_iov = &(struct iovec){ bytes, strlen(bytes) }, .msg_iovlen = 1 };
-	union descriptor_space space = { .bytes = { 0 } };
 
-	if (request->fd >= 0) {
-		space.header.cmsg_len = CMSG_LEN(sizeof(int));
-		space.header.cmsg_level = SOL_SOCKET;
-		space.header.cmsg_type = SCM_RIGHTS;
-		memcpy(space.bytes + CMSG_LEN(0), &request->fd, sizeof(int));
-		message.msg_control = &space;
-		message.msg_controllen = sizeof space;
-	}
-	return sendmsg(fd, &message, MSG_NOSIGNAL) > 0;
+	return send_with_fds(fd, (struct iovec){ bytes, strlen(bytes) }, &request->fd, request->fd >= 0, 0) > 0;
 }
 
 static enum code exchange(int fd, const struct control_request *request, struct arena *arena, const char **reply,

@@ -17,6 +17,7 @@
 #include "base/url.h"
 #include "ca/csr.h"
 #include "server/holder_table.h"
+#include "store/object.h"
 
 #include <string.h>
 #include <sys/param.h>
@@ -73,7 +74,7 @@ static enum code take_entry(const struct entry_row *row, void *ctx, struct err *
 	if (*search->out != NULL)
 		return CODE_OK;
 	TRY(pb_parse(&pb__entry__descriptor, row->blob, search->arena, (void **)&entry, err));
-	if (entry->expires_at == 0 || entry->expires_at > search->now_s)
+	if (!entry_has_expired(entry, search->now_s))
 		*search->out = entry;
 	return CODE_OK;
 }

@@ -17,6 +17,7 @@
 #include "ca/csr.h"
 #include "server/admin_ids.h"
 #include "server/holder_table.h"
+#include "store/object.h"
 #include "store/role.h"
 
 #include <string.h>
@@ -54,7 +55,7 @@ static enum code add_match(const struct entry_row *row, void *ctx, struct err *e
 	Pb__Entry *entry;
 
 	TRY(pb_parse(&pb__entry__descriptor, row->blob, arena, (void **)&entry, err));
-	if (entry->expires_at != 0 && entry->expires_at <= call_now_s(m->call))
+	if (entry_has_expired(entry, call_now_s(m->call)))
 		return CODE_OK;
 	if (m->issuer->flaw != NULL && !names_customer(m->issuer, entry, arena))
 		return CODE_OK;

@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "cli/table.h"
+#include "store/object.h"
 
 static void add_id(struct text_table *table, const Pb__SPIFFEID *id)
 {
@@ -30,7 +31,7 @@ void print_entry_table(Pb__Entry *const *entries, size_t n)
 		add_word(&flags, entry->admin, "admin");
 		add_word(&flags, entry->downstream, "downstream");
 		add_word(&flags, entry->n_federates_with > 0, "federated");
-		add_word(&flags, entry->expires_at != 0 && entry->expires_at <= now_s, "expired");
+		add_word(&flags, entry_has_expired(entry, now_s), "expired");
 		for (size_t k = 0; k < entry->n_selectors; k++)
 			buf_printf(&selectors, "%s%s:%s", k > 0 ? "," : "", entry->selectors[k]->type,
 				   entry->selectors[k]->value);

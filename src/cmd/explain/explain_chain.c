@@ -21,6 +21,7 @@
 #include "store/codec.h"
 
 #include "bundle.pb-c.h"
+#include "store/object.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -232,7 +233,7 @@ static enum code check_entry(struct chain *chain, const Pb__Entry *entry, struct
 	look_at_selectors(chain, entry);
 	if (is_broken(chain))
 		return CODE_OK;
-	if (entry->expires_at == 0 || entry->expires_at > clock_wall_s())
+	if (!entry_has_expired(entry, clock_wall_s()))
 		return chain_climb_from(chain, entry, err);
 	SAY(chain, LINK_BROKEN,
 	    "the entry expired at %s and will be pruned within minutes; agents get SVIDs for it only until then",
