@@ -29,7 +29,7 @@ jobs:
     outputs:
       commands: ${{ steps.list.outputs.commands }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { persist-credentials: false }
       # A job may last six hours, so each step of the soak tier is a job of its own.
       - id: list
@@ -67,18 +67,18 @@ jobs:
     steps:
       # Without git, the checkout would have no history, from which the tests build the earlier releases.
       - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates bzip2 zstd
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0, persist-credentials: false }
       - run: git config --system safe.directory '*'
       - if: matrix.command != 'tests/run'
-        uses: actions/setup-go@v6
+        uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with: { go-version: '1.26', check-latest: true, cache: false }
       - if: matrix.command != 'tests/run'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         with: { init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba }
       # The caches of the weekly jobs would displace those that each change needs.
       - if: matrix.command == '.ci/run' || matrix.command == 'tests/run'
-        uses: actions/cache@v4
+        uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache
           key: ${{ matrix.runner }}-${{ matrix.image }}-${{ matrix.command }}-${{ github.sha }}
@@ -87,7 +87,7 @@ jobs:
         env:
           BASE: ${{ github.event.pull_request.base.sha || !github.event.created && !github.event.forced && github.event.before || '' }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: test-logs-${{ strategy.job-index }}
           path: build/tests
@@ -99,13 +99,13 @@ jobs:
     container: debian:12
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { persist-credentials: false }
       - run: git config --system safe.directory '*'
       - if: github.ref_type == 'tag'
         run: deploy/dist/release-notes "$GITHUB_REF_NAME" > /dev/null
       - run: deploy/deps --dist && make dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with: { name: dist, path: build/dist, if-no-files-found: error }
 
   packages:
@@ -118,11 +118,11 @@ jobs:
     container: debian:${{ matrix.debian }}
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { persist-credentials: false }
       - run: git config --system safe.directory '*'
       - run: deploy/deps --packages && make -j"$(nproc)" deb
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: packages-${{ matrix.debian }}-${{ matrix.runner }}
           path: build/deb/*.deb
@@ -139,7 +139,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
         image: ['almalinux:9', 'amazonlinux:2023', 'ubuntu:22.04', 'ubuntu:24.04', 'debian:12', 'debian:13']
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with: { name: dist }
       - run: mkdir archive && tar -C archive --strip-components=1 -xf trefoil-*-linux-"$(dpkg --print-architecture)".tar.gz
       - run: docker run --rm --init -v "$PWD/archive:/archive:ro" "$IMAGE" sh -c '/archive/install && /usr/local/share/trefoil/demo'
@@ -156,15 +156,18 @@ jobs:
       id-token: write
       attestations: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { persist-credentials: false }
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with: { pattern: '{dist,packages-*}', merge-multiple: true, path: files }
       - run: cd files && sha256sum --check SHA256SUMS && sha256sum -- *.deb >> SHA256SUMS
-      - uses: actions/attest-build-provenance@v3
+      - id: attest
+        uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
         with: { subject-checksums: files/SHA256SUMS }
       - run: |
+          cp "$PROVENANCE" files/provenance.sigstore.json
           deploy/dist/release-notes "$GITHUB_REF_NAME" > notes.md
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file notes.md files/*
         env:
           GH_TOKEN: ${{ github.token }}
+          PROVENANCE: ${{ steps.attest.outputs.bundle-path }}

@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages that install Trefoil and set up an agent."""
+import json
+import re
+
 from dist import released
-from lib import STOCK_AGENT, has, same, until
+from lib import STOCK_AGENT, has, peer_tool, same, until
 from page_enroll import FETCH, enroll_by_page, new_token
 from page_setups import fetches, service
 from pages import Page, types
@@ -69,9 +72,31 @@ def cluster_from_archives(room, page):
         host.off()
 
 
-@types("docs-install", "docs/install.md", limit=700, needs="dist")
+def verify_provenance(room, page):
+    """Only GitHub can get the workflow's certificate, so a test key takes its place. The machine has no Internet."""
+    host, archive = room.boot(1), released("-linux-amd64.tar.gz")
+    host.type("cp %s .; cp %s /usr/local/bin; export COSIGN_PASSWORD=" % (archive, peer_tool("cosign")))
+    sums = map(str.split, host.type("cat build/dist/SHA256SUMS").splitlines())
+    host.write("statement.json", json.dumps({
+        "_type": "https://in-toto.io/Statement/v1", "predicateType": "https://slsa.dev/provenance/v1", "predicate": {},
+        "subject": [{"name": name, "digest": {"sha256": digest}} for digest, name in sums]}))
+    host.type("cosign generate-key-pair; cosign signing-config create > none.json")
+    host.type("cosign trusted-root create > root.json")
+    host.type("cosign attest-blob --yes --key cosign.key --signing-config none.json --trusted-root root.json "
+              "--statement statement.json --bundle provenance.sigstore.json " + archive)
+    command = page.blocks["Get the files"][0][0].text
+    identity = re.search(r'(?s)--certificate-oidc-issuer .*"', command)[0]
+    room.fill[identity] = "--key cosign.pub --trusted-root root.json --insecure-ignore-tlog"
+    page.type(host, "Get the files")
+    host.type("echo >> trefoil-*-amd64.tar.gz; " + command, "does not match any digest", fails=True)
+    host.type("cp %s .; rm cosign.*; cosign generate-key-pair" % archive)
+    host.type(command, "failed to verify signature", fails=True)
+
+
+@types("docs-install", "docs/install.md", limit=700, needs="dist cosign")
 def install(room, page):
     build_packages(room)
+    verify_provenance(room, page)
     cluster_from_archives(room, page)
     agent_page = Page(BY_HAND)
 
