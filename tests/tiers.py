@@ -64,10 +64,11 @@ def get_peers(name, peers):
 RELEASE, ASAN, TSAN = build("release"), build("asan"), build("tsan")
 PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
 KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-scheduler kubectl kubelet trust " \
-                "spire 0.3.0 0.3.0-agent"
+                "spire 0.3.0 0.3.0-agent vm"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
-        "glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider actionlint"
+        "glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider actionlint " \
+        "cosign"
 GET_PEERS = get_peers("peers", PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
 
@@ -277,7 +278,7 @@ TIERS = {
     "interop": Tier("--interop", INTEROP, PEERS),
     "tsan": Tier("--interop", TSAN_STEPS, PEERS),
     "lint": Tier("--interop", [*QUICK_LINT, ASAN, UNUSED, *CHANGE_LINT]),
-    "release": Tier("--interop", RELEASE_STEPS, PLATFORM_PEERS + " " + KUBELET_PEERS),
+    "release": Tier("--release", RELEASE_STEPS, PLATFORM_PEERS + " " + KUBELET_PEERS),
     "soak": Tier("--interop", SOAK, PEERS),
     "coverage": Tier("--coverage", COVERAGE),
     "ci": Tier("--interop", CI, CI_PEERS),

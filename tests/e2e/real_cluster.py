@@ -30,13 +30,13 @@ SOCKET = "/run/spire/sockets/socket"
 WORKLOAD_IMAGE = "localhost/workload:1"  # has /bin/trust from tests/peer/trust; localhost/base:1 has BusyBox
 
 
-def scenario(name, limit=300):
-    """Registers a test of the release tier. The function gets a running RealCluster."""
+def scenario(name, limit=300, vm=False):
+    """Registers a test of the release tier. The function gets a running RealCluster. vm: one node, in QEMU."""
     def mark(function):
         @test(name, limit, needs="root", tier="kubelets")
         @functools.wraps(function)
         def with_cluster(w):
-            cluster = RealCluster(w)
+            cluster = RealCluster(w, vm)
             try:
                 cluster.up()
                 function(cluster)
@@ -49,10 +49,11 @@ def scenario(name, limit=300):
 
 
 class RealCluster:
-    def __init__(self, w):
+    def __init__(self, w, vm):
         self.world, self.janitor, self.tag = w, None, VERSION
         self.dir = os.environ.get("CLUSTER") or w.dir + "-cluster"
-        self.env = dict(os.environ, CLUSTER=self.dir)
+        self.nodes = NODES[:1] if vm else NODES
+        self.env = dict(os.environ, CLUSTER=self.dir, NODES=str(len(self.nodes)), VM="1" if vm else "")
 
     def up(self):
         archive = None if os.environ.get("QUICK_IMAGE") else dist.released("-image.tar")
@@ -62,7 +63,7 @@ class RealCluster:
                                             env=self.env, stdin=subprocess.PIPE, start_new_session=True)
         if not os.path.exists(self.dir):
             self.script("up")
-        for node in NODES:
+        for node in self.nodes:
             self.power_on(node)
         self.kubectl("uncordon", "-l", "kubernetes.io/hostname")
         self.make_image(WORKLOAD_IMAGE, [peer_tool("trust")])

@@ -17,7 +17,7 @@ def agents(cluster):
 
 def settled_agents(cluster):
     cluster.await_rollout()
-    return until("the old agents are gone", lambda: len(pods := agents(cluster)) == len(NODES) and pods, 30)
+    return until("the old agents are gone", lambda: len(pods := agents(cluster)) == len(cluster.nodes) and pods, 30)
 
 
 def replaced_agents(cluster, before):
@@ -56,6 +56,25 @@ def upgrade(cluster):
     cluster.kubectl("delete", "-n", "probe", "daemonset/busy")
     for port, path in (9982, "ready"), (9989, "metrics"):
         cluster.script("on", 1, "curl", "-fsS", "--retry", 30, "--retry-connrefused", f"127.0.0.1:{port}/{path}")
+
+
+@scenario("kubelets-cgroup-v2", vm=True)
+def cgroup_v2(cluster):
+    """Each container has its own cgroup namespace, so the agent sees a caller's cgroup as a relative path."""
+    cluster.install("server.replicas=1")
+    before, probers = settled_agents(cluster), Probers(cluster, nodes=cluster.nodes)
+    same("the pod's identity", probers.rounds(1)[-1]["id"], f"spiffe://{TD}/ns/probe/sa/default")
+
+    pod = workload("default", "sh", "-c", "cat /proc/$(pidof trust)/cgroup; sleep inf", image="localhost/base:1")
+    pod["metadata"]["name"], pod["spec"]["hostPID"] = "observer", True
+    cluster.apply({"apiVersion": "v1", "kind": "Pod", **pod})
+    cgroup = until("the observer runs", lambda: cluster.log(1, "default", "observer"), 40)
+    has("the caller's cgroup", cgroup, "0::/../../kubepods-besteffort-pod", ".slice/cri-containerd-")
+
+    cluster.install("server.replicas=1", "agent.config.agent.jwt_svid_cache_max_size=500")
+    replaced_agents(cluster, before)
+    probers.check("the upgrade", cluster.nodes)
+    cluster.world.note = probers.summary()
 
 
 @scenario("kubelets-agent-without-quorum")
