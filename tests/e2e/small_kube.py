@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pods and nodes as an API server of Kubernetes lists and watches them, and what it does on bad days. A real one: kube.py."""
-import base64, http.server, json, subprocess, threading, time, urllib.parse, uuid
+import base64, json, subprocess, threading, time, urllib.parse, uuid
+
+from mock_api import MockApi
 
 KINDS = {"/api/v1/pods": "Pod", "/api/v1/nodes": "Node"}
 
@@ -19,42 +21,15 @@ class Pods:
         self.config = self.kubeconfig(name)
 
     def kubeconfig(self, name, token="first"):
-        return self.world.write(name + ".kubeconfig", json.dumps({
-            "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "k", "user": "u"}}],
-            "clusters": [{"name": "k", "cluster": {"server": "http://127.0.0.1:%d" % self.port}}], "users": [{"name": "u", "user": {"token": token}}]}))
+        return self.world.write(name + ".kubeconfig", self.server.kubeconfig(token=token))
 
     def open(self):
-        pods = self
-
-        class Server(http.server.ThreadingHTTPServer):
-            daemon_threads, allow_reuse_address, request_queue_size = True, True, 64
-
-            def handle_error(self, *_):
-                pass  # the client has gone
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"
-            disable_nagle_algorithm, wbufsize = True, -1
-
-            def log_message(self, *_):
-                pass
-
-            def do_GET(self):
-                path, _, query = self.path.partition("?")
-                query = dict(urllib.parse.parse_qsl(query))
-                pods.asked.append((path, query, self.headers.get("Authorization")))
-                if pods.forbidden or path not in KINDS:
-                    return pods.answer(self, 403, {"kind": "Status", "message": path + " is forbidden", "code": 403})
-                (pods.watch if "watch" in query else pods.list)(self, KINDS[path], query)
-
-        self.server = Server(("127.0.0.1", self.port), Handler)
-        self.port = self.server.server_address[1]
-        threading.Thread(target=self.server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
+        self.server = MockApi(self.respond, self.port)
+        self.port = self.server.port
 
     def close(self):
         """Nobody listens any more, and what is open is cut."""
-        self.server.shutdown()
-        self.server.server_close()
+        self.server.close()
         with self.change:
             self.server = None
             self.change.notify_all()
@@ -99,12 +74,13 @@ class Pods:
 
     # --- what it answers
 
-    def answer(self, to, status, object):
-        text = json.dumps(object).encode()
-        to.send_response(status)
-        to.send_header("Content-Length", str(len(text)))
-        to.end_headers()
-        to.wfile.write(text)
+    def respond(self, request):
+        path, _, query = request.path.partition("?")
+        query = dict(urllib.parse.parse_qsl(query))
+        self.asked.append((path, query, request.headers.get("Authorization")))
+        if self.forbidden or path not in KINDS:
+            return 403, {"kind": "Status", "message": path + " is forbidden", "code": 403}
+        return (self.watch if "watch" in query else self.list)(request, KINDS[path], query)
 
     def gone(self, message):
         return {"kind": "Status", "status": "Failure", "message": message, "reason": "Expired", "code": 410}
@@ -113,13 +89,13 @@ class Pods:
         with self.change:
             token = query.get("continue")
             if token and token not in self.snapshots:
-                return self.answer(to, 410, self.gone("The provided continue parameter is too old"))
+                return 410, self.gone("The provided continue parameter is too old")
             version, items, number = self.snapshots[token] if token else (self.version, [json.dumps(o) for o in self.objects[kind].values()], 0)
         what = self.on_page(kind, number)
         if what == "hang":
             time.sleep(1000)
         if what == "gone":
-            return self.answer(to, 410, self.gone("The provided continue parameter is too old"))
+            return 410, self.gone("The provided continue parameter is too old")
         limit = int(query.get("limit", "0")) or len(items)
         metadata = {"resourceVersion": str(version)}
         if items[limit:]:
@@ -135,7 +111,7 @@ class Pods:
     def watch(self, to, kind, query):
         at, end, me = int(query["resourceVersion"]), time.monotonic() + int(query["timeoutSeconds"]), object()
         if at < self.oldest:
-            return self.answer(to, 410, self.gone("too old resource version"))
+            return 410, self.gone("too old resource version")
 
         def send(text):
             to.wfile.write(b"%x\r\n%s\r\n" % (len(text), text))
@@ -193,40 +169,13 @@ class Tokens:
         signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "k"}, claims))
         signature = subprocess.check_output(["openssl", "dgst", "-sha256", "-sign", key], input=signed.encode())
         self.token = signed + "." + base64url(signature)
-        tokens = self
-
-        class Server(http.server.ThreadingHTTPServer):
-            daemon_threads, request_queue_size = True, 64
-
-            def handle_error(self, *_):
-                pass  # the client has disconnected
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def log_message(self, *_):
-                pass
-
-            def answer(self, status, body):
-                self.send_response(status)
-                self.end_headers()
-                self.wfile.write(json.dumps(body).encode())
-
-            def do_GET(self):
-                self.answer(*tokens.get(self.path))
-
-            def do_POST(self):
-                review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-                self.answer(*tokens.review(review["spec"]["token"]))
-
-        self.server = Server(("127.0.0.1", 0), Handler)
-        threading.Thread(target=self.server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
-        self.config = w.write("tokens.kubeconfig", json.dumps({
-            "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "k"}}],
-            "clusters": [{"name": "k", "cluster": {"server": "http://127.0.0.1:%d" % self.server.server_port}}]}))
+        self.server = MockApi(lambda r: self.review(r.json()["spec"]["token"]) if r.body else self.get(r.path),
+                              keep_alive=False)
+        self.config = w.write("tokens.kubeconfig", self.server.kubeconfig())
 
     def close(self):
         """Connections are refused from now on."""
-        self.server.shutdown()
-        self.server.server_close()
+        self.server.close()
 
     def get(self, path):
         pod = {"metadata": {"uid": "pod-uid"}, "spec": {"nodeName": "node-1"}}

@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pods with the minimal cluster { kubernetes {} } block never bootstrap a second cluster. The API server is a small
 imitation; t_pods.py uses a real one."""
-import http.server
-import json
+import copy
 import threading
 
 from cluster import Node, entries, one_cluster
 from lib import TD, check, create_entry, same, test, until
+from mock_api import MockApi
 
 NAMESPACE = "/api/v1/namespaces/spire/"
 
@@ -17,32 +17,11 @@ class ApiServer:
     def __init__(self, w):
         self.world, self.lock = w, threading.Lock()
         self.data, self.version, self.phases, self.pod_reads = {}, 1, {}, []
-        api = self
+        self.config = w.write("kubeconfig", MockApi(self.respond).kubeconfig(token="t"))
 
-        class Handler(http.server.BaseHTTPRequestHandler):
-            protocol_version, disable_nagle_algorithm, wbufsize = "HTTP/1.1", True, -1
-
-            def log_message(self, *_):
-                pass
-
-            def serve(self):
-                body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "null")
-                with api.lock:
-                    status, answer = api.answer(self.path.partition("?")[0], body)
-                    text = json.dumps(answer).encode()
-                self.send_response(status)
-                self.send_header("Content-Length", str(len(text)))
-                self.end_headers()
-                self.wfile.write(text)
-            do_GET = do_PATCH = do_POST = serve
-
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        server.handle_error = lambda *_: None  # a pod was killed
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        self.config = w.write("kubeconfig", json.dumps({
-            "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "k", "user": "u"}}],
-            "clusters": [{"name": "k", "cluster": {"server": "http://127.0.0.1:%d" % server.server_address[1]}}],
-            "users": [{"name": "u", "user": {"token": "t"}}]}))
+    def respond(self, request):
+        with self.lock:
+            return copy.deepcopy(self.answer(request.path.partition("?")[0], request.json()))
 
     def answer(self, path, body):
         if path.endswith("/tokenreviews"):

@@ -1,9 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """BundlePublisher "k8s_configmap" against a small API server of our own, which takes nothing but what a server-side apply is made of."""
-import base64, http.server, json, os, re, ssl, threading, urllib.parse
+import base64, json, os, re, threading, urllib.parse
 
 from cluster import Cluster
 from lib import *
+from mock_api import MockApi, tls_context
 from sites import authority, web_pair
 
 OURS = "spire-bundlepublisher-k8s_configmap"
@@ -15,49 +16,24 @@ def read(path):
         return f.read()
 
 
+def caller(request):
+    subject = dict(part[0] for part in (request.connection.getpeercert() or {}).get("subject", ()))
+    return subject.get("commonName") or (request.headers.get("Authorization") or "").partition("Bearer ")[2]
+
+
 class Kubernetes:
     """tokens: of those who may patch. maps: (namespace, name) -> {key: (text, its manager)}.
     trouble: name of a ConfigMap -> status, or an event to wait for."""
 
     def __init__(self, w, ca):
-        kube = self
         self.ca, self.tokens, self.maps, self.trouble, self.seen = ca, set(), {}, {}, []
+        server = MockApi(self.respond, tls=tls_context(w, ca))
+        self.port, self.url = server.port, server.url
 
-        class Handler(http.server.BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"
-
-            def log_message(self, *_):
-                pass
-
-            def reply(self, status, message):
-                text = json.dumps({"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": message, "code": status} if status > 299 else message)
-                self.send_response(status)
-                self.send_header("Content-Type", "application/json")
-                self.send_header("Content-Length", str(len(text)))
-                self.end_headers()
-                self.wfile.write(text.encode())
-
-            def do_PATCH(self):
-                body = self.rfile.read(int(self.headers.get("Content-Length", "0"))).decode()
-                try:
-                    self.reply(*kube.patch(self, body))
-                except OSError:
-                    pass  # who asked has given up
-
-            def who(self):
-                subject = dict(part[0] for part in (self.connection.getpeercert() or {}).get("subject", ()))
-                return subject.get("commonName") or (self.headers.get("Authorization") or "").partition("Bearer ")[2]
-
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(*web_pair(w, "kube", ca=ca, san="IP:127.0.0.1,DNS:kube.test"))
-        context.load_verify_locations("%s/%s.pem" % (w.dir, ca))
-        context.verify_mode = ssl.CERT_OPTIONAL
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.server.handle_error = lambda *_: None  # whoever takes the certificate for another's hangs up
-        self.server.socket = context.wrap_socket(self.server.socket, server_side=True, do_handshake_on_connect=False)
-        self.port = self.server.server_port
-        self.url = "https://127.0.0.1:%d" % self.port
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+    def respond(self, request):
+        status, answer = self.patch(request, request.body) if request.command == "PATCH" else (501, "unsupported")
+        failure = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": answer, "code": status}
+        return status, failure if status > 299 else answer
 
     def patch(self, request, body):
         """-> (status, answer or message)"""
@@ -67,7 +43,7 @@ class Kubernetes:
             return 404, "the server could not find the requested resource"
         namespace, name = place.groups()
         self.seen.append(name)
-        if request.who() not in self.tokens:
+        if caller(request) not in self.tokens:
             return 401, "Unauthorized"
         trouble = self.trouble.get(name, 0)
         if isinstance(trouble, threading.Event):

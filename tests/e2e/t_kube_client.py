@@ -3,7 +3,6 @@
 import concurrent.futures
 import gzip
 import http.client
-import http.server
 import json
 import os
 import time
@@ -11,11 +10,12 @@ import urllib.parse
 
 from kube import Kube
 from lib import ROOT, check, has, same, test, until
+from mock_api import MockApi
 from small_kube import Pods, Tokens
 from t_bootstrap import ApiServer
 from t_configmap import place, plugin, read
 from t_istio import ask as ask_istio
-from t_kubeconfig import GROUP, serve
+from t_kubeconfig import GROUP
 from t_psat import attest
 from t_psat_outage import FALLBACK, INTERNAL, KEYS_READ, OK, PLUGIN
 from t_registrar import annotated, entries, is_right, registrar
@@ -36,7 +36,7 @@ class Request:
     def __init__(self, handler):
         self.method, (self.path, _, query) = handler.command, handler.path.partition("?")
         self.query, self.time = dict(urllib.parse.parse_qsl(query)), time.monotonic()
-        self.body = handler.rfile.read(int(handler.headers.get("Content-Length", 0)))
+        self.body = handler.body
         self.token = handler.headers.get("Authorization", "").removeprefix("Bearer ")
         self.gzip = "gzip" in handler.headers.get("Accept-Encoding", "")
         self.is_watch = "watch" in self.query
@@ -49,24 +49,10 @@ class Front:
     """
 
     def __init__(self, w, config, user=None):
-        front, self.requests, self.intercept, self.config = self, [], lambda request: None, config
+        self.requests, self.intercept, self.config = [], lambda request: None, config
         settings = json.loads(read(config))
         self.target = settings["clusters"][0]["cluster"]["server"].removeprefix("http://")
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def log_message(self, *_):
-                pass
-
-            def do_GET(self):
-                front.handle(self)
-            do_POST = do_PATCH = do_GET
-
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        server.socket.listen(128)
-        settings["clusters"][0]["cluster"]["server"] = "http://127.0.0.1:%d" % serve(server)
-        settings["contexts"][0]["context"]["user"] = "u"
-        settings["users"] = [{"name": "u", "user": user or {"token": "t"}}]
-        w.write(os.path.basename(config), json.dumps(settings))
+        w.write(os.path.basename(config), MockApi(self.handle, keep_alive=False).kubeconfig(**user or {"token": "t"}))
 
     def handle(self, handler):
         request = Request(handler)
@@ -88,8 +74,10 @@ class Front:
         for name, value in headers.items():
             handler.send_header(name, value)
         handler.end_headers()
+        handler.wfile.flush()
         for chunk in chunks:
             handler.wfile.write(chunk)
+            handler.wfile.flush()
 
     def reject(self, matches, *answers):
         """The next requests that match get these answers. Returns the list of the remaining ones."""

@@ -4,16 +4,15 @@
 tests/unit/test_kube.c has the kubeconfigs that are refused.
 """
 import base64
-import http.server
 import json
 import os
 import select
 import socket
 import socketserver
-import ssl
 import threading
 
 from lib import check, peer_tool, run, same, test, until
+from mock_api import MockApi, tls_context
 from sites import authority, web_pair
 from t_configmap import packed, place, plugin, read
 
@@ -74,33 +73,18 @@ class ApiServer:
     """seen: the last element of a path -> what the request carried."""
 
     def __init__(self, w):
-        api, self.seen, self.proxied = self, {}, {}
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def log_message(self, *_):
-                pass
-
-            def do_GET(self):
-                self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                api.seen[self.path.partition("?")[0].rpartition("/")[2]] = api.describe(self)
-                self.send_response(200)
-                self.send_header("Content-Length", "2")
-                self.end_headers()
-                self.wfile.write(b"{}")
-            do_PATCH = do_GET
-
+        self.seen, self.proxied = {}, {}
         authority(w, "ca")
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(*web_pair(w, "kube", ca="ca", san="IP:127.0.0.1,DNS:kube.test"))
-        context.load_verify_locations(w.dir + "/ca.pem")
-        context.verify_mode = ssl.CERT_OPTIONAL
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        server.socket.listen(64)
-        server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
+        context = tls_context(w, "ca")
+        server = MockApi(self.respond, tls=context, keep_alive=False)
         plain, secure = (socketserver.ThreadingTCPServer(("127.0.0.1", 0), Proxy) for _ in range(2))
         secure.socket = context.wrap_socket(secure.socket, server_side=True, do_handshake_on_connect=False)
         plain.api = secure.api = self
-        self.port, self.proxy_port, self.tls_proxy_port = serve(server), serve(plain), serve(secure)
+        self.port, self.proxy_port, self.tls_proxy_port = server.port, serve(plain), serve(secure)
+
+    def respond(self, request):
+        self.seen[request.path.partition("?")[0].rpartition("/")[2]] = self.describe(request)
+        return 200, {}
 
     def describe(self, request):
         seen = {name.lower(): request.headers.get_all(name) for name in request.headers

@@ -3,19 +3,17 @@
 versions. t_kubelets_certificates.py has real kubelets."""
 import base64
 import concurrent.futures
-import contextlib
 import datetime
-import http.server
 import json
 import pathlib
 import signal
-import threading
 import time
 
 from cluster import Cluster
 from helm import Helm, objects
 from kube import ROLES, Kube
 from lib import SERVER, TD, Process, check, create_entry, has, peer_tool, run, same, test, tool, until
+from mock_api import MockApi
 from sites import authority
 from t_psat import ALLOWED, attest, plugin, reach
 
@@ -295,17 +293,13 @@ def quorum_loss(w):
     api.issued(paths[-1])
 
 
-class Mock(http.server.ThreadingHTTPServer):
+class Mock:
     """Serves the API in `versions`, and one pod. Its watches have no events. `written` has each changed object."""
-    daemon_threads = True
 
     def __init__(self, w):
-        super().__init__(("127.0.0.1", 0), MockHandler)
         self.versions, self.objects, self.written = [], {}, []
-        self.kubeconfig = w.write("kubeconfig", json.dumps({
-            "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "k"}}],
-            "clusters": [{"name": "k", "cluster": {"server": "http://127.0.0.1:%d" % self.server_port}}]}))
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        server = MockApi(lambda r: self.respond(r.command, r.path, r.json()))
+        self.kubeconfig = w.write("kubeconfig", server.kubeconfig())
 
     def add(self, name, **spec):
         self.objects[name] = {
@@ -337,21 +331,6 @@ class Mock(http.server.ThreadingHTTPServer):
         self.written.append(changed)
         self.objects[name] = changed
         return 200, changed
-
-
-class MockHandler(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
-        status, answer = self.server.respond(self.command, self.path, body)
-        with contextlib.suppress(OSError):
-            self.send_response(status)
-            self.end_headers()
-            self.wfile.write(json.dumps(answer).encode() + b"\n")
-
-    do_POST = do_PATCH = do_GET
-
-    def log_message(self, *_):
-        pass
 
 
 @test("pod-certificates-versions", needs="podcert")
