@@ -222,16 +222,6 @@ $(UNITS): %: %.o
 	@echo "  LD $@"
 	$(Q)$(CC) $(LDFLAGS) $(TESTLDFLAGS) $(WRAP) -Wl,-rpath,'$$ORIGIN/..' -o $@ $^ $(LDLIBS) -lcmocka
 
-# make bench/NAME: tests/bench/NAME.c, which uses what lies below the API.
-bench/%: $(B)/bench/%
-	@:
-$(B)/bench/%: tests/bench/%.c $(OBJ) | gen
-	@echo "  LD $@"
-	@mkdir -p $(@D)
-	$(Q)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)
-
-.PRECIOUS: $(B)/bench/%
-
 # The simulator: `make sim` runs seeds for SECONDS, `make sim SEED=n` one again; MODE as above (asan is what counts).
 SIMOBJ  := $(patsubst tests/sim/%.c,$(B)/tests/sim/%.o,$(wildcard tests/sim/*.c))
 SIMWITH := $(filter $(B)/base/% $(B)/raft/consensus/%,$(OBJ))
@@ -339,10 +329,7 @@ figures: all
 # Faults of all kinds on a real cluster under load, and a judgement of its answers; one hour: make jepsen SECONDS=3600. More: jepsen/run -h
 jepsen: all
 	jepsen/run -mix -seconds $$(($(SECONDS) / 13 + 1)) $(if $(SEED),-seed $(SEED))
-# Bad days of a cluster with stock agents at it (SPIRE_AGENT, or tests/peer/stock): some 15 minutes
-days: all
-	jepsen/days
-.PHONY: jepsen days
+.PHONY: jepsen
 
 layers:
 	$(Q)tests/layers

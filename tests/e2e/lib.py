@@ -411,7 +411,7 @@ def run(argv, stdin=None, seconds=60, env=None, entry_warnings=False):
         done = subprocess.run(argv, input=stdin.encode() if stdin is not None else None, stdin=subprocess.DEVNULL if stdin is None else None,
                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=seconds * PATIENCE, env=env)
     except subprocess.TimeoutExpired:
-        raise Fail("no end within %g s: %s" % (seconds * PATIENCE, " ".join(argv))) from None
+        raise Fail("timed out after %g s: %s" % (seconds * PATIENCE, " ".join(argv))) from None
     out, err = done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
     return done.returncode, out, err if entry_warnings else ENTRY_WARNING.sub("", err)
 

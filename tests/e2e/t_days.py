@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Bad days of a cluster with stock agents at it, one behind a TCP balancer and one by a DNS name with an address for each node: nothing that was
 acknowledged is missing on any node, no agent is denied, no SVID expires, and a write that fails says that it may be tried again.
-Here each kind of day is a short test of its own; jepsen/days is all of them, one after the other, for as long as they take."""
+"""
 import os, random, time
 
 from cluster import *
