@@ -6,7 +6,7 @@
 
 #include "base/sort.h"
 
-enum { STALL_MS = 2000, MARGIN_MS = 20, SLOW_AFTER_MS = 2000, SLOW_GAP_MS = 3000 };
+enum { STALL_MS = 2000, MARGIN_MS = 20, SLOW_AFTER_MS = 2000, SLOW_GAP_MS = 3000, SYNC_WAKEUPS = 3 };
 enum { LOSS_PACKETS = 5, LOSS_SECONDS = 3 }; /* less is chance, or a single short outage */
 
 static int64_t larger(int64_t a, int64_t b)
@@ -194,6 +194,14 @@ static bool has_slow_cpu(const struct health *health, unsigned i)
 	return answers(health, i) && is_much_slower(health, i, cpu_delay_ms, health_margin_ms(health));
 }
 
+/* A sync is timed across several threads, and a starved CPU delays each of them. */
+static bool has_slow_disk(const struct health *health, unsigned i)
+{
+	int64_t explained_ms = has_slow_cpu(health, i) ? SYNC_WAKEUPS * health->members[i].report.cpu_delay_ms : 0;
+
+	return is_much_slower(health, i, sync_ms, slow_ms(health) + explained_ms);
+}
+
 static void diagnose(struct member_health *verdict, bool applies, enum health_problem problem, int64_t measured_ms)
 {
 	if (!applies || (verdict->problem != HEALTH_OK && verdict->problem < problem))
@@ -213,7 +221,7 @@ static void assess_report(struct health *health, unsigned i)
 	diagnose(verdict, report->apply_wait_ms >= stall_ms, HEALTH_APPLY_STALLED, report->apply_wait_ms);
 	diagnose(verdict, report->sign_wait_ms >= stall_ms, HEALTH_SIGNING_STALLED, report->sign_wait_ms);
 	diagnose(verdict, report->recovering, HEALTH_RECOVERING, 0);
-	diagnose(suspicion, is_much_slower(health, i, sync_ms, slow_ms(health)), HEALTH_SLOW_DISK, report->sync_ms);
+	diagnose(suspicion, has_slow_disk(health, i), HEALTH_SLOW_DISK, report->sync_ms);
 	diagnose(suspicion, has_slow_cpu(health, i), HEALTH_SLOW_CPU, report->cpu_delay_ms);
 	diagnose(verdict, member->unled_ms >= stall_ms, HEALTH_NOT_FOLLOWING, member->unled_ms);
 	diagnose(verdict, member->lag_ms >= stall_ms, HEALTH_LAGGING, member->lag_ms);
@@ -242,8 +250,7 @@ static bool explains_bad_links(enum health_problem problem)
 	       problem == HEALTH_APPLY_STALLED;
 }
 
-/* If only one end of a bad link suffers, the other end is not named. A slow CPU also delays disk syncs, and
- * the verdict is then a slow disk. */
+/* If only one end of a bad link suffers, the other end is not named. A slow disk can hide a slow CPU. */
 static void clear_explained_links(struct health *health)
 {
 	for (unsigned i = 0; i < health->n; i++) {

@@ -237,8 +237,10 @@ TEST(a_slow_cpu_explains_slow_links_even_if_it_also_delays_the_disk)
 	delay_link(1, 0, 150);
 	health.members[1].report.sync_ms = 1000;
 	CHECK_STR(assessed(), "0-1:link_slow 1:slow_disk survives 1");
-	health.members[1].report.cpu_delay_ms = 500;
+	health.members[1].report.cpu_delay_ms = 100;
 	CHECK_STR(assessed(), "1:slow_disk survives 1");
+	health.members[1].report.cpu_delay_ms = 500;
+	CHECK_STR(assessed(), "1:slow_cpu survives 1");
 }
 
 TEST(slow_links_are_blamed_on_the_member_that_they_share)
