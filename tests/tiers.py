@@ -52,6 +52,12 @@ def simulation(name, mode, seeds):
                 after=("build-" + mode,), single=True, reads=PRODUCT + "|tests/(sim|lib)/")
 
 
+def exploration(name, test, size):
+    program = "build/release/tests/test_" + test
+    return Step(name, "make -s %s && %s %s" % (program, size, program), after=("build-release",), single=True,
+                reads=UNIT_HARNESS + "|tests/unit/test_" + test)
+
+
 def lint(name, reads=None, lane="lint", **more):
     return Step("lint-" + name, "tests/lint " + name, lane, reads=reads and reads + "|tests/lint", **more)
 
@@ -137,14 +143,12 @@ OWN = [
     simulation("sim", "release", 4),
 ]
 
-EXPLORER = "build/release/tests/test_membership_explore"
 FUZZ = Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", after=WITH_ASAN, reads=UNIT_HARNESS + "|tests/fuzz/")
 SLOW = [
     RELEASE,
     ASAN,
     unit("unit-asan", "", after=WITH_ASAN),
-    Step("membership", "make -s %s && MEMBERS=5 %s" % (EXPLORER, EXPLORER), after=WITH_RELEASE, single=True,
-         reads=UNIT_HARNESS + "|tests/unit/test_membership_explore"),
+    exploration("membership", "membership_explore", "MEMBERS=5"),
     simulation("sim-asan", "asan", 1),
     end_to_end("e2e-slow", "%s -slow -j %d" % (E2E, 4 * CORES), "e2e", WITH_RELEASE),
     Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE, reads=SCENARIO_FILES),
@@ -237,6 +241,8 @@ SOAK = [
          after=WITH_PEERS + WITH_ASAN),
     Step("golden-cluster", "%s %s -cluster 3 %s" % (STOCK_AGENT, GOLDEN, SERVER), after=WITH_PEERS),
     Step("unit-soak", "tests/unit/run config hcl store_random topics", after=WITH_ASAN),
+    exploration("rollout-soak", "rollout", "ROLLOUT_FULL=1"),
+    exploration("rotation-soak", "rotation_model", "ROTATION_FAULTS=2"),
     Step("fuzz-soak", "tests/fuzz/run -n 1000000 -seed $SEED", after=WITH_ASAN),
     simulation("sim-soak", "asan", 2000),
     Step("sim-servers-soak", "tests/sim/servers/run -t 900 -first $SEED", after=WITH_RELEASE),
@@ -247,6 +253,8 @@ SOAK = [
     *(Step("jepsen-operators-%d-soak" % n, "jepsen/run -workload operator,remedies -mix -nodes %d -seconds 600 "
            "-workers 4 -seed $((SEED + %d)) -out build/jepsen/operators-%d" % (n, n, n), after=WITH_RELEASE)
       for n in (3, 4, 5)),
+    Step("jepsen-trust-soak", "jepsen/run -workload revoke,federate -mix -nemesis kill-leader,partition-leader,pause "
+         "-seconds 600 -workers 3 -seed $SEED -out build/jepsen/trust", after=WITH_RELEASE),
     # These two judge times, so they run in the lane "cpu", where no other step runs beside them.
     Step("jepsen-gray-soak", "jepsen/run gray", after=WITH_RELEASE),
     Step("jepsen-calm-soak", "jepsen/run calm", after=WITH_RELEASE),
