@@ -11,7 +11,7 @@ import urllib.request
 
 from cluster import Cluster, light_load
 from lib import PATIENCE, ROOT, Fail, Process, check, free_port, peer_tool, same, test, until
-from t_metrics import BACKUP
+from t_backup_schedule import block
 from workloads import create, entry, joined, served
 
 sys.path.append(ROOT + "/tests")
@@ -125,7 +125,7 @@ def check_healthy(prometheus, cluster):
 @test("dashboard-queries", needs="prometheus", limit=300)
 def queries(w):
     """Every query returns plausible data, and the panels follow a failover and the loss of all nodes."""
-    cluster = Cluster(w, top=BACKUP % w.dir, metrics=True, steady=True, log="INFO")
+    cluster = Cluster(w, top=block(w, interval="1h"), metrics=True, steady=True, log="INFO")
     first, agent_port = cluster.nodes[0], free_port()
     prometheus = Prometheus(w, {"servers": [n.metrics_port for n in cluster.nodes], "agents": [agent_port]}).spawn()
     agent = joined(w, first, top='telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % agent_port)

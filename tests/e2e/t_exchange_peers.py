@@ -160,7 +160,8 @@ def vault_rotates(w):
     check(fetches() > before, "the audit log shows no fetch")
     for n in range(1000):
         unknown = b64url({"alg": "ES384", "kid": "unknown-%d" % n}) + first[first.index("."):]
-        until("an unknown key ID is refused", lambda: x509(s, unknown)[0] == 401, 10)
+        # 503: the node will fetch the keys again, and cannot know yet that the token is invalid.
+        until("an unknown key ID is refused", lambda: x509(s, unknown)[0] in (401, 503), 10)
     count, seconds = fetches() - before, time.monotonic() - began
     w.note = "%d fetches in %d s" % (count, seconds)
     check(count <= 1 + seconds // 30, w.note)

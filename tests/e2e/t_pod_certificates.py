@@ -126,7 +126,7 @@ def check_certificates(api, server):
     for limit, lifetime in (3600, 3600), (3605, 3605), (86400, 3610):
         same("the lifetime", api.issued(api.request(web, maxExpirationSeconds=limit))["lifetime"], lifetime)
     has("the audit log", server.log(), "method=SignPodCertificate", "pod=web")
-    has("the holders", server.cli("holders", "/ns/prod/sa/web"), "pod prod/web", "in use")
+    has("the holders", server.cli("holders", "/ns/prod/sa/web"), "pod demo/prod/web", "in use")
     has("explain", explain(server, "ns/prod/sa/web"), "may request a Pod Certificate", "exit status 0")
     has("explain", explain(server, "ns/prod/sa/web", "-output", "json"), '"pod_certificates":')
     has("explain for an agent's workload", explain(server, "ns/prod/sa/web", "-selector", "a:b"), "exit status 1")
