@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Explores every order of events in a rollout of settings among three members. Reports arrive late, and the leader
  * allows every stop, so the invariants rest on the tickets alone. ROLLOUT_FULL=1 combines every outcome with a crash
- * and a second change, which takes minutes. */
+ * and a second change, which needs 4 GiB of memory. */
 #include "base/arena.h"
 #include "base/buf.h"
 #include "daemon/rollout.h"
@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { MEMBERS = 3, ALL = 7, LAST = 4, SLOTS = 1 << 26, FAIR_ROUNDS = 60, FAIR_EVERY = 32 };
+enum { MEMBERS = 3, ALL = 7, LAST = 4, SLOTS = 1 << 22, FULL_SLOTS = 1 << 29, FAIR_ROUNDS = 60, FAIR_EVERY = 32 };
 
 /* What the new settings do to a member. Text 0 works everywhere. */
 enum outcome { WORKS, IS_REFUSED, FAILS_TO_START, CRASHES, NEVER_SERVES, NEVER_RETURNS, OUTCOMES };
@@ -222,7 +222,7 @@ static const char *check_invariants(const struct world *w)
 /* Returns the first violation, or "". Adds to *states. */
 static const char *explore(struct scenario chosen, uint8_t crashes, uint8_t changes, size_t *states)
 {
-	size_t slots = crashes > 0 && changes > 0 ? SLOTS : SLOTS / 16, n = 0;
+	size_t slots = crashes > 0 && changes > 0 ? FULL_SLOTS : SLOTS, n = 0;
 	struct world w = { .stored = 1, .crashes = crashes, .removals = 1, .changes = changes };
 	uint64_t *seen = xcalloc(slots, sizeof *seen);
 	const char *violation = NULL;
@@ -261,6 +261,8 @@ TEST(no_order_of_events_breaks_an_invariant)
 		const struct scenario chosen = { k / 2, k % 2 ? ALL : LAST };
 
 		CHECK_STR(explore(chosen, is_full, is_full, &states), "");
+		if (is_full)
+			print_message("scenario %d: %zu states so far\n", k, states);
 	}
 	CHECK_STR(explore((struct scenario){ NEVER_RETURNS, ALL }, 1, 0, &states), "");
 	CHECK_STR(explore((struct scenario){ NEVER_RETURNS, ALL }, 0, 1, &states), "");
