@@ -35,7 +35,7 @@ def plan(change, is_gate):
     """Returns the steps to run, and the commands for those affected tests that need a long build first."""
     tests = end_to_end_tests()
     names = [name for name in affected.end_to_end(change) if not is_gate or tests[name].tier != "own"]
-    with_dist = [name for name in names if tests[name].tier == "kubelets" or "dist" in tests[name].needs]
+    with_dist = [name for name in names if tests[name].tier in ("kubelets", "vm") or "dist" in tests[name].needs]
     left = ["make dist && tests/e2e/run " + " ".join(with_dist)] if with_dist else []
     names = sorted((name for name in names if name not in with_dist), key=lambda name: tests[name].tier == "soak")
     steps = []

@@ -226,6 +226,8 @@ RELEASE_STEPS = [
     end_to_end("e2e-portable-all", "%s %s -own -j %d" % (WITH_PORTABLE, E2E, 6 * CORES), after=(DIST.name,)),
     end_to_end("e2e-dist-all", "%s dist-files dist-sbom image-contents" % E2E, after=(RELEASE.name, DIST.name)),
     end_to_end("kubelets-all", "%s -kubelets -j %d" % (E2E, min(CORES, 4)), after=(RELEASE.name, DIST.name)),
+    # Beside other tests, an emulated kubelet misses its deadlines.
+    end_to_end("kubelets-vm", "%s -vm" % E2E, after=(RELEASE.name, DIST.name)),
     Step("platforms-all", "tests/platforms/run", after=(DIST.name,)),
 ]
 

@@ -33,7 +33,7 @@ WORKLOAD_IMAGE = "localhost/workload:1"  # has /bin/trust from tests/peer/trust;
 def scenario(name, limit=300, vm=False):
     """Registers a test of the release tier. The function gets a running RealCluster. vm: one node, in QEMU."""
     def mark(function):
-        @test(name, limit, needs="root", tier="kubelets")
+        @test(name, limit, needs="root", tier="vm" if vm else "kubelets")
         @functools.wraps(function)
         def with_cluster(w):
             cluster = RealCluster(w, vm)
