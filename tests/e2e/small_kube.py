@@ -15,7 +15,7 @@ class Pods:
         self.objects, self.snapshots, self.change = {"Pod": {}, "Node": {}}, {}, threading.Condition()
         self.on_page = lambda kind, number: None  # may answer "cut", "gone" or "hang"
         self.deaf = set()  # watches that are told nothing any more, nor of their end
-        self.watches, self.server = set(), None
+        self.watches = set()
         self.port, self.forbidden = 0, False
         self.open()
         self.config = self.kubeconfig(name)
@@ -25,13 +25,13 @@ class Pods:
 
     def open(self):
         self.server = MockApi(self.respond, self.port)
-        self.port = self.server.port
+        self.port, self.is_open = self.server.port, True
 
     def close(self):
         """Nobody listens any more, and what is open is cut."""
         self.server.close()
         with self.change:
-            self.server = None
+            self.is_open = False
             self.change.notify_all()
 
     # --- what there is
@@ -125,12 +125,12 @@ class Pods:
         while True:
             with self.change:
                 news = [e for e in self.events if e[0] > at and e[1] == kind]
-                if not news and self.server and at >= self.oldest and time.monotonic() < end:
+                if not news and self.is_open and at >= self.oldest and time.monotonic() < end:
                     self.change.wait(max(0, end - time.monotonic()))
                     continue
             if me in self.deaf:
                 time.sleep(1000)
-            if not self.server:
+            if not self.is_open:
                 to.close_connection = True
                 return
             if at < self.oldest:

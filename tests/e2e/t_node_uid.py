@@ -81,16 +81,14 @@ class Nodes(Pods):
 
     def __init__(self, w):
         super().__init__(w)
-        self.node_answer, self.reads, nodes = (500, {}), 0, self
+        self.node_answer, self.reads = (500, {}), 0
 
-        class Handler(self.server.RequestHandlerClass):
-            def do_GET(self):
-                if not self.path.startswith(CORE + "nodes/"):
-                    return super().do_GET()
-                answer = nodes.node_answer
-                nodes.reads += 1
-                nodes.answer(self, *answer)
-        self.server.RequestHandlerClass = Handler
+    def respond(self, request):
+        if not request.path.startswith(CORE + "nodes/"):
+            return super().respond(request)
+        answer = self.node_answer
+        self.reads += 1
+        return answer
 
 
 @test("node-uid-needs-proof")
