@@ -288,9 +288,18 @@ def late(w):
     same("after a restart", ask(n, second)[0], 0)
     same("elsewhere", ask(leader, second)[0], 0)
     cuts.heal()
+
+    def accepts(node):
+        try:
+            code = ask(node, second)[0]
+        except OSError:
+            if node is not n:
+                raise
+            return False  # V3: the node closes its port if it learns of the leader before it has contact with it
+        check(code != DENIED, "it was denied on " + node.name)
+        return code == 0
     for node in (leader, other, n):
-        until("it is known on " + node.name, lambda: ask(node, second)[0] == 0, 40,
-              (lambda: ask(node, second)[0] == DENIED, lambda: "it was denied"))
+        until("it is known on " + node.name, lambda: accepts(node), 40)
     c.settle()
     same("the first one", ask(leader, first)[0], DENIED)
     same_record(c, agent_id)
