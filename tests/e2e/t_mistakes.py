@@ -194,6 +194,11 @@ def report_limits(w):
           {"docker:label:n0:%d" % n for n in range(20, 30)}, 20)
     check(all(len("".join(r["selectors"])) < 2500 for r in refusals(s, 10)), "the selectors are bounded")
     same("-limit", len(refusals(s, 10, "-limit", "3")), 3)
+
+    create(s, "shop", "/host", "docker:label:app:shop")
+    refuse("docker:label:app:shop;id")
+    remedy = until("the refusal", lambda: [r["remedy"] for r in refusals(s, 10) if ";id" in r["selectors"][0]], 20)[0]
+    has("a shell character stays out of the command", remedy, "entry edit -entryID shop -selector TYPE:VALUE`")
     agent.kill()
     refusals(s, 0)
 

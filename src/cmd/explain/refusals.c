@@ -290,7 +290,8 @@ static const char *corrected_selectors(const struct search *s, const Pb__Entry *
 			return "-selector TYPE:VALUE`, which replaces all of its selectors";
 		buf_printf(&flags, "%s-selector %s", i > 0 ? " " : "", text);
 	}
-	return arena_printf(s->arena, "%s`; workloads that match only the old selectors lose the identity",
+	return arena_printf(s->arena,
+			    "%s`. Every workload with these selectors then gets the identity, and all others lose it",
 			    buf_text(&flags));
 }
 
