@@ -125,7 +125,7 @@ func (w *Worker) insist(step func(context.Context) bool) bool {
 	return false
 }
 
-// move gives a node a CA below the root, and returns the ID of that CA if it is active.
+// move gives a node a CA that the root signed, and returns the ID of that CA if it is active.
 func move(w *Worker, at *client, root string, activate bool) (active string) {
 	service := authorityv1.NewLocalAuthorityClient(at.conn)
 	w.insist(func(ctx context.Context) bool {

@@ -34,7 +34,7 @@ enum {
 	LEADER_GAP_MS = 5000,  /* a lossy link interrupts the contact with the leader */
 	OUTDATED_MS = 3000,    /* longer than an election */
 	NO_COMMIT_MS = 7500,   /* shorter than STALE_MS, so that signing does not pause */
-	CUT_OFF_MS = 1000,     /* V3: a leader was there for others so long after this node last heard one */
+	CUT_OFF_MS = 1000,     /* V3: others had a leader this long after this node's last contact with one */
 };
 
 static const char REMOVED[] = "it is no longer a member of the cluster";

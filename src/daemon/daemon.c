@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds every layer in order and takes them down in reverse (spire-operation.md 8.1 to 8.3). The main
- * thread runs the main loop: it accepts connections, serves the pages, keeps the authorities, and hears the signals. */
+ * thread runs the main loop: it accepts connections, serves the pages, keeps the authorities, and handles signals. */
 #include "daemon/daemon.h"
 
 #include "api/attest/attest.h"
@@ -492,7 +492,7 @@ static void take_down(struct run *run)
 {
 	struct server *server = &run->server;
 
-	deputy_close(run->deputy); /* not in a task: its loop ends here */
+	deputy_close(run->deputy); /* not in a task: its loop stops here */
 	endpoint_free(run->endpoint);
 	external_unserve();
 	upstream_close(&run->config);

@@ -77,7 +77,7 @@ class TwoRoots(Cluster):
         until("%s serves and signs below the new root" % node.name, verified, 20)
 
     def revoke_without_last(self):
-        """The last node returns after its active CA has expired, with a prepared CA below the old root."""
+        """The last node returns after its active CA has expired, with a prepared CA from the old root."""
         n1, n2, n3 = settled(self)
         self.advance(13)
         for node in self.nodes:

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* When the leader calls an authority known, and when ripe (availability.md V8). */
+/* When the leader calls an authority known, and when propagated (availability.md V8). */
 #include "authority/rotation/propagation.h"
 #include "lib/test.h"
 
@@ -18,7 +18,7 @@ TEST(v8_known_is_what_every_member_that_may_serve_has_applied)
 	CHECK(propagation_has_reached_members(members, 3, 100, HOUR_MS));
 	members[2] = (struct propagation_member){ HOUR_MS - 1, 100 }; /* cut off since, but it has it */
 	CHECK(propagation_has_reached_members(members, 3, 100, HOUR_MS));
-	members[0].applied = 1; /* this node lags behind what it has heard of */
+	members[0].applied = 1; /* this node lags behind what it has received */
 	CHECK(!propagation_has_reached_members(members, 3, 100, HOUR_MS));
 }
 

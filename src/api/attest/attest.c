@@ -34,7 +34,7 @@ enum code attest_open(const struct config *config, struct attestor *attestor, st
 	struct err why = { 0 };
 	enum code rc = attestor->open(config, attestor->keys, &attestor->self, &why);
 
-	attestor->is_off = rc != CODE_OK && attestor->self == NULL; /* an external plugin retries by itself */
+	attestor->is_off = rc != CODE_OK && attestor->self == NULL; /* an external plugin retries automatically */
 	if (rc == CODE_OK)
 		return CODE_OK;
 	if (attestor->external) {
