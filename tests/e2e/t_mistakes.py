@@ -170,7 +170,7 @@ def report_limits(w):
     os.mkdir(w.dir + "/public")
     admin = w.dir + "/admin.sock"
     agent = w.agent(s, binary=OUR_AGENT, agent='admin_socket_path = "%s" authorized_delegates = ["%s/delegate"] '
-                    'log_selectors = ["docker"]' % (admin, ID))
+                    'log_selectors = ["docker", "unix:group"]' % (admin, ID))
     agent.sock = w.dir + "/public/api.sock"
     agent.argv += ["-socketPath", agent.sock]
     agent.start(s.cli("token", "generate", "-spiffeID", ID + "/host").split()[1])
@@ -195,8 +195,8 @@ def report_limits(w):
     check(all(len("".join(r["selectors"])) < 2500 for r in refusals(s, 10)), "the selectors are bounded")
     same("-limit", len(refusals(s, 10, "-limit", "3")), 3)
 
-    create(s, "shop", "/host", "docker:label:app:shop")
-    refuse("docker:label:app:shop;id")
+    create(s, "shop", "/host", "unix:group:shop")
+    refuse("unix:group:shop;id")
     remedy = until("the refusal", lambda: [r["remedy"] for r in refusals(s, 10) if ";id" in r["selectors"][0]], 20)[0]
     has("a shell character stays out of the command", remedy, "entry edit -entryID shop -selector TYPE:VALUE`")
     agent.kill()
