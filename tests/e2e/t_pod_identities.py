@@ -2,7 +2,7 @@
 """Identities for pods without an annotation or a quorum, and Events for wrong annotations."""
 import json
 
-from cluster import Cluster
+from cluster import UNAVAILABLE, Cluster
 from kube import CORE, Kube
 from lib import OUR_AGENT, ROOT, TD, answer, check, claims, has, same, test, until
 from small_kube import Pods, Tokens
@@ -93,14 +93,27 @@ def without_quorum(w):
         check(jwt(entry)[1] != 0, entry + " was signed")
     has("explain", survivor.cli("explain", "-spiffeID", WEB, code=None)[1], "pod dev/web ", "needs a quorum")
 
+    since = survivor.mark()
     for node in others:
         node.spawn()
 
+    def syncs(what):
+        """V2, V3: the node goes out of service if a new leader is slow to reach it or to confirm its state."""
+        try:
+            result = link.call("Entry.SyncAuthorizedEntries", [{}])
+        except OSError:
+            result, link.draining = None, True  # the next call reconnects
+        if result is None or result[1] == UNAVAILABLE:
+            has("the log after a failed sync", survivor.log(since), "Node is out of service")
+            return False
+        same(what, sorted(entry["id"] for entry in answer(result)["entries"]), want)
+        return True
+
     def is_stored():
-        same("entries while the quorum returns", synced(), want)
+        syncs("entries while the quorum returns")
         return survivor.status()["leader"] and set(want) <= set(entries(survivor))
     until("the leader stores the entries", is_stored, 60)
-    same("entries afterward", synced(), want)
+    until("the agent syncs", lambda: syncs("entries afterward"), 30)
 
 
 @test("pod-identities-our-agent", limit=300)

@@ -45,16 +45,20 @@ class Connected:
         return {authority["asn1"]: bool(authority.get("tainted")) for authority in bundle["x509_authorities"]}
 
 
-def revocations(w, admin, server):
+def revocations(w, admin, server, await_replication=lambda: None):
     """The changes go to `admin`, and the agents call `server`."""
     for verb in ("ban", "evict"):
         agent = Connected(w, server, verb)
-        admin.cli("agent", verb, "-spiffeID", agent.id)
+        status, _, err = admin.cli("agent", verb, "-spiffeID", agent.id, code=None)
+        same("the exit status of agent %s (%s)" % (verb, err), status, 0)
+        if "not confirmed by " + server.name in err:  # V6: the member did not respond for a second
+            await_replication()
         same("after agent " + verb, agent.state(), (DENIED, DENIED, DENIED))
         same("its renewal", agent.link.call("Agent.RenewAgent", [{"params": {"csr": agent.csr}}])[1], DENIED)
     for name, nested in (("deleted", False), ("orphaned", True)):
         agent = Connected(w, server, name, nested)
         admin.cli("entry", "delete", "-entryID", agent.above or agent.entry)
+        await_replication()  # unlike a ban, a deletion does not wait for all members
         same("an entry that is " + name, agent.state(), (NOT_FOUND, NOT_FOUND, False))
 
 
@@ -80,7 +84,7 @@ def _(w):
 @test("cache-revocations-on-a-follower")
 def _(w):
     c = Cluster(w, steady=True)
-    revocations(w, c.leader(), c.follower())
+    revocations(w, c.leader(), c.follower(), c.settle)
 
 
 @test("cache-taint-and-revocation")

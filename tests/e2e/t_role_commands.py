@@ -239,6 +239,7 @@ def role_removal(w):
     has("a deletion", warnings(others[1], "role", "delete", "a"), "not confirmed by " + slow.name)
     slow.kill()
     slow.start()
+    c.settle()  # the port can open before the node has applied the deletion
     ci.at(slow).error("cluster", "status")
 
 
