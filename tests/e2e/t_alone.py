@@ -185,6 +185,7 @@ def renews(w):
     n.kill()  # what it has given out stands on its disk
     n.spawn()
     n.wait_log("state=alone", 20, since)
+    until("the port is open", n.listens, 10)  # the node logs its state first
     n.serves()
     since = n.mark()
     for o in others:
@@ -230,7 +231,7 @@ def banned(w):
     c.settle()
     for node in c.nodes:
         check(record(node, agent_id)["banned"], "banned on " + node.name)
-    same("the journal", os.path.getsize(n.data + "/node/renewals"), 64)
+    until("a worker thread empties the journal", lambda: os.path.getsize(n.data + "/node/renewals") == 64, 10)
 
 
 def renew(w, n, name, who):

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Records of the audit log that hold on to each other: what is changed, missing or put in is found."""
-import json, shutil
+import json, shutil, time
 
 import workloads
 from lib import *
 
 RECORD = '"API accessed"'
+RECORD_WAIT_S = 0.5  # the longest time that a response waits for its record: LAG_MS in src/base/log_queue.c
 
 
 def verify(path, *flags):
@@ -26,7 +27,10 @@ def chain(w):
         for end in s.stop, s.kill, s.stop:
             s.start()
             for n in range(2):
-                make(s, "e%d" % s.log().count(RECORD))
+                began, before = time.monotonic(), s.log().count(RECORD)
+                make(s, "e%d" % before)
+                if time.monotonic() - began >= RECORD_WAIT_S:
+                    until("the late record is written", lambda: s.log().count(RECORD) > before, 10)
             end()
         data = ("-dataDir", s.data)
         status, told, err = verify(s.path, *data)
