@@ -162,7 +162,8 @@ def last_word(w):
     same("the values", [running(n, "server.ca_ttl") for n in cluster.nodes], ["48h0m0s", "12h0m0s", "48h0m0s"])
     same("restarts", [restarts(n) for n in cluster.nodes], [1, 0, 1])
     same("the reloaded value", running(n1, "server.admin_ids"), "spiffe://%s/a" % TD)
-    has("status", problems(n3)["settings_overridden"], "file of n2", "server.ca_ttl")
+    overridden = until("n3 has a report of n2 after its restart", lambda: problems(n3).get("settings_overridden"), 10)
+    has("status", overridden, "file of n2", "server.ca_ttl")
 
     has("import", n3.cli("settings", "import", "-config", n2.conf), '~ server.ca_ttl = "12h"', "+ server.jwt_issuer")
     same("the values", [running(n, "server.jwt_issuer") for n in cluster.nodes], ["a"] * 3)

@@ -163,6 +163,7 @@ def halts(w):
     n2.cli("settings", "unset", "cluster.admin_ids")
     create_entry(n2, "web", ADMIN, "unix:uid:1")
     has("going back", n3.cli("settings", "unset", "server.ca_ttl"), "Applied on 2 nodes")
+    until("n2 has the new report of n3", lambda: "n3 has not applied" not in n2.cli("status"), 10)
     same("the result", (restarts(n2), restarts(n3), problems(n2)), (0, 0, {}))
 
 
@@ -252,7 +253,8 @@ def optional_files(w):
     for site in first, second:
         until("the node signs", lambda at=site.sock: run([SERVER, "x509", "mint", "-spiffeID", ADMIN,
                                                           "-socketPath", at])[0] == 0, 30)
-        has("status", site.ask("status"), key, ca)
+        for path in key, ca:  # the jobs that report the files start after the socket opens
+            until("status names " + path, lambda: path in site.ask("status"), 10)
     for site in first, second:
         site.server.kill()
     shows(s.start(), "feature_off", "the bundle endpoint")

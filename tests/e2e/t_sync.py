@@ -2,6 +2,7 @@
 """News.Sync, as the server answers it. The agent's side is in t_agent_sync.py."""
 import base64
 import json
+import re
 import subprocess
 import time
 
@@ -162,6 +163,7 @@ def signs(w):
     same("the results", codes(reply), [0, NOT_FOUND])
     leaf = base64.b64decode(reply["svids"]["results"][0]["svid"]["cert_chain"][0])
     check(base64.b64decode(asked[0]["public_key"]) in leaf and b"spiffe://%s/mine" % TD.encode() in leaf, "the SVID")
+    until("the last audit record is written", lambda: re.search(r'"method":"Sync".*"audit".*\n', s.log(since)), 10)
     records = [json.loads(line) for line in s.log(since).splitlines() if '"type":"audit"' in line]
     same("the audit records", [(r["method"], r["status"], r.get("entry_id")) for r in records],
          [("RenewAgent", "success", None), ("GetBundle", "success", None), ("BatchNewX509SVID", "success", "mine"),
