@@ -135,7 +135,7 @@ def explained_federation(w):
     other = federated(w, s)
     same("of a bundle that is kept by hand", looks(s), ("", "", {}))
     follow(s, other)
-    until("it is seen to be current", lambda: "current_at" in looks(s)[2], 20)
+    until("it is seen to be current", lambda: {"current_at", "next_at"} <= set(looks(s)[2]), 20)
     link, text, members = looks(s)
     same("link, and what is known", (link, sorted(members)), ("ok", ["current_at", "next_at", "trust_domain"]))
     has("text", text, "the bundle of other.test was last refreshed at ", " s ago; the server refreshes it next at ")

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """A sick node: status names it, a sick leader hands over, and a stale node stops signing. jepsen/ judges the times."""
+import contextlib
 import json
+import ssl
 
 from cluster import Cluster, light_load, same_entries
 from fleet import Cuts
@@ -118,7 +120,8 @@ def idle_disk_hangs(w):
     disks.order(sick, "h")
     await_problem(healthy, ("disk_stalled", sick.name), survives=0)
     until("it closes its port", lambda: not tcp_open(sick), 30)
-    has("the reason", healthy[0].member(sick.name)["out_of_service"], "its disk has stalled")
+    reason = until("it reports the reason", lambda: healthy[0].member(sick.name).get("out_of_service"), 30)
+    has("the reason", reason, "its disk has stalled")
     disks.order(sick, "0")
     await_healthy(c.nodes)
 
@@ -141,7 +144,8 @@ def stale_node(w):
     leader.cli("entry", "delete", "-entryID", entry)
     for node in followers:
         node.wait_log("it lags behind the leader", 30)
-        check(not tcp_open(node) or code_of(node, "SVID.NewJWTSVID", request, agent)[0] != 0, "it still signs")
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):  # the port closes just after that line (V1)
+            check(code_of(node, "SVID.NewJWTSVID", request, agent)[0] != 0, "it still signs")
 
 
 @test("health-cut-link")

@@ -192,7 +192,7 @@ def publisher(w):
     store = Store(w)
     store.broken = "AccessDenied"
     c = Cluster(w, plugins=block(store, STATIC, 'object_key = "b" format = "pem"'), env=dict(QUIET, **FAST),
-                metrics=True)
+                metrics=True, steady=True)
     old, other = c.leader(), c.follower()
     problem = shows(other, "publisher_failing", "AccessDenied")
     same("who and what", (problem["members"], problem["subject"]), ([old.name], "aws_s3"))
