@@ -89,10 +89,12 @@ def files(w):
     join(a, s)
     cache = until("the cache is saved", lambda: list(runtime.rglob("cache")), 10)[0]
     data = pathlib.Path(w.dir, "agent/agent-data.json")
+    a.freeze()  # the agent must not restore a file before the directory replaces it
     for path in cache, data:
         path.unlink()
         (path / "obstacle").mkdir(parents=True)
     os.unlink(w.dir + "/agent/keys.json")
+    a.resume()
     shows(s, "file_restored", "keys.json")
     shows(s, "cache_not_saved", str(runtime))
     shows(s, "agent_unhealthy", "cannot store its identity")

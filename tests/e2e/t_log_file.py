@@ -117,6 +117,8 @@ def untouched(w):
         create(s, entry(name))
         s.cli("logger", "set", "-level", "debug")
         s.cli("logger", "reset")
+        if end == "kill":  # a kill in the middle of a record leaves a gap: see log-audit-killed-in-a-write
+            until("the last record is written", lambda: '"method":"ResetLogLevel"' in read(path), 10)
         getattr(s, end)()
         return s
 

@@ -248,6 +248,8 @@ def rotate_key_killed(w):
         same("%s: the process" % point, n2.exit_code(), -9)
         n2.env = {}
         n2.start()
+        if point == "rotate.file":  # only the key file has the new key, and the node writes its row in the background
+            until("the member list has the new key", lambda: n1.member("n2")["peer_key"] != before, 20)
         c.settle()
         key = n1.member("n2")["peer_key"]
         same("%s: the key is a new one" % point, key != before, point not in ("peer_key.sync", "peer_key.rename"))

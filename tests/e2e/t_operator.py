@@ -29,7 +29,7 @@ def remedies(node):
 
 def unwell_follower(w, hang, cause):
     disks = Disks(w)
-    c = Cluster(w, cluster=autopilot("0"), env=lambda name: {**disks.env(name), **IMPATIENT})
+    c = Cluster(w, cluster=autopilot("0"), env=lambda name: {**disks.env(name), **IMPATIENT}, steady=True)
     await_healthy(c.nodes)
     leader = c.leader()
     unwell, healthy = [n for n in c.nodes if n is not leader]
@@ -99,7 +99,8 @@ def stops_take_turns(w):
     first[0].start()
     await_healthy(c.nodes)
 
-    draining, leaving = [n for n in c.nodes if n is not c.leader()]
+    leader = c.leader()
+    draining, leaving = [n for n in c.nodes if n is not leader]
     os.kill(draining.pid, signal.SIGTERM)
     draining.wait_log("Draining before shutdown", 20)
     refused(leaving, "leave", draining.name + " is stopping")
@@ -148,7 +149,7 @@ def followers_cut_apart(w):
 @test("operator-leader-dies-in-a-removal", limit=240)
 def leader_dies(w):
     """With one of four voters down, a voter that was rejected before it lost its vote would have cost the quorum."""
-    c = Cluster(w, 4, env={"TREFOIL_FAULT": "member.vote_taken:1:kill"})
+    c = Cluster(w, 4, env={"TREFOIL_FAULT": "member.vote_taken:1:kill"}, steady=True)
     wait_roles(c.nodes, voter="n1 n2 n3 n4")
     leader = c.leader()
     down, target, survivor = [n for n in c.nodes if n is not leader]
@@ -192,7 +193,8 @@ def older_members(w, release):
 def finishes_revocation(w):
     """An interrupted `remove -revoke` leaves a tainted JWT key. The remedy of `status` must revoke it."""
     c = Cluster(w)
-    leader, removed = c.leader(), c.follower()
+    leader = c.leader()
+    removed = next(n for n in c.nodes if n is not leader)
     until("it has authorities", lambda: leader.member(removed.name)["x509_authority"], 20)
     removed.kill()
     leader.cli("cluster", "remove", removed.name)
