@@ -90,6 +90,7 @@ def schedule(w):
         return mark
     mark = restart()
     back_up(s)
+    s.wait_log("Backup verified", 10, mark)
     same("after a restart", reasons(s, mark), ["requested"])
     shutil.rmtree("%s/backups/%s" % (w.dir, TD))
     s.wait_log("no longer in its destination", 10, restart())
@@ -163,6 +164,7 @@ def failures(w):
     mark = s.mark()
     s.cli("snapshot", "backup", code=1)
     until("the retry replaces the backup", lambda: len(files(w)) == 1 and files(w) != good, 20)
+    s.wait_log("Backup verified", 10, mark)
     same("reasons", reasons(s, mark), ["retry"])
     until("leftovers are removed", lambda: [str(path) for path in all_files(w.dir + "/backups")] == files(w), 10)
     same("temporary snapshots", [path for path in all_files(s.data) if "snapshot-" in path.name], [])

@@ -9,7 +9,7 @@ from lib import *
 @test("cluster-forms", limit=120)
 def forms(w):
     """Three nodes from nothing; what is written through any of them is on all, and each tells the same of the cluster."""
-    c = Cluster(w)
+    c = Cluster(w, steady=True)
     leader = c.leader()
     for i, n in enumerate(c.nodes):
         n.cli("entry", "create", "-parentID", "spiffe://example.org/node", "-spiffeID", "spiffe://example.org/e%d" % i, "-selector", "a:b")
@@ -133,7 +133,7 @@ def leave(w):
 def no_quorum(w):
     """With one of three left nothing can be changed, and it says so; with a second one it goes on."""
     c = Cluster(w)
-    same("before", c.leader().status()["survives"], 1)
+    until("the cluster survives one failure", lambda: c.leader().status()["survives"] == 1, 10)
     c.nodes[1].kill()
     c.nodes[2].kill()
     alone = c.nodes[0]
@@ -230,7 +230,7 @@ def refusals(w):
         status, _, err = s.cli("cluster", *words, code=None)
         same("cluster %s without a cluster" % words, status, 1)
         has("cluster %s" % words, err, "no cluster {} block")
-    c = Cluster(w, 2)
+    c = Cluster(w, 2, steady=True)
     for words, want in ((["remove", "n2"], "two voters"), (["leave"], "two voters"), (["remove", "n9"], "no member is named 'n9'"),
                         (["transfer", "n9"], "no member is named 'n9'"),
                         (["remove"], "usage: trefoil cluster remove NAME"), (["wait"], "specify what to wait for")):
@@ -352,10 +352,15 @@ def drill(w):
     same("leaders that stepped down", sorted(r["from"] for r in told["rounds"]), ["n1", "n2", "n3"])
     check(c.nodes[0].status()["term"] >= terms + 3, "no elections")
 
+    def has_new_leader(node):
+        status, out, _ = node.cli("cluster", "status", "-output", "json", code=None)
+        return status == 0 and json.loads(out)["leader"] not in ("", "n1")
+
     def supervise():  # to the end: children of a thread die with it
         while True:
             time.sleep(0.2)
-            if not c.nodes[0].alive():
+            # If n1 restarted during the election, it could win.
+            if not c.nodes[0].alive() and all(map(has_new_leader, c.nodes[1:])):
                 c.nodes[0].spawn()
     threading.Thread(target=supervise, daemon=True).start()
     stalls = {}

@@ -63,6 +63,7 @@ def no_quorum(w):
     cluster.settle()
     console = Console(w, env=laptop.env)
     survivor = answering(console, cluster)
+    survivor.await_own_authorities()
     frozen = [node for node in cluster.nodes if node is not survivor]
     for node in frozen:
         node.freeze()
