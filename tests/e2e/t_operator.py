@@ -57,6 +57,24 @@ def frozen(w):
     unwell_follower(w, lambda disks, node: node.freeze(), "it is unreachable")[2].kill()
 
 
+@test("operator-removal-at-a-hung-disk", slow=True)
+def removal_at_hung_disk(w):
+    """Exit status 1 would tell a script that the member is still there."""
+    disks = Disks(w)
+    c = Cluster(w, env=disks.env, steady=True)
+    spare = join(c, "-spare")
+    await_healthy(c.nodes)
+    leader, sick = c.leader(), c.follower()
+    disks.order(sick, "h")
+    status, _, err = sick.cli("cluster", "demote", spare.name, "-timeout", "10s", code=None)
+    same("the exit status of: " + err, status, 0)
+    has("the warning", err, "the change was made, but this node lags")
+    status, _, err = sick.cli("cluster", "remove", spare.name, "-timeout", "10s", code=None)
+    same("the exit status of: " + err, status, 2)
+    same("the members", sum(m["state"] != "removed" for m in leader.status()["members"]), 3)
+    disks.order(sick, "0")
+
+
 @test("operator-hung-disks", limit=240, slow=True)
 def hung_disks(w):
     """The sick node itself may stop. With two hung disks there is no quorum, and no remedy changes the cluster."""

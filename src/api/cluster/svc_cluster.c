@@ -14,6 +14,7 @@
 #include "base/reason.h"
 #include "base/task.h"
 #include "cluster.pb-c.h"
+#include "grpc/metadata.h"
 #include "raft/autopilot.h"
 #include "raft/departure.h"
 #include "raft/leader_requests.h"
@@ -88,6 +89,9 @@ static enum code change_members(struct call *call, struct cluster_request *reque
 		author->note = command;
 	request->author = author;
 	rc = explained(call, replica_request(call->server->replica, request, cluster_deadline_ms(call), call->err));
+	if (rc == CODE_OK && request->kind != REQUEST_REMOVE && !request->is_current)
+		call_trailer(call, TRAILER_WARNING,
+			     "the change was made, but this node lags, and may show the state before the change");
 	TRY(replica_cluster(call->server->replica, call->arena, after, call->err));
 	return rc;
 }
@@ -113,10 +117,10 @@ static enum code remove_member(struct call *call, const char *name, Pb__ClusterR
 	rc = change_members(call, &request, "", &after);
 	/* Until this node has applied the removal, it would list no authorities, and none would be revoked. */
 	if ((rc == CODE_OK || rc == CODE_NOT_FOUND) && !out->is_self && !request.is_current)
-		return err_set(call->err, CODE_UNAVAILABLE,
-			       "'%s' is no longer a member, but this node has not caught up with the leader; run the "
-			       "command again, here or on another member",
-			       name);
+		return err_because(call->err, CODE_UNAVAILABLE, REASON_IN_DOUBT,
+				   "'%s' is no longer a member, but this node has not caught up with the leader; run "
+				   "the command again, here or on another member",
+				   name);
 	for (size_t i = 0; rc == CODE_NOT_FOUND && i < after.n; i++)
 		if (after.members[i].removed && strcmp(after.members[i].name, name) == 0)
 			rc = CODE_OK; /* the answer to an earlier attempt may have been lost */
@@ -151,6 +155,10 @@ static enum code change_role(struct call *call, struct cluster_request *request,
 	CALL_AUDIT_ADD(call, KV("member", request->name));
 	TRY(replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, &cluster, call->err));
 	member = replica_member_named(&cluster, request->name);
+	if (member == NULL && !request->is_current)
+		return err_because(call->err, CODE_UNAVAILABLE, REASON_IN_DOUBT,
+				   "this node has not caught up with the leader, and does not know '%s' yet",
+				   request->name);
 	if (member == NULL)
 		return err_set(call->err, CODE_NOT_FOUND, "no member is named '%s'", request->name);
 	*out = *cluster_describe_member(call, &cluster, member);
