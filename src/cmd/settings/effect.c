@@ -10,7 +10,7 @@
 
 #include <string.h>
 
-enum { ABSENT_MS = 1500, BLOCKED_MS = 5000 }; /* a node that has just restarted needs a moment to see the others */
+enum { ABSENT_MS = 3000, BLOCKED_MS = 5000 }; /* a node that has just restarted needs a moment to see the others */
 
 struct question {
 	struct strings keys;
