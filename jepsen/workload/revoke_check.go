@@ -81,18 +81,19 @@ func judgeRevocations(ops []history.Op) (wrong []string) {
 		if revoked.Kind != "revoke" || revoked.Outcome != history.OK {
 			continue
 		}
-		left := map[string]history.Op{}
+		left, shown := map[string]history.Op{}, firstShown(ops, revoked.Key)
 		for _, op := range ops {
 			if op.Outcome != history.OK || op.Begin < revoked.End || op.Value == "" {
 				continue
 			}
 			gone, hasLeft := left[op.Node+op.Kind]
+			first, wasShown := shown[op.Node+op.Kind]
 			switch has := strings.Contains(op.Value, revoked.Key); {
 			case has && op.Kind == "x509" && op.Node != cluster.Nested:
 				wrong = append(wrong, op.Node+" signs below the revoked root "+revoked.Key)
 			case has && hasLeft && op.Begin > gone.End:
 				wrong = append(wrong, "the revoked authority "+revoked.Key+" returns at "+op.Node)
-			case !has && !hasLeft && hasShown(ops, op, revoked.Key):
+			case !has && !hasLeft && wasShown && first.End < op.Begin:
 				left[op.Node+op.Kind] = op
 			}
 		}
@@ -102,11 +103,18 @@ func judgeRevocations(ops []history.Op) (wrong []string) {
 	return slices.Compact(wrong)
 }
 
-func hasShown(ops []history.Op, later history.Op, id string) bool {
-	return slices.ContainsFunc(ops, func(op history.Op) bool {
-		return op.End < later.Begin && op.Node == later.Node && op.Kind == later.Kind &&
-			strings.Contains(op.Value, id)
-	})
+// firstShown returns the earliest response that has the authority, for each node and kind of operation.
+func firstShown(ops []history.Op, id string) map[string]history.Op {
+	shown := map[string]history.Op{}
+	for _, op := range ops {
+		if !strings.Contains(op.Value, id) {
+			continue
+		}
+		if first, found := shown[op.Node+op.Kind]; !found || op.End < first.End {
+			shown[op.Node+op.Kind] = op
+		}
+	}
+	return shown
 }
 
 // judgePropagation: from a root's first SVID until its taint, every member's bundle has that root.
