@@ -126,11 +126,13 @@ def on_terminal(node, reply, *words):
                              stdout=subprocess.DEVNULL)
     os.write(master, reply)
     code = child.wait(30 * PATIENCE)
-    os.write(slave, b"\n")
-    text = os.read(master, 65536).decode()
+    os.write(slave, b"\0")
+    output = b""
+    while not output.endswith(b"\0"):  # the kernel passes the output on in pieces
+        output += os.read(master, 65536)
     os.close(master)
     os.close(slave)
-    return code, text
+    return code, output[:-1].decode()
 
 
 @test("removal-warns", slow=True)
