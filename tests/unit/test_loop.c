@@ -114,19 +114,20 @@ struct eager {
 	long rounds;
 };
 
-static void post_back(struct message *message)
-{
-	struct eager *eager = LIST_ITEM(message, struct eager, message);
-
-	eager->rounds++;
-	if (!uv_is_closing((uv_handle_t *)&eager->timer))
-		loop_post(loop_self(), message);
-}
-
 static void stop_on_timer(uv_timer_t *timer)
 {
 	loop_stop(timer->data);
 	uv_close((uv_handle_t *)timer, NULL);
+}
+
+static void post_back(struct message *message)
+{
+	struct eager *eager = LIST_ITEM(message, struct eager, message);
+
+	if (++eager->rounds == 101)
+		uv_timer_start(&eager->timer, stop_on_timer, 10, 0);
+	if (!uv_is_closing((uv_handle_t *)&eager->timer))
+		loop_post(loop_self(), message);
 }
 
 TEST(a_letter_that_posts_itself_leaves_room_for_events)
@@ -136,7 +137,6 @@ TEST(a_letter_that_posts_itself_leaves_room_for_events)
 
 	uv_timer_init(loop_uv(loop), &eager.timer);
 	eager.timer.data = loop;
-	uv_timer_start(&eager.timer, stop_on_timer, 10, 0);
 	loop_post(loop, &eager.message);
 	loop_run(loop);
 	CHECK(eager.rounds > 100);
