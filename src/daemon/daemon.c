@@ -45,6 +45,7 @@
 #include "daemon/restart_lock.h"
 #include "daemon/settings_check.h"
 #include "daemon/settings_task.h"
+#include "daemon/signal_gaps.h"
 #include "federation/endpoint.h"
 #include "federation/refresh.h"
 #include "keys/client.h"
@@ -330,6 +331,7 @@ static void listen_for_signals(struct run *run)
 		handle->data = run;
 		uv_signal_start(handle, heard, run->n_signals % 2 == 0 ? monitor_signals[i] : SIGRTMIN + i);
 	}
+	signal_gaps_replay();
 }
 
 /* Once, when this node first answers. */
@@ -485,6 +487,7 @@ static void live(void *arg)
 	control_close(run->control);
 	for (size_t i = 0; i < run->n_signals; i++)
 		uv_close((uv_handle_t *)&run->signals[i], NULL);
+	signal_gaps_after_loop(run->was_signaled);
 	loop_stop(run->loop);
 }
 
@@ -527,7 +530,7 @@ static void restart_if_due(struct run *run)
 {
 	const struct handover *next = settings_task_handover(run->settings, run->serves ? NULL : &run->err);
 
-	if (next != NULL && !run->was_signaled)
+	if (next != NULL && !run->was_signaled && !signal_gaps_has_stop())
 		run->code = handover_restart(&run->config, next, &run->err);
 }
 
@@ -638,6 +641,7 @@ int daemon_main(const struct run_options *options, const struct handover *handov
 	if (run->handover.purpose != HANDOVER_START)
 		return settings_check_main(&run->handover, &run->options.config, arena);
 	hangup_catch();
+	signal_gaps_before_loop();
 	systemd_open();
 	if (load(run) != CODE_OK) {
 		systemd_say("", plain_error(run->err.text));

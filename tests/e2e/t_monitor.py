@@ -10,6 +10,7 @@ from cluster import Node
 from lib import SERVER, accepts, check, descendants, has, run, same, test, thread_states, until
 from t_confinement import Hook, require_landlock
 from t_control import as_service
+from t_health import Disks
 from t_hung_plugins import edit_config
 from t_key_process import key_process, rotate, upstream
 from t_plugins import Plugin
@@ -50,6 +51,22 @@ def signals(w):
     same("the key process", key_process(node), keys)
     check("Stopping Server APIs" not in node.log(), "the node has not drained")
     same("exit status after a second signal", node.stop(), 0)
+
+
+@test("monitor-signals-during-start")
+def signals_during_start(w):
+    """logrotate can signal a server that is still opening its state."""
+    disks = Disks(w)
+    s = w.server(env=disks.env("server"))
+    disks.order(s, "h")
+    s.spawn()
+    s.wait_log("msg=Configured", 10)
+    for number in signal.SIGUSR2, signal.SIGUSR1:
+        s.child.send_signal(number)
+    disks.order(s, "0")
+    s.wait_log("Reconfigure signal received", 20)
+    until("the server listens", s.listens, 20)
+    same("exit status", s.stop(), 0)
 
 
 @test("monitor-stopped", needs="landlock")

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef DAEMON_SIGNAL_GAPS_H
+#define DAEMON_SIGNAL_GAPS_H
+
+#include <stdbool.h>
+
+/* The main loop handles signals only while it runs. Before and after, a signal such as logrotate's SIGUSR2 would kill
+ * the server. Each restart for new settings passes through both gaps. */
+
+void signal_gaps_before_loop(void); /* records SIGUSR1 and SIGUSR2 */
+void signal_gaps_replay(void);      /* raises the recorded signals, once the loop has its handlers */
+
+/* Ignores SIGUSR1 and SIGUSR2, because a restart reads all files again. Unless the server was already told to stop,
+ * records one SIGINT or SIGTERM. The next one kills the process. */
+void signal_gaps_after_loop(bool was_told_to_stop);
+bool signal_gaps_has_stop(void);
+
+#endif
