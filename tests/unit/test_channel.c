@@ -178,11 +178,17 @@ TASK_TEST(a_deadline_is_sent_and_enforced)
 {
 	OWN_STRUCT(fake_grpc) server = start();
 	OWN_STRUCT(channel) channel = channel_to(server->address, NULL);
+	struct channel_call limited = call;
+	struct channel_stream *stream;
 
 	CHECK_CODE(channel_connect(channel, &err), CODE_OK);
 	server->mode = FAKE_HANGS;
-	CHECK_CODE(echo(channel, clock_mono_ms() + 200), CODE_DEADLINE_EXCEEDED);
+	limited.deadline_ms = clock_mono_ms() + 200;
+	stream = channel_stream_open(channel, &limited);
+	CHECK(await_count(&server->deadlines, 1)); /* a call that expires before it is sent needs no reset */
+	CHECK_CODE(echo_on(stream), CODE_DEADLINE_EXCEEDED);
 	CHECK_STR(err.text, "context deadline exceeded");
+	channel_stream_free(stream);
 	CHECK(await_count(&server->resets, 1));
 	CHECK_NUM(server->deadlines, 1);
 	server->mode = FAKE_ANSWERS;
