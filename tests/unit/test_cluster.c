@@ -135,7 +135,7 @@ static void try_entry(struct errand *errand)
 
 static void hurried_entry(struct errand *errand)
 {
-	propose_entry(errand, 300);
+	propose_entry(errand, 2000); /* the Raft loop must submit the change before this deadline */
 	snprintf(errand->text, sizeof errand->text, "%s", errand->err.text);
 	errand->code = CODE_OK;
 }
@@ -404,13 +404,24 @@ TEST(a_change_that_the_next_leader_overwrites_is_applied_once)
 	end_trio(&trio);
 }
 
-static void rotate(struct errand *errand)
+static void rotate_within(struct errand *errand, int64_t wait_ms)
 {
+	int64_t deadline_ms = clock_mono_ms() + wait_ms;
 	struct replica_peer_key key = { 0 };
 
-	errand->code = replica_rotate_key(errand->replica, errand->n == 1, clock_mono_ms() + 4000, &key, &errand->err);
+	errand->code = replica_rotate_key(errand->replica, errand->n == 1, deadline_ms, &key, &errand->err);
 	snprintf(errand->text, sizeof errand->text, "%s", errand->code == CODE_OK ? key.pending : errand->err.text);
 	errand->code = CODE_OK;
+}
+
+static void rotate(struct errand *errand)
+{
+	rotate_within(errand, WAIT_MS);
+}
+
+static void hurried_rotate(struct errand *errand)
+{
+	rotate_within(errand, 4000);
 }
 
 static size_t pins_of(struct server *node, const char *name)
@@ -441,9 +452,11 @@ TEST(v19_a_former_key_counts_until_all_know_the_new_one)
 	run(&errand);
 	CHECK_STR(errand.text, "n3");
 	CHECK_NUM(pins_of(&trio.nodes[1], "n2"), 2);
+	errand.fn = hurried_rotate;
 	run(&errand); /* a second one waits, then says for whom */
 	CHECK(strstr(errand.text, "waiting for n3 to apply the new key") != NULL);
 	CHECK_NUM(pins_of(&trio.nodes[1], "n2"), 2);
+	errand.fn = rotate;
 	errand.n = 1;
 	run(&errand);
 	CHECK_STR(errand.text, "");

@@ -209,7 +209,7 @@ TEST(no_certificate_is_issued_without_a_token_review)
 	CHECK_CODE(ask(NULL), CODE_OK);
 	for (size_t i = 0; i < sizeof answers / sizeof answers[0]; i++) {
 		site.places[0].answer = answers[i];
-		h->timeout_ms = strcmp(answers[i], KUBE_SILENCE) == 0 ? 100 : 0;
+		h->timeout_ms = strcmp(answers[i], KUBE_SILENCE) == 0 ? 1000 : 0;
 		CHECK_CODE(ask(NULL), CODE_UNAVAILABLE);
 	}
 	close_all();

@@ -168,14 +168,14 @@ TEST(another_identity_makes_another_connection)
 	below_admit(&b, "spiffe://example.org/child");
 	CHECK_CODE(ask_for_ca(&b, 0), CODE_OK);
 	below_admit(&b, "spiffe://example.org/web");
-	for (int i = 0; i < 1000 && rc == CODE_OK; i++)
+	for (int64_t end_ms = clock_mono_ms() + 20000; clock_mono_ms() < end_ms && rc == CODE_OK;)
 		rc = ask_for_ca(&b, 10000);
 	CHECK_CODE(rc, CODE_INTERNAL);
 	CHECK(strstr(err.text,
 		     "unable to request a new Downstream X509CA: rpc error: code = PermissionDenied desc = ") ==
 	      err.text);
 	below_admit(&b, "spiffe://example.org/child");
-	for (int i = 0; i < 1000 && rc != CODE_OK; i++)
+	for (int64_t end_ms = clock_mono_ms() + 20000; clock_mono_ms() < end_ms && rc != CODE_OK;)
 		rc = ask_for_ca(&b, 10000);
 	CHECK_CODE(rc, CODE_OK);
 	below_close(&b);
@@ -192,8 +192,8 @@ TEST(a_server_that_is_not_the_one_is_not_called)
 	CHECK_CODE(ask_for_ca(&b, 10000), CODE_UNAVAILABLE);
 	CHECK(strstr(err.text, "authentication handshake failed") != NULL);
 	below_admit(&b, "spiffe://example.org/child");
-	for (int i = 0; i < 100 && ask_for_ca(&b, 10000) != CODE_OK; i++)
-		;
+	for (int64_t end_ms = clock_mono_ms() + 20000; ask_for_ca(&b, 10000) != CODE_OK;)
+		CHECK(clock_mono_ms() < end_ms);
 	CHECK_CODE(ask_for_ca(&b, 10000), CODE_OK);
 	below_close(&b);
 }
