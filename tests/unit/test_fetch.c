@@ -364,7 +364,7 @@ TEST(an_answer_that_goes_on_is_read_line_by_line)
 		request = get(url_of(&site, cases[i].page.path));
 		request.timeout_ms = 1000;
 		request.keep = i % 2 == 0; /* and none is open */
-		listen_to(&l, &request, 300);
+		listen_to(&l, &request, cases[i].page.stays ? 300 : 10000);
 		close_site(&site);
 		err = l.err;
 		CHECK_CODE(l.code, cases[i].code);

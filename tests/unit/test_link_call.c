@@ -54,17 +54,26 @@ TEST(requests_are_answered)
 	stop_all();
 }
 
+static int64_t read_stopped_clock(void *now_ms)
+{
+	return *(int64_t *)now_ms;
+}
+
 TEST(a_request_ends_by_its_deadline)
 {
 	struct node *a, *b;
 	struct question q, forgotten;
 	int64_t begin;
+	const struct clock stopped = { read_stopped_clock, read_stopped_clock, &begin };
 
 	two_up(&a, &b);
 	begin = clock_mono_ms();
+	clock_use(&stopped); /* the request must not expire before the loop sends it */
 	ask(a, b, M_NEVER, "", 0, 200, &q);
 	ask(a, b, M_LATER, "", 0, 20000, &forgotten);
 	link_call_forget(&forgotten.call);
+	loop_turn(a->loop);
+	clock_use(NULL);
 	UNTIL(q.answered);
 	CHECK(clock_mono_ms() - begin >= 200);
 	CHECK(q.outcome == LINK_UNKNOWN);

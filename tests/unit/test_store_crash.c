@@ -13,6 +13,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { BATCHES = 400 };
@@ -201,26 +202,36 @@ TEST(death_at_each_step)
 		}
 }
 
+/* A kernel timer sends the signal. A descheduled parent could send it after the last batch. */
+static void kill_self_after(long delay_ns)
+{
+	struct sigevent event = { .sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGKILL };
+	const struct itimerspec delay = { .it_value.tv_nsec = delay_ns };
+	timer_t timer;
+
+	if (timer_create(CLOCK_MONOTONIC, &event, &timer) != 0 || timer_settime(timer, 0, &delay, NULL) != 0)
+		_exit(5);
+}
+
 TEST(death_at_any_moment)
 {
 	char path[160];
 	int acknowledged = 0, deaths = 0;
-	struct timespec pause = { 0, 0 };
 
 	make_reference();
 	new_path(path, sizeof path);
 	while (acknowledged < BATCHES && deaths < 60) {
+		long delay_ns = 1 + (long)(rand_u64() % 30000000); /* up to 30 ms: several batches and checkpoints */
 		int ends[2], status;
 		pid_t child;
 
 		CHECK(pipe(ends) == 0);
 		child = fork();
-		if (child == 0)
+		if (child == 0) {
+			kill_self_after(delay_ns);
 			write_until_death(path, ends[1], NULL, 0);
+		}
 		close(ends[1]);
-		pause.tv_nsec = (long)(rand_u64() % 30000000); /* up to 30 ms: several batches, several checkpoints */
-		nanosleep(&pause, NULL);
-		kill(child, SIGKILL);
 		acknowledged = read_last(ends[0], acknowledged);
 		close(ends[0]);
 		CHECK(waitpid(child, &status, 0) == child);

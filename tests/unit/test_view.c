@@ -9,6 +9,7 @@
 #include "store/codec.h"
 
 #include <pthread.h>
+#include <sched.h>
 #include <stdatomic.h>
 
 static enum code keep(const struct entry_row *row, void *ctx, struct err *err __attribute__((unused)))
@@ -386,7 +387,7 @@ struct watcher {
 	const char *path;
 	_Atomic bool *stop;
 	_Atomic int *ready;
-	int views;
+	_Atomic int views;
 	bool odd;
 };
 
@@ -417,6 +418,15 @@ static void *watch(void *arg)
 	}
 	reader_close(reader);
 	return NULL;
+}
+
+static void await_first_views(struct watcher *watchers, int n)
+{
+	int64_t deadline_ms = clock_mono_ms() + 30000;
+
+	for (int i = 0; i < n; i++)
+		while (watchers[i].views == 0 && clock_mono_ms() < deadline_ms)
+			sched_yield();
 }
 
 TEST(readers_of_other_threads_see_whole_batches)
@@ -457,6 +467,8 @@ TEST(readers_of_other_threads_see_whole_batches)
 			   CODE_OK);
 		if (i % 10 == 0)
 			CHECK_CODE(checkpointer_run(checkpointer, i % 20 == 0, &left, &err), CODE_OK);
+		if (i == BATCHES / 2) /* a descheduled reader must not miss all batches */
+			await_first_views(watchers, READERS);
 	}
 	atomic_store(&stop, true);
 	for (int i = 0; i < READERS; i++) {
