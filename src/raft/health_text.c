@@ -28,7 +28,7 @@ static const struct {
 			       "Check the load and the I/O limits of the volume of its data_dir." },
 	[HEALTH_SLOW_CPU] = { "slow_cpu", "gets too little CPU time: its timers are late by", true,
 			      "Raise its CPU limit, or check its machine for overload and swapping." },
-	[HEALTH_SLOW_NETWORK] = { "slow_network", "has a slow or lossy network: a round trip takes up to", true,
+	[HEALTH_SLOW_NETWORK] = { "slow_network", "has a slow or lossy network: a round trip may take", true,
 				  "Check its network for loss and delay. "
 				  "If the distance is intended, raise election_timeout on all members." },
 	[HEALTH_NOT_FOLLOWING] = { "not_following", "has not followed the leader for", true,

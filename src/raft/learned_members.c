@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Members that this node knows only from other members. The links accept them until the state has their rows. They
- * never override a row of the state. There are two sources:
+ * never override a row of the state. There are three sources:
  *
  * - The response to a join. These rows are also saved in a file, in case the node exits before it has caught up.
  * - A member that follows an unknown leader. That leader joined while this node was down. This node would reject the
- *   leader's key, and so never receive the log entry with the leader's row. */
+ *   leader's key, and so never receive the log entry with the leader's row.
+ * - A member that is ahead of this node and has no leader. The only candidate that can win may be unknown here, and may
+ *   need this node's vote. */
 #include "raft/learned_members.h"
 
 #include "base/file.h"
@@ -66,22 +68,35 @@ enum code learned_members_handle(struct replica *r, struct peer_rpc *rpc, struct
 	return CODE_OK;
 }
 
-static void answered(struct replica *r, const struct peer_call *call __attribute__((unused)),
-		     const struct link_answer *answer)
+static void answered(struct replica *r, const struct peer_call *call, const struct link_answer *answer)
 {
-	if (answer->outcome != LINK_ANSWERED || answer->code != CODE_OK)
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__MembersAnswer *table = peer_rpc_decode(answer, &pb__members_answer__descriptor, arena);
+
+	/* Rows are never deleted, so only a longer table has a new member. */
+	if (table == NULL || table->n_members <= r->members->n)
 		return;
+	log_info("Learned of members that joined in this node's absence", KV("subsystem_name", "raft"),
+		 KV("source", member_table_name(r, call->member)));
 	r->learned->encoded.len = 0;
 	buf_append(&r->learned->encoded, answer->body.data, answer->body.len);
 	member_table_reload(r);
 }
 
-void learned_members_request(struct replica *r, uint64_t member, uint64_t leader)
+static bool may_know_more(struct replica *r, const Pb__AboutAnswer *report)
 {
-	if (leader == 0 || leader == r->id || r->members->n == 0 || member_table_get(r, leader) != NULL)
+	struct replica_view view;
+
+	if (report->leader != 0)
+		return report->leader != r->id && member_table_get(r, report->leader) == NULL;
+	replica_view(r, &view);
+	return report->applied > view.applied;
+}
+
+void learned_members_request(struct replica *r, uint64_t member, const Pb__AboutAnswer *report)
+{
+	if (r->members->n == 0 || !may_know_more(r, report))
 		return;
-	log_info("This node does not know the leader yet; requesting the member list", KV("subsystem_name", "raft"),
-		 KV_NUM("leader", (int64_t)leader), KV_NUM("member", (int64_t)member));
 	peer_rpc_start(r, member, METHOD_MEMBERS, (struct span){ 0 }, clock_mono_ms() + ASK_MS,
 		       (struct peer_call){ answered });
 }

@@ -11,8 +11,8 @@ void learned_members_load(struct replica *replica); /* before the Raft loop runs
 enum code learned_members_save(struct replica *replica, Pb__Member **members, size_t n, struct err *err);
 bool learned_members_exist(const struct replica *replica);
 
-/* Asks `member` for its member table if this node does not know `leader`, the leader that `member` follows. */
-void learned_members_request(struct replica *replica, uint64_t member, uint64_t leader);
+/* Asks `member` for its member table if its report suggests that this node lacks a member that it needs. */
+void learned_members_request(struct replica *replica, uint64_t member, const Pb__AboutAnswer *report);
 enum code learned_members_handle(struct replica *replica, struct peer_rpc *rpc, struct err *err); /* METHOD_MEMBERS */
 
 /* Appends the learned members that are missing from the state's rows. Forgets them if none is missing. */

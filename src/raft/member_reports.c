@@ -295,7 +295,7 @@ void member_reports_receive(struct replica *r, const struct peer_call *call, con
 	take_report(r, call->member, call->sent_ms, body);
 	if (body->autopilot != NULL && call->member == r->role.leader)
 		autopilot_take_refusals(r, body->autopilot);
-	learned_members_request(r, call->member, body->leader);
+	learned_members_request(r, call->member, body);
 	clocks_update(r);
 	rebuild_compare(r);
 }

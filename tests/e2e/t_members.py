@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Who may be a member: founding where a cluster is, joins that are refused, directories that are not what they were, members that leave."""
-import json, os, re, shutil, socket
+import json, os, pathlib, re, shutil, socket
 
 from cluster import *
 from lib import *
@@ -125,6 +125,22 @@ def wiped(w):
     n3.start("-join", n1.token())
     until("n3 votes again", lambda: n1.member("n3")["voter"], 20)
     same("its number is a new one", n1.member("n3")["id"], 4)
+
+
+@test("members-name-taken", limit=120)
+def name_taken(w):
+    """A member that restarts with the name of another member exits, and can return with its own name."""
+    c = Cluster(w, 4, steady=True)
+    n3, n4 = c.nodes[2:]
+    n4.stop()
+    config = pathlib.Path(n4.conf)
+    own = config.read_text()
+    config.write_text(own.replace('name = "n4"', 'name = "n3"'))
+    refused(n4, words=["a member named 'n3' already exists", "set a different `name`"])
+    config.write_text(own)
+    n4.start()
+    c.settle()
+    same("the names", [m["name"] for m in n3.status()["members"]], ["n1", "n2", "n3", "n4"])
 
 
 @test("members-removed", limit=120)

@@ -183,7 +183,6 @@ static void judge_cluster(const struct own *own, const Pb__NodeHello *words, boo
 /* The member that its key says, and no other? */
 static void judge_member(struct wire *wire, const struct own *own, const Pb__NodeHello *words, struct verdict *v)
 {
-	struct links *links = wire->links;
 	struct peer *peer = wire->peer;
 	char hex[PIN_HEX];
 
@@ -214,15 +213,9 @@ static void judge_member(struct wire *wire, const struct own *own, const Pb__Nod
 		       words->name, peer->name, words->node_id, peer->node_id);
 		return;
 	}
-	LIST_FOR (item, &links->peers) {
-		const struct peer *other = LIST_ITEM(item, struct peer, link);
-
-		if (other != peer && !other->removed && strcmp(other->name, words->name) == 0)
-			REFUSE(v, LINK_REFUSED_NAME,
-			       "two nodes are named '%s' (node %s and node %s): change cluster { name } on one of them",
-			       words->name, words->node_id, other->node_id);
-	}
-	if (!v->refused && strcmp(words->name, own->name) == 0)
+	/* The state machine detects a conflict with a third member's name. This node's table may be out of date, and
+	 * the peer may be the leader that would update the table. */
+	if (strcmp(words->name, own->name) == 0)
 		REFUSE(v, LINK_REFUSED_NAME,
 		       "two nodes are named '%s' (node %s and node %s): change cluster { name } on one of them",
 		       words->name, words->node_id, own->node_id);

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """What whole servers live through. A scenario gets a Sim; what it decides by chance it takes from sim.dice, so that seeds differ in it. Most end with
 sim.judge: all faults healed, all nodes equal, what was acknowledged there once."""
+import pathlib
 import re
+import shutil
 
 from sim import *
 
@@ -324,6 +326,70 @@ def away_while_one_joins(sim):
     same("leader", sim.leader(), joiner)
     sim.start(away)
     sim.until("%s hears %s" % (away.name, joiner.name), lambda: away.listens() and away.status()["leader"] == joiner.name, 60)
+    sim.judge()
+
+
+def remove_unnoticed(sim):
+    """Removes a member of five while another member is cut off. Returns those two, and a third member."""
+    away, gone, *rest = sim.dice.sample(sim.form(5).nodes, 5)
+    sim.cut_off(away)
+    sim.leader(among=[gone, *rest])
+    rest[0].cli("cluster", "remove", gone.name)
+    sim.kill(gone)
+    sim.leader(among=rest)
+    return away, gone, rest[0]
+
+
+def return_under(sim, away, leader):
+    sim.until("%s votes" % leader.name, lambda: leader.member(leader.name)["voter"], 90)
+    sim.run(3)
+    leader.call("Cluster.Transfer", {"name": leader.name})
+    sim.heal()
+    same("leader", sim.leader(), leader)
+    sim.until("%s has caught up" % away.name, lambda: away.status()["revision"] >= leader.status()["revision"], 30)
+    sim.run(3)  # for the writes that waited for that node
+    sim.judge()
+
+
+@scenario
+def away_while_one_rejoins(sim):
+    """The leader is a new member with the name of a member whose removal the returning node has missed."""
+    away, gone, other = remove_unnoticed(sim)
+    shutil.rmtree(gone.data)
+    gone.start("-join", other.token())
+    return_under(sim, away, gone)
+
+
+@scenario
+def away_while_one_is_renamed(sim):
+    """The leader has taken the name of a member whose removal the returning node has missed."""
+    away, gone, renamed = remove_unnoticed(sim)
+    sim.cluster.nodes.remove(gone)
+    sim.kill(renamed)
+    config = pathlib.Path(renamed.conf)
+    config.write_text(config.read_text().replace('name = "%s"' % renamed.name, 'name = "%s"' % gone.name))
+    renamed.name = gone.name
+    renamed.start()
+    sim.until("its row has the name", lambda: [m["name"] for m in renamed.status()["members"]].count(gone.name) == 2,
+              30)
+    return_under(sim, away, renamed)
+
+
+@scenario
+def unknown_candidate(sim):
+    """Only the newest member can win an election, and it needs the vote of a node that has missed its join."""
+    c = sim.form(4)
+    away, behind, *lost = sim.dice.sample(c.nodes, 4)
+    sim.kill(away)
+    joiner = c.add("-join", sim.leader().token())
+    sim.until("it votes", lambda: behind.status()["voters"] == 5, 30)
+    sim.cut_off(behind)
+    sim.leader(among=[joiner, *lost]).token()  # an entry that `behind` lacks
+    sim.kill(*lost)
+    sim.run(5)
+    sim.heal()
+    sim.start(away)
+    same("leader", sim.leader(), joiner)
     sim.judge()
 
 
