@@ -32,11 +32,13 @@ struct upstream_minted {    /* all in the arena */
 	size_t n_chain;
 	Pb__X509Certificate **roots; /* with their taint marks */
 	size_t n_roots;
+	Pb__Bundle *bundle; /* of an upstream server; otherwise NULL */
 };
 
 struct upstream_keys { /* in the arena */
 	Pb__JWTKey **items;
 	size_t n;
+	Pb__Bundle *bundle; /* of an upstream server, after it accepted the key; NULL if unknown */
 };
 
 /* On the way to who watches: upstream.c's. */

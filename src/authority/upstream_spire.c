@@ -272,6 +272,7 @@ static enum code mint(void *self, const struct upstream_request *request, struct
 		out->chain[out->n_chain] = pb_span(reply->ca_cert_chain[out->n_chain]);
 	out->roots = bundle->x509_authorities;
 	out->n_roots = bundle->n_x509_authorities;
+	out->bundle = bundle;
 	return CODE_OK;
 }
 
@@ -284,10 +285,16 @@ static enum code publish_jwt(void *self, const Pb__JWTKey *key, int64_t deadline
 	__attribute__((cleanup(session_close))) struct session session = { self, deadline_ms };
 	Pb__PublishJWTAuthorityRequest message = PB__PUBLISH_JWTAUTHORITY_REQUEST__INIT;
 	Pb__PublishJWTAuthorityResponse *reply;
+	Pb__Bundle *bundle;
 
 	message.jwt_authority = (Pb__JWTKey *)key;
 	TRY(session_call(&session, &method, &message, arena, &reply, err));
 	*out = (struct upstream_keys){ reply->jwt_authorities, reply->n_jwt_authorities };
+	/* A failure must not cause a retry, which would publish another key. */
+	if (get_bundle(&session, arena, &bundle, &(struct err){ 0 }) == CODE_OK) {
+		upstream_tell(session.self->upstream, bundle);
+		out->bundle = bundle;
+	}
 	return CODE_OK;
 }
 

@@ -14,7 +14,7 @@ from rotations import Rotation, bundle_keys, check_replaced, ids
 from sites import ENDPOINT, Site, relate
 from t_ca_rotate import authority as command
 from t_clocks import set_clock
-from t_nesting import tree, verifies
+from t_nesting import Level, tree, verifies
 from t_offline_root import Pki, edit, rotate
 from t_rights import Clock
 from t_ripe import authority, issuer, mint
@@ -255,6 +255,35 @@ def below_trefoil(w):
 @test("revocation-below-spire", limit=240, agent=True, cli=True)
 def below_spire(w):
     nested(w, STOCK_SERVER)
+
+
+def killed_at_first_start(w, point):
+    """The nested server gets authorities with its own CA or JWT key, and is killed before its first poll."""
+    above, = tree(w, SERVER, workload=None)
+    above.admit("below")
+    below = Level(w, "below", SERVER, above)
+    unused = above.authority("x509", "prepare")
+    below.server.env = {"TREFOIL_FAULT": point + ":kill"}
+    below.server.spawn()
+    until("the nested server is killed", lambda: not below.server.alive(), 60)
+    same("its exit status", below.server.child.returncode, -signal.SIGKILL)
+    below.server.env = {}
+    above.authority("x509", "activate", "-authorityID", unused)
+    replace(above, "x509")
+    revoked = replace(above, "jwt")
+    below.server.start()
+    until("the revoked JWT key leaves", lambda: revoked not in below.kids(), 40)
+    until("the revoked root leaves", lambda: below.roots() == above.roots(), 40)
+
+
+@test("revocation-killed-after-mint", limit=240, agent=True)
+def killed_after_mint(w):
+    killed_at_first_start(w, "rotate.publish:1")
+
+
+@test("revocation-killed-after-jwt-key", limit=240, agent=True)
+def killed_after_jwt_key(w):
+    killed_at_first_start(w, "rotate.activate:2")
 
 
 @test("revocation-above-spire", limit=120, agent=True, cli=True)

@@ -238,6 +238,10 @@ static enum code publish_above(struct call *call, Pb__BundleAppend *what)
 		return CODE_OK;
 	}
 	TRY(rc);
+	/* The mirror adds an upstream server's other keys, and records them so that their revocation is noticed. */
+	for (size_t i = 0; call->server->config->upstream->is_server && i < above.n; i++)
+		if (strcmp(above.items[i]->key_id, what->jwt_authorities[0]->key_id) == 0)
+			above = (struct upstream_keys){ &above.items[i], 1 };
 	TRY(call_view(call, &view));
 	TRY(view_bundle(view, call->server->td, call->arena, &ours, call->err));
 	what->jwt_authorities = jwt_keys_missing(ours, above.items, above.n, call->arena,

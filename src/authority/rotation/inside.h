@@ -152,6 +152,8 @@ enum code rotate_publish_upstream(struct rotation *r, Pb__JWTKey *key, struct ar
 void rotate_receive_bundle(void *rotation, struct span bundle); /* on the loop, outside the task */
 void rotate_find_leaving(struct rotation *r);
 void rotate_mirror(struct rotation *r);
+/* Adds and records the new authorities of an upstream server's bundle, but removes none. Does nothing for NULL. */
+enum code rotate_mirror_additions(struct rotation *r, const Pb__Bundle *theirs, struct err *err);
 
 /* --- links.c --- */
 

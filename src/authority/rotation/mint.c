@@ -193,6 +193,7 @@ enum code rotate_take_roots(struct rotation *r, const struct upstream_minted *mi
 		&(Pb__Bundle){ .n_x509_authorities = minted->n_roots, .x509_authorities = minted->roots }, arena);
 	const struct anchor *given = anchors_of_chain(&named, minted->chain, minted->n_chain), *known;
 
+	TRY(rotate_mirror_additions(r, minted->bundle, err));
 	TRY(add_roots(r, minted, arena, err));
 	known = anchors_of_chain(&r->anchors, minted->chain, minted->n_chain);
 	if (known == NULL || known->trust != TRUST_GOOD)
@@ -240,6 +241,7 @@ enum code rotate_publish_upstream(struct rotation *r, Pb__JWTKey *key, struct ar
 	}
 	if (!taken)
 		return err_set(err, CODE_INTERNAL, "the upstream server did not accept this server's JWT key");
+	TRY(rotate_mirror_additions(r, above.bundle, err));
 	TRY(rotate_read_bundle(r, arena, &ours, err));
 	*keys = jwt_keys_missing(ours, above.items, above.n, arena, n);
 	return CODE_OK;

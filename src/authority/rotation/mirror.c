@@ -16,11 +16,12 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { AGAIN_MS = 5000, PROPOSE_MS = 10 * 1000 };
+enum { AGAIN_MS = 5000, PROPOSE_MS = 10 * 1000, PREPARE_MS = 30 * 1000 };
 
 struct plan {
 	struct rotation *r;
 	struct arena *arena;
+	bool only_adds;
 	Pb__Bundle *ours, *theirs;
 	struct anchors upstream;
 	Pb__UpstreamRecord *record;
@@ -135,10 +136,12 @@ static void plan_present(struct plan *plan, enum authority_kind kind, const stru
 
 	if (kind == AUTHORITY_X509 && (verb == MIRROR_WAIT || verb == MIRROR_TAINT))
 		ARENA_PUSH(plan->arena, plan->leaving.items, plan->leaving.n, id);
-	if (verb == MIRROR_TAINT || verb == MIRROR_REVOKE) { /* it stays in the record until it has left */
-		ARENA_PUSH(plan->arena, plan->ids[kind].items, plan->ids[kind].n, id);
-		retire(plan, kind, id, verb == MIRROR_REVOKE);
-	}
+	if (verb != MIRROR_TAINT && verb != MIRROR_REVOKE)
+		return;
+	ARENA_PUSH(plan->arena, plan->ids[kind].items, plan->ids[kind].n, id); /* recorded until it has left */
+	if (plan->only_adds)
+		return;
+	retire(plan, kind, id, verb == MIRROR_REVOKE);
 	if (verb == MIRROR_TAINT && kind == AUTHORITY_JWT && theirs == NULL) /* a stolen key must not get more time */
 		retire(plan, kind, id, true);
 }
@@ -236,11 +239,11 @@ void rotate_find_leaving(struct rotation *r)
 }
 
 /* A refusal means that another member was faster. The next plan shows what is left. */
-static enum code carry_out(const struct plan *plan, struct err *err)
+static enum code carry_out(const struct plan *plan, int64_t within_ms, struct err *err)
 {
 	Pb__Outcome **outcomes = arena_zalloc(plan->arena, plan->n * sizeof(Pb__Outcome *));
 
-	TRY(propose_all(plan->r->server->replica, plan->commands, plan->n, clock_mono_ms() + PROPOSE_MS, plan->arena,
+	TRY(propose_all(plan->r->server->replica, plan->commands, plan->n, clock_mono_ms() + within_ms, plan->arena,
 			outcomes, err));
 	for (size_t i = 0; i < plan->n; i++) {
 		const Pb__AuthorityRevoke *revoked = plan->commands[i]->authority_revoke;
@@ -258,6 +261,21 @@ static enum code carry_out(const struct plan *plan, struct err *err)
 	return CODE_OK;
 }
 
+/* An authority that enters the bundle without the record would stay if it were revoked before the next poll. */
+enum code rotate_mirror_additions(struct rotation *r, const Pb__Bundle *theirs, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct plan plan = { r, arena, .only_adds = true };
+	enum code rc;
+
+	if (theirs == NULL || replica_is_signer(r->server->replica))
+		return CODE_OK;
+	rotate_receive_bundle(r, message_pack_arena(theirs, arena));
+	TRY(make_plan(&plan, err));
+	rc = plan.n > 0 ? carry_out(&plan, PREPARE_MS, err) : CODE_OK;
+	return rc == CODE_RESOURCE_EXHAUSTED ? CODE_OK : rc; /* a full bundle must not prevent a new CA */
+}
+
 void rotate_mirror(struct rotation *r)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -271,7 +289,7 @@ void rotate_mirror(struct rotation *r)
 		rc = err_set(&err, CODE_UNAVAILABLE, "a signer cannot do that, and no voter has done it");
 	else if (rc == CODE_OK && plan.n > 0 && !rotate_has_leader(r))
 		rc = err_set(&err, CODE_UNAVAILABLE, "the cluster has no leader");
-	else if (rc == CODE_OK && plan.n > 0 && (rc = carry_out(&plan, &err)) != CODE_OK)
+	else if (rc == CODE_OK && plan.n > 0 && (rc = carry_out(&plan, PROPOSE_MS, &err)) != CODE_OK)
 		log_error("Failed to apply a bundle update from the upstream server", CA_MANAGER,
 			  KV("error", err.text));
 	job_report(JOB_MAINTENANCE, "apply the upstream bundle", rc, err.text);
