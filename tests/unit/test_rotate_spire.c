@@ -294,6 +294,16 @@ TEST(keys_of_one_below_us_go_up)
 		   CODE_OK);
 	CHECK_NUM(above->n_jwt_authorities, 3);
 	CHECK_STR(above->jwt_authorities[2]->key_id, "grandchild");
+
+	/* The upstream server's new key must wait for the mirror, which does not run here. */
+	change_above(&w);
+	key.key_id = "second";
+	CHECK_CODE(harness_call(w.node.h, harness_client("spiffe://example.org/grandchild", "1"),
+				"Bundle.PublishJWTAuthority", &request, (void **)&reply, &err),
+		   CODE_OK);
+	CHECK_NUM(reply->n_jwt_authorities, 4);
+	CHECK_STR(reply->jwt_authorities[3]->key_id, "second");
+
 	api_server_stop(w.b.above);
 	key.key_id = "another";
 	CHECK_CODE(harness_call(w.node.h, harness_client("spiffe://example.org/grandchild", "1"),
@@ -302,6 +312,6 @@ TEST(keys_of_one_below_us_go_up)
 	CHECK(strstr(err.text,
 		     "failed to publish JWT key: failed to push JWT authority: rpc error: code = Unavailable") ==
 	      err.text);
-	CHECK_NUM(node_bundle(&w.node)->n_jwt_authorities, 3);
+	CHECK_NUM(node_bundle(&w.node)->n_jwt_authorities, 4);
 	close_world(&w);
 }

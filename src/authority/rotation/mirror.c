@@ -5,6 +5,7 @@
 #include "authority/rotation/inside.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/job.h"
 #include "base/string_list.h"
 #include "bundle/bundle_conv.h"
@@ -272,7 +273,11 @@ enum code rotate_mirror_additions(struct rotation *r, const Pb__Bundle *theirs, 
 		return CODE_OK;
 	rotate_receive_bundle(r, message_pack_arena(theirs, arena));
 	TRY(make_plan(&plan, err));
-	rc = plan.n > 0 ? carry_out(&plan, PREPARE_MS, err) : CODE_OK;
+	if (plan.n == 0)
+		return CODE_OK;
+	if (fault_at("rotate.roots"))
+		return err_set(err, CODE_INTERNAL, "fault rotate.roots");
+	rc = carry_out(&plan, PREPARE_MS, err);
 	return rc == CODE_RESOURCE_EXHAUSTED ? CODE_OK : rc; /* a full bundle must not prevent a new CA */
 }
 
