@@ -257,6 +257,7 @@ TEST(keys_of_one_below_us_go_up)
 	Pb__PublishJWTAuthorityResponse *reply;
 	Pb__JWTKey key = PB__JWTKEY__INIT;
 	Pb__GetBundleRequest get = PB__GET_BUNDLE_REQUEST__INIT;
+	Pb__AppendBundleRequest append = PB__APPEND_BUNDLE_REQUEST__INIT;
 	Pb__EntryCreate create = PB__ENTRY_CREATE__INIT;
 	Pb__Entry entry = PB__ENTRY__INIT;
 	Pb__SPIFFEID id = PB__SPIFFEID__INIT, host = PB__SPIFFEID__INIT;
@@ -296,7 +297,12 @@ TEST(keys_of_one_below_us_go_up)
 	CHECK_STR(above->jwt_authorities[2]->key_id, "grandchild");
 
 	/* The upstream server's new key must wait for the mirror, which does not run here. */
-	change_above(&w);
+	key.key_id = "sibling";
+	append.n_jwt_authorities = 1;
+	append.jwt_authorities = &request.jwt_authority;
+	CHECK_CODE(harness_call(w.b.above->h, harness_local(), "Bundle.AppendBundle", &append, (void **)&above, &err),
+		   CODE_OK);
+	CHECK_NUM(above->n_jwt_authorities, 4);
 	key.key_id = "second";
 	CHECK_CODE(harness_call(w.node.h, harness_client("spiffe://example.org/grandchild", "1"),
 				"Bundle.PublishJWTAuthority", &request, (void **)&reply, &err),
