@@ -63,6 +63,7 @@ def commands(w):
 def errors(w):
     issuer, s, job = start(w)
     token, elsewhere, other = job.env[TOKEN], answering(w, 200), w.server("other", home="other").start()
+    system_cas = w.write("system.pem", other.cli("bundle", "show"))  # a minimal system has none
     for env, *phrases in (
         ({TOKEN: ""}, "set either"),
         ({FILE: "token"}, "set either"),
@@ -76,7 +77,7 @@ def errors(w):
         ({ID: "/ci/a&b c"}, "403", ID),
         ({URL: elsewhere.base + ",http://localhost:%d" % elsewhere.port}, "https://HOST"),
         ({URL: ","}, "https://HOST"),
-        ({URL: elsewhere.base, CA: ""}, "x509", CA),
+        ({URL: elsewhere.base, CA: "", "SSL_CERT_FILE": system_cas}, "x509", CA),
         ({CA: w.write("empty", "")}, CA),
         ({URL: answering(w, 307, Location=elsewhere.base + "/x509").base}, "307", "must not redirect"),
         ({URL: answering(w, 404).base}, "404", "bundle endpoint"),
