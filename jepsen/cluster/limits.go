@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // Each node has a control group (v1) of its own for its memory, and one for its processor: what it may use can be bounded while it runs.
@@ -34,9 +35,12 @@ func (n *Node) enterGroups(pid int) {
 	}
 }
 
+// removeGroups waits until each group is empty, because a node's key process exits shortly after the node.
 func (n *Node) removeGroups() {
 	for _, controller := range []string{"memory", "cpu"} {
-		os.Remove(n.group(controller, ""))
+		await("empty control group of "+n.Name, patience, func() bool {
+			return !errors.Is(os.Remove(n.group(controller, "")), syscall.EBUSY)
+		})
 	}
 }
 
