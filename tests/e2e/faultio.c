@@ -11,7 +11,8 @@
  *   b      the same, but only for files below a directory named "backups"; faccessat on that directory hangs too
  *   d      writes to the SQLite database and to its journal hang until the order changes
  *   a      syncs, writes, reads and statvfs hang until the order changes
- *   t N    of the Nth write to a file from now on a part gets there; the process is killed in the middle of it
+ *   t N    the Nth write to a file, and each later one, stops halfway and kills its process. The server is thus
+ *          killed even if its key process makes the Nth write.
  *
  * Nothing else is changed. The file is mapped, so the test switches it while the server runs. At byte 60 it then has, as a 32-bit
  * number, how many calls were hit (t: how many writes there were); who switches sets it to 0.
@@ -168,7 +169,7 @@ static ssize_t share(int fd, size_t len)
 		return (ssize_t)len;
 	if (now == 'w')
 		return fail();
-	return hit() == number() ? (ssize_t)(len / 2) : (ssize_t)len;
+	return hit() >= number() ? (ssize_t)(len / 2) : (ssize_t)len;
 }
 
 static ssize_t done(ssize_t wrote, ssize_t part, size_t len)
