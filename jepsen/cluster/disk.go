@@ -28,6 +28,10 @@ func (n *Node) makeDisk() error {
 		return err
 	}
 	image := n.disk() + ".img"
+	// The old file system stays mounted until the key process has exited, and would write into a reused file.
+	if err := os.RemoveAll(image); err != nil {
+		return err
+	}
 	if err := os.WriteFile(image, nil, 0o600); err != nil {
 		return err
 	}
