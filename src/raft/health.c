@@ -80,6 +80,7 @@ static struct link_health merge_ends(const struct health *health, unsigned a, un
 		link.loss.sent += end->loss.sent;
 		link.loss.lost += end->loss.lost;
 		link.loss.seconds = (unsigned)larger(link.loss.seconds, end->loss.seconds);
+		link.loss.missed_s = (unsigned)larger(link.loss.missed_s, end->loss.missed_s);
 	}
 	return link.silent_ms == INT64_MAX ? unknown : link;
 }
@@ -269,14 +270,16 @@ static bool is_lossy(const struct health_loss *loss)
 	return loss->lost >= LOSS_PACKETS && loss->seconds >= LOSS_SECONDS && loss->lost * 100 >= loss->sent;
 }
 
-/* Does another link of the member lose much less? A quiet link proves that only after enough packets. */
+/* Does another link of the member lose much less? A quiet link proves that only after enough packets. A link
+ * whose count has restarted proves it only if the loss continued after the restart. */
 static bool has_cleaner_link(const struct health *health, unsigned i, const struct health_loss *lossy)
 {
 	for (unsigned other = 0; other < health->n; other++) {
 		const struct health_loss *loss = &health->links[i][other].loss;
 		double expected = (double)lossy->lost * (double)loss->sent / (double)larger(lossy->sent, 1);
+		int64_t overlap_s = (int64_t)lossy->seconds + lossy->missed_s - loss->missed_s;
 
-		if (expected >= (double)(LOSS_PACKETS + HEALTH_FACTOR * loss->lost))
+		if (overlap_s >= LOSS_SECONDS && expected >= (double)(LOSS_PACKETS + HEALTH_FACTOR * loss->lost))
 			return true;
 	}
 	return false;

@@ -46,7 +46,8 @@ enum health_problem {
 enum { LOSS_WINDOW_S = 15 };
 struct health_loss {
 	int64_t sent, lost;
-	unsigned seconds; /* in how many of these seconds a packet was lost */
+	unsigned seconds;  /* in how many of these seconds a packet was lost */
+	unsigned missed_s; /* how many of them lie before the start of the count */
 };
 
 /* A member's view of its connection to another member. */

@@ -207,6 +207,7 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 		link->packets_sent = (uint32_t)report.links[i].loss.sent;
 		link->packets_lost = (uint32_t)report.links[i].loss.lost;
 		link->lossy_seconds = report.links[i].loss.seconds;
+		link->missed_seconds = report.links[i].loss.missed_s;
 		out->links[out->n_links++] = link;
 	}
 	return out;
@@ -261,7 +262,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 			.rtt_peak_ms = link->rtt_peak_ms,
 			.problem = link->problem < HEALTH_LINK_DOWN ? (enum health_problem)link->problem : HEALTH_OK,
 			.measured_ms = link->measured_ms,
-			.loss = { link->packets_sent, link->packets_lost, link->lossy_seconds },
+			.loss = { link->packets_sent, link->packets_lost, link->lossy_seconds, link->missed_seconds },
 		};
 	}
 }

@@ -52,10 +52,11 @@ void loss_window_add(struct loss_window *window, struct tcp_packets total, int64
 	/* A counter that has fallen belongs to a new connection. */
 	if (window->began_ms == 0 || total.sent < window->total.sent ||
 	    now_ms - window->began_ms >= LOSS_WINDOW_S * 1000)
-		*window = (struct loss_window){ .total = total, .began_ms = now_ms };
+		*window = (struct loss_window){ .total = total, .began_ms = now_ms, .missed_s = LOSS_WINDOW_S - 1 };
 	for (; now_ms - window->began_ms >= 1000; window->began_ms += 1000) {
 		memmove(window->seconds + 1, window->seconds, (LOSS_WINDOW_S - 1) * sizeof window->seconds[0]);
 		window->seconds[0] = (struct tcp_packets){ 0 };
+		window->missed_s -= window->missed_s > 0;
 	}
 	window->seconds[0].sent += total.sent - window->total.sent;
 	window->seconds[0].lost += total.lost - window->total.lost;
@@ -64,7 +65,7 @@ void loss_window_add(struct loss_window *window, struct tcp_packets total, int64
 
 struct health_loss loss_window_sum(const struct loss_window *window)
 {
-	struct health_loss sum = { 0 };
+	struct health_loss sum = { .missed_s = window->missed_s };
 
 	for (unsigned i = 0; i < LOSS_WINDOW_S; i++) {
 		sum.sent += window->seconds[i].sent;

@@ -28,6 +28,7 @@ struct loss_window {
 	struct tcp_packets total;                  /* at the last sample */
 	struct tcp_packets seconds[LOSS_WINDOW_S]; /* the newest comes first */
 	int64_t began_ms;                          /* of the newest second; 0: there is no sample */
+	unsigned missed_s;                         /* the oldest seconds that precede the first sample */
 };
 void loss_window_add(struct loss_window *window, struct tcp_packets total, int64_t now_ms);
 struct health_loss loss_window_sum(const struct loss_window *window);

@@ -297,6 +297,15 @@ TEST(light_packet_loss_is_blamed_on_the_member_or_the_link_that_has_it)
 		  "n1 has a lossy network: 50 of 1000 packets were lost in the last 15 s");
 }
 
+TEST(a_new_connection_clears_a_lossy_member_only_if_the_loss_continues)
+{
+	lose(0, 0, 10, 10);
+	health.members[0].report.links[1].loss.missed_s = 12;
+	CHECK_STR(assessed(), "1:packet_loss survives 1");
+	health.members[0].report.links[1].loss.missed_s = 7;
+	CHECK_STR(assessed(), "1-2:link_lossy survives 1");
+}
+
 TEST(the_loss_window_forgets_old_seconds_and_old_connections)
 {
 	struct loss_window window = { 0 };
@@ -312,11 +321,14 @@ TEST(the_loss_window_forgets_old_seconds_and_old_connections)
 	CHECK_NUM(loss_window_sum(&window).sent, 100 * LOSS_WINDOW_S);
 	CHECK_NUM(loss_window_sum(&window).lost, 8);
 	CHECK_NUM(loss_window_sum(&window).seconds, 4);
+	CHECK_NUM(loss_window_sum(&window).missed_s, 0);
 	total.lost -= 9; /* the peer reports these retransmissions as duplicates */
 	loss_window_add(&window, total, at_ms);
 	CHECK_NUM(loss_window_sum(&window).lost, 0);
 	loss_window_add(&window, (struct tcp_packets){ 10, 3 }, at_ms);
 	CHECK_NUM(loss_window_sum(&window).sent, 0);
+	loss_window_add(&window, (struct tcp_packets){ 20, 3 }, at_ms + 2 * S);
+	CHECK_NUM(loss_window_sum(&window).missed_s, LOSS_WINDOW_S - 3);
 }
 
 TEST(members_of_an_older_release_report_no_links)
