@@ -212,8 +212,10 @@ static void on_connection(uv_poll_t *poll, int status, int ready)
 	nghttp2_session_server_new(&peer->session, callbacks, peer);
 	nghttp2_session_callbacks_del(callbacks);
 	nghttp2_submit_settings(peer->session, 0, NULL, 0);
-	if (conn_open(server->pool, &options, &peer->conn, NULL) != CODE_OK)
+	if (conn_open(server->pool, &options, &peer->conn, NULL) != CODE_OK) {
+		perror("a fake gRPC server cannot accept a connection");
 		abort();
+	}
 }
 
 /* --- the server --- */
@@ -230,19 +232,21 @@ static enum code note_client(void *peer, X509 *leaf, STACK_OF(X509) * chain, str
 	return CODE_OK;
 }
 
-struct fake_grpc *fake_grpc_start(const char *ip, int port, struct identity *identity)
+struct fake_grpc *fake_grpc_start(const char *ip, struct identity *identity)
 {
 	struct server *server = xcalloc(1, sizeof *server);
 	const struct tls_options tls = { .identity = get_identity, .ctx = server, .verify = note_client };
-	struct sockaddr_in at = { .sin_family = AF_INET, .sin_port = htons((uint16_t)port) };
+	struct sockaddr_in at = { .sin_family = AF_INET };
 	socklen_t len = sizeof at;
 
 	server->identity = identity != NULL ? identity : fake_svid(&(struct fake_svid){ 0 });
 	server->fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	if (inet_pton(AF_INET, ip, &at.sin_addr) != 1 || bind(server->fd, (struct sockaddr *)&at, len) != 0 ||
 	    listen(server->fd, 16) != 0 || getsockname(server->fd, (struct sockaddr *)&at, &len) != 0 ||
-	    tls_context_new(&tls, &server->tls, NULL) != CODE_OK)
+	    tls_context_new(&tls, &server->tls, NULL) != CODE_OK) {
+		perror("cannot start a fake gRPC server");
 		abort();
+	}
 	server->public.port = ntohs(at.sin_port);
 	snprintf(server->public.address, sizeof server->public.address, "%s:%d", ip, server->public.port);
 	server->loop = loop_new("fake");

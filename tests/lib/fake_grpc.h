@@ -28,8 +28,8 @@ struct fake_grpc {
 	atomic_int client_serial; /* of the last client certificate */
 };
 
-/* `port` 0 picks a free one. The server takes over the identity; NULL: a valid SVID of FAKE_SERVER_ID. */
-struct fake_grpc *fake_grpc_start(const char *ip, int port, struct identity *identity);
+/* Listens on a free port. The server takes over the identity; NULL: a valid SVID of FAKE_SERVER_ID. */
+struct fake_grpc *fake_grpc_start(const char *ip, struct identity *identity);
 void fake_grpc_stop(struct fake_grpc *server);
 OWNABLE_STRUCT(fake_grpc, fake_grpc_stop)
 

@@ -46,17 +46,16 @@ static void connect_and_run(void *run)
 
 static void with_servers(size_t n, void (*run)(void))
 {
-	const char *names[] = { "127.0.0.1", "127.0.0.2" };
-	OWN_STRUCT(arena) texts = arena_new();
+	const char *names[2];
 	struct config_agent agent = { .addresses = { names, n } };
 	const struct config config = { .trust_domain = "example.org", .agent = &agent };
 	struct loop *loop = loop_new_private("test");
 	struct conn_pool *pool = conn_pool_new(loop);
 
-	current = fake_grpc_start(names[0], 0, NULL);
-	other = fake_grpc_start(names[1], current->port, NULL);
-	for (size_t i = 0; i < n; i++)
-		names[i] = arena_printf(texts, "%s:%d", names[i], current->port);
+	current = fake_grpc_start("127.0.0.1", NULL);
+	other = fake_grpc_start("127.0.0.2", NULL);
+	names[0] = current->address;
+	names[1] = other->address;
 	CHECK_CODE(uplink_new(&config, pool, &uplink, &err), CODE_OK);
 	uplink_set_bundle(uplink, fake_bundle());
 	CHECK(loop_run_task(loop, connect_and_run, (void *)run));

@@ -24,7 +24,7 @@ static struct err err;
 
 static struct fake_grpc *start(void)
 {
-	return fake_grpc_start("127.0.0.1", 0, NULL);
+	return fake_grpc_start("127.0.0.1", NULL);
 }
 
 static struct channel *channel_with(struct channel_options options, const char *first, const char *second)

@@ -47,7 +47,7 @@ static void check_client(void (*connect)(void *arg), void *arg, bool in_task)
 	for (size_t i = 0; i < sizeof certificates / sizeof certificates[0]; i++) {
 		const char *error = certificates[i].error;
 
-		server = fake_grpc_start("127.0.0.1", 0, fake_svid(&certificates[i].svid));
+		server = fake_grpc_start("127.0.0.1", fake_svid(&certificates[i].svid));
 		err = (struct err){ 0 };
 		if (in_task)
 			run_in_task(connect, arg);
