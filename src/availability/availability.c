@@ -19,6 +19,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
 
@@ -128,6 +129,8 @@ static void judge(struct availability_machine *m, const struct availability_fact
 		become(m, NODE_OUT, "its disk has stalled");
 	else if (lacking != NULL && (m->state == NODE_OUT || facts->mono_ms - m->unusable_since_ms >= PATIENCE_MS))
 		become(m, NODE_OUT, lacking);
+	else if (!facts->hears_leader && is_cut_off(m, facts)) /* before the lag, which it explains */
+		become(m, NODE_OUT, "it is partitioned from the leader, which another member can still reach");
 	else if (stale && m->fresh_boot_ms == 0)
 		become(m, NODE_OUT, "the leader has not yet confirmed that it is up to date");
 	else if (stale)
@@ -136,8 +139,6 @@ static void judge(struct availability_machine *m, const struct availability_fact
 		become(m, NODE_OUT, "it applies the shared settings first");
 	else if (facts->hears_leader)
 		become(m, NODE_LED, NULL);
-	else if (is_cut_off(m, facts))
-		become(m, NODE_OUT, "it is partitioned from the leader, which another member can still reach");
 	else if (m->state == NODE_ALONE || !m->leaderless)
 		return; /* a leader that has gone is waited for */
 	else if (m->fresh_wall_ms == 0)
@@ -309,8 +310,14 @@ static void say(const struct availability *self, const struct availability_machi
 	OWN_STRUCT(arena) arena = NULL;
 	struct err err = { 0 };
 
-	if (now->state == before->state)
+	if (now->state == before->state) {
+		/* The first reason can be a mere symptom: a node may lag before it learns of its partition. A node that
+		 * has not served yet passes through several reasons in every start. */
+		if (now->state == NODE_OUT && now->closed_ms >= 0 && strcmp(now->why, before->why) != 0)
+			log_warn("Node remains out of service, for another reason", KV("subsystem_name", "raft"),
+				 KV("reason", now->why));
 		return;
+	}
 	switch (now->state) {
 	case NODE_LED:
 		arena = arena_new();

@@ -148,6 +148,22 @@ def stale_node(w):
             check(code_of(node, "SVID.NewJWTSVID", request, agent)[0] != 0, "it still signs")
 
 
+@test("health-reason-changes", slow=True)
+def reason_changes(w):
+    """A node that is out of service logs each new reason. The reasons of an ordinary start are not logged."""
+    cuts = Cuts()
+    c = Cluster(w, gate=cuts.gate, cluster='max_staleness = "20s"')
+    await_healthy(c.nodes)
+    leader = c.leader()
+    node = next(n for n in c.nodes if n is not leader)
+    check("Node remains out of service" not in node.log().split("state=led")[0], node.log)
+    cuts.off(node, kinds=("peer",))
+    node.wait_log("state=out", 30)
+    node.wait_log('reason="it has no contact with the leader, and its signing budget', 10)
+    cuts.heal()
+    await_healthy(c.nodes)
+
+
 @test("health-cut-link")
 def cut_link(w):
     """Leadership moves to the node that reaches both ends of the cut, and all three nodes can write."""

@@ -347,6 +347,22 @@ TEST(v3_another_member_that_hears_a_leader_makes_it_out)
 	CHECK_IN(course, NODE_LED, true);
 }
 
+TEST(a_known_partition_is_reported_instead_of_the_lag)
+{
+	struct course course = begin(3600, 0);
+
+	pass(&course, 1 * S);
+	course.lags = true;
+	pass(&course, 11 * S);
+	course.facts.hears_leader = false;
+	pass(&course, 2 * S);
+	CHECK_STR(course.machine.why, "it lags behind the leader");
+	course.facts.others_led_ms = course.facts.mono_ms;
+	pass(&course, 200);
+	CHECK(is_stale(&course, 0));
+	CHECK_STR(course.machine.why, "it is partitioned from the leader, which another member can still reach");
+}
+
 TEST(v3_what_was_said_before_its_own_leader_went_does_not_count)
 {
 	struct course course = begin(3600, 0);
