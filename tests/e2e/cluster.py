@@ -204,7 +204,7 @@ class Writer(threading.Thread):
                     self.delete("/w/%d/%d" % (self.number, n - 5))
                 n += 1
                 if self.load.pause:
-                    time.sleep(self.load.pause)
+                    time.sleep(self.load.next_pause())
         except Exception as e:
             self.problem = "writer %d: %s: %s" % (self.number, type(e).__name__, e)
         for link in self.links.values():
@@ -277,6 +277,12 @@ class Load:
         with self.lock:
             self.acknowledged += 1
             self.slowest, self.last = max(self.slowest, seconds), time.monotonic()
+
+    def next_pause(self):
+        """A load that has used half of its callers' request IDs slows down, so that the rest lasts for minutes."""
+        if self.acknowledged < 5000 * len(self.callers):
+            return self.pause
+        return max(self.pause, len(self.writers) / (15 * len(self.callers)))
 
     def note_failure(self, text):
         with self.lock:
