@@ -7,6 +7,7 @@
 #include "base/sort.h"
 
 enum { STALL_MS = 2000, MARGIN_MS = 20, SLOW_AFTER_MS = 2000, SLOW_GAP_MS = 3000, SYNC_WAKEUPS = 3 };
+enum { WEAK_FOR_MS = 15 * 1000 };
 enum { LOSS_PACKETS = 5, LOSS_SECONDS = 3 }; /* less is chance, or a single short outage */
 
 static int64_t larger(int64_t a, int64_t b)
@@ -44,6 +45,14 @@ static bool answers(const struct health *health, unsigned i)
 	const struct health_member *member = &health->members[i];
 
 	return member->self || (member->connected && member->silent_ms < health_stall_ms(health));
+}
+
+static void diagnose(struct member_health *verdict, bool applies, enum health_problem problem, int64_t measured_ms)
+{
+	if (!applies || (verdict->problem != HEALTH_OK && verdict->problem < problem))
+		return;
+	verdict->problem = problem;
+	verdict->measured_ms = measured_ms;
 }
 
 /* --- links --- */
@@ -137,13 +146,16 @@ static bool is_poor(const struct health *health, const struct link_health *link,
 }
 
 /* A member's own network is to blame if it has a bad link and no good one, while others have good links. Packet loss
- * makes a link vary, so a link may be merely poor at any moment, or even good once the member counts as slow. Returns
- * its best round trip, or -1. */
-static int64_t bad_network_ms(const struct health *health, unsigned i, int64_t slow_above_ms)
+ * makes a link vary, so a link may be merely poor at any moment, or even good once the member counts as slow. But a
+ * link that stays good clears the member, or a single cut link would keep the member unhealthy until its repair. */
+static void assess_network(struct health *health, unsigned i, int64_t slow_above_ms)
 {
+	const struct slowness *slowness = &health->members[i].slowness;
+	struct member_health *suspicion = &health->suspicions[i];
 	int64_t best_ms = HEALTH_NEVER_MS;
-	bool has_bad_link = false, others_are_fine = false;
-	bool was_slow = health->members[i].slowness.problem == HEALTH_SLOW_NETWORK, has_good_link = false;
+	bool has_bad_link = false, has_good_link = false, others_are_fine = false;
+	bool was_slow =
+		slowness->problem == HEALTH_SLOW_NETWORK && slowness->last_ms - slowness->proven_ms < WEAK_FOR_MS;
 	unsigned links = 0;
 
 	for (unsigned other = 0; other < health->n; other++) {
@@ -161,7 +173,9 @@ static int64_t bad_network_ms(const struct health *health, unsigned i, int64_t s
 		for (unsigned third = 0; third < other; third++)
 			others_are_fine |= third != i && health->links[other][third].problem == HEALTH_OK;
 	}
-	return links >= 2 && has_bad_link && (was_slow || !has_good_link) && others_are_fine ? best_ms : -1;
+	diagnose(suspicion, links >= 2 && has_bad_link && (was_slow || !has_good_link) && others_are_fine,
+		 HEALTH_SLOW_NETWORK, best_ms);
+	suspicion->is_weak = suspicion->problem == HEALTH_SLOW_NETWORK && has_good_link;
 }
 
 /* --- members --- */
@@ -201,14 +215,6 @@ static bool has_slow_disk(const struct health *health, unsigned i)
 	int64_t explained_ms = has_slow_cpu(health, i) ? SYNC_WAKEUPS * health->members[i].report.cpu_delay_ms : 0;
 
 	return is_much_slower(health, i, sync_ms, slow_ms(health) + explained_ms);
-}
-
-static void diagnose(struct member_health *verdict, bool applies, enum health_problem problem, int64_t measured_ms)
-{
-	if (!applies || (verdict->problem != HEALTH_OK && verdict->problem < problem))
-		return;
-	verdict->problem = problem;
-	verdict->measured_ms = measured_ms;
 }
 
 static void assess_report(struct health *health, unsigned i)
@@ -332,11 +338,10 @@ void health_assess(struct health *health)
 			assess_silent(health, i);
 	}
 	for (unsigned i = 0; i < health->n; i++) {
-		int64_t network_ms = bad_network_ms(health, i, slow_above_ms);
 		enum health_problem problem = health->verdicts[i].problem;
 
-		diagnose(&health->suspicions[i], network_ms >= 0 && problem != HEALTH_UNREACHABLE, HEALTH_SLOW_NETWORK,
-			 network_ms);
+		if (problem != HEALTH_UNREACHABLE)
+			assess_network(health, i, slow_above_ms);
 		health->verdicts[i].healthy = answers(health, i) && (problem == HEALTH_OK || health_is_minor(problem));
 	}
 	for (unsigned a = 0; a < health->n; a++)
@@ -354,6 +359,8 @@ void slowness_update(struct slowness *slowness, const struct member_health *susp
 	if (slowness->first_ms == 0)
 		slowness->first_ms = now_ms;
 	slowness->last_ms = now_ms;
+	if (!suspicion->is_weak)
+		slowness->proven_ms = now_ms;
 	if (now_ms - slowness->first_ms < SLOW_AFTER_MS)
 		return;
 	slowness->problem = suspicion->problem;

@@ -96,6 +96,7 @@ struct slowness {
 	enum health_problem problem; /* HEALTH_OK while it does not count */
 	int64_t measured_ms;
 	int64_t first_ms, last_ms; /* when it seemed slow, without a long gap */
+	int64_t proven_ms;         /* the last of those times at which the suspicion was not weak */
 };
 
 /* A member's last report, and what the observer adds to it. */
@@ -115,6 +116,7 @@ struct health_member {
 struct member_health {
 	bool healthy;      /* it answers, and has no problem or only a minor one */
 	bool replicates;   /* it answers, follows the current leader and stores the log, so it can be in a quorum */
+	bool is_weak;      /* for a suspicion of HEALTH_SLOW_NETWORK: one of the member's links is good */
 	int64_t silent_ms; /* since its last answer, or since this process started if it has never answered */
 	int64_t lag_ms;    /* the age of the oldest committed entry that it has not applied */
 	enum health_problem problem;

@@ -258,6 +258,33 @@ TEST(slow_links_are_blamed_on_the_member_that_they_share)
 	CHECK_STR(assessed(), "survives 1");
 }
 
+TEST(one_bad_link_does_not_keep_a_recovered_member_unhealthy)
+{
+	for (int is_cut = 0; is_cut <= 1; is_cut++) {
+		begin(3, 1);
+		set_link(1, 2, is_cut ? 60 * S : 100, 150, 152);
+		delay_link(1, 0, 150);
+		watch(60 * S);
+		CHECK_NUM(health.verdicts[1].problem, HEALTH_SLOW_NETWORK);
+		delay_link(1, 0, 1);
+		watch(20 * S);
+		CHECK_STR(assessed(), is_cut ? "1-2:link_down survives 0" : "1-2:link_slow survives 1");
+	}
+}
+
+TEST(a_member_stays_slow_while_its_better_link_varies)
+{
+	begin(3, 1);
+	delay_link(1, 2, 150);
+	for (int round = 0; round < 10; round++) {
+		delay_link(1, 0, 150);
+		watch(round == 0 ? 3 * S : 1 * S);
+		delay_link(1, 0, 1);
+		watch(10 * S);
+		CHECK_NUM(health.verdicts[1].problem, HEALTH_SLOW_NETWORK);
+	}
+}
+
 /* The leader's links carry five times as many packets as the link between the followers. */
 static void lose(int64_t lost_01, int64_t lost_02, int64_t lost_12, unsigned seconds)
 {
