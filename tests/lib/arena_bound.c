@@ -5,6 +5,7 @@
 #include "api/route.h"
 #include "base/clock.h"
 #include "grpc/metadata.h"
+#include "lib/test.h"
 
 #include <stdlib.h>
 #include <unistd.h>
@@ -84,8 +85,12 @@ struct harness *arena_bound_open(void)
 void arena_bound_close(struct harness *h)
 {
 	char *path = xstrdup(h->state_path);
+	OWN_BUF raft_dir = { 0 };
 
 	harness_close(h);
+	/* A fuzz run opens thousands of servers, and each Raft log reserves 24 MB. */
+	buf_printf(&raft_dir, "%s-raft", path);
+	test_remove_tree(buf_text(&raft_dir));
 	unlink(path);
 	free(path);
 }

@@ -44,5 +44,7 @@ uint64_t test_seed(void);
 
 /* A directory of its own, removed at the end of the process. */
 const char *test_dir(void);
+/* Removes a directory and everything in it. */
+void test_remove_tree(const char *path);
 
 #endif

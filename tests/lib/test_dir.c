@@ -13,9 +13,14 @@ static int remove_one(const char *path, const struct stat *st __attribute__((unu
 	return remove(path);
 }
 
+void test_remove_tree(const char *path)
+{
+	nftw(path, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+}
+
 static void remove_dir(void)
 {
-	nftw(dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+	test_remove_tree(dir);
 }
 
 const char *test_dir(void)
