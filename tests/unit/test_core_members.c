@@ -93,6 +93,22 @@ TEST(members_one_at_a_time)
 	core_free(box.core);
 }
 
+TEST(a_leader_does_not_give_up_its_own_vote)
+{
+	struct core_change out;
+
+	start_founder(3, 1);
+	win_election();
+	store_all();
+	acknowledge(2, 2);
+	acknowledge(3, 2);
+	CHECK_CODE(change(CORE_DEMOTE, 1, &out), CODE_FAILED_PRECONDITION);
+	CHECK(strstr(err.text, "transfer leadership first") != NULL);
+	CHECK_CODE(change(CORE_REMOVE, 1, &out), CODE_FAILED_PRECONDITION);
+	CHECK(strstr(err.text, "transfer leadership first") != NULL);
+	core_free(box.core);
+}
+
 TEST(r10_r11_and_r12)
 {
 	struct core_change out;

@@ -110,6 +110,9 @@ static enum code next_conf(struct core *core, const struct core_change *change, 
 		TRY(conf_add(next, change->id, change->address, CONF_STANDBY, err));
 	} else {
 		TRY(check_role(now, change, err));
+		if (change->id == core->id) /* R11: if the entry stayed uncommitted, this node could no longer vote */
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "member %" PRIu64 " is the leader: transfer leadership first", change->id);
 		if (change->kind == CORE_REMOVE)
 			TRY(conf_remove(next, change->id, err));
 		else
@@ -254,7 +257,7 @@ void member_lost(struct core *core)
 	struct member *member = &core->member;
 
 	if (member->state == MEMBER_COMMITTING)
-		/* A leader that has removed itself leads until the change is committed: then it is no loss. */
+		/* A committed change has succeeded, even if this node no longer leads. */
 		end_change(core, core->given >= member->index ? CODE_OK : CODE_UNKNOWN,
 			   core->given >= member->index
 				   ? ""
