@@ -109,6 +109,42 @@ TEST(a_leader_does_not_give_up_its_own_vote)
 	core_free(box.core);
 }
 
+static uint64_t last_index_sent(uint64_t to)
+{
+	uint64_t last = 0;
+
+	for (unsigned i = 0; i < box.n_sent; i++)
+		if (box.to[i] == to && box.sent[i].kind == PEER_APPEND && box.sent[i].append.n > 0)
+			last = box.sent[i].append.prev_index + box.sent[i].append.n;
+	return last;
+}
+
+TEST(a_voter_receives_its_demotion_only_after_the_commit)
+{
+	struct core_change out;
+
+	start_founder(3, 1);
+	win_election();
+	store_all();
+	acknowledge(2, 2);
+	CHECK_CODE(submit(1), CODE_OK);
+	CHECK_CODE(change(CORE_DEMOTE, 3, &out), CODE_OK); /* index 4 */
+	CHECK_CODE(submit(1), CODE_OK);
+	store_all();
+	acknowledge(2, 3);
+	acknowledge(3, 2);
+	tick(60);
+	CHECK_NUM(last_index_sent(2), 5);
+	CHECK_NUM(last_index_sent(3), 3);
+	acknowledge(3, 3);
+	CHECK_NUM(last_index_sent(3), 3);
+	acknowledge(2, 4);
+	tick(60);
+	acknowledge(3, 3); /* the response to the heartbeat */
+	CHECK_NUM(last_index_sent(3), 5);
+	core_free(box.core);
+}
+
 TEST(r10_r11_and_r12)
 {
 	struct core_change out;

@@ -104,14 +104,28 @@ void core_hurry(struct core *core, uint64_t id)
 		peer->hurry = mirror_last(core->mirror);
 }
 
+/* The last index that the peer may receive now. R11: a voter receives its own demotion only after the commit. The
+ * voter stops voting as soon as it has the entry, and all other members could still lose that entry. */
+static uint64_t send_limit(const struct core *core, const struct core_peer *peer)
+{
+	const struct mirror_conf *newest = mirror_conf_last(core->mirror), *before;
+
+	if (newest->index <= core_commit(core) || newest->index < peer->next || newest->index > peer->end ||
+	    conf_is_voter(&newest->conf, peer->id))
+		return peer->end;
+	before = mirror_conf_at(core->mirror, newest->index - 1);
+	return before != NULL && conf_is_voter(&before->conf, peer->id) ? newest->index - 1 : peer->end;
+}
+
 /* One piece at peer->next. False: the stream is over, or waits. */
 static bool send_piece(struct core *core, struct core_peer *peer, struct entry *const *entries, size_t n)
 {
 	uint64_t prev = peer->next - 1;
 	uint64_t prev_term = prev > 0 ? mirror_term_of(core->mirror, prev) : 0;
+	uint64_t allowed = send_limit(core, peer) - prev;
 
-	if (n > peer->end + 1 - peer->next)
-		n = peer->end + 1 - peer->next;
+	if (n > allowed)
+		n = allowed;
 	if ((prev > 0 && prev_term == 0) || !send_append(core, peer->id, prev, prev_term, entries, n)) {
 		core_stream_reset(peer);
 		return false;
@@ -127,7 +141,7 @@ static bool pump(struct core *core, struct core_peer *peer)
 	struct entry *entries[PEER_ENTRIES_MAX];
 	bool sent = false;
 
-	while (peer->streaming && !peer->reading && peer->next <= peer->end) {
+	while (peer->streaming && !peer->reading && peer->next <= send_limit(core, peer)) {
 		size_t n;
 
 		if (!peer->probed && peer->next > peer->begin)
