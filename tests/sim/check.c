@@ -66,9 +66,16 @@ void check_free(void)
 
 uint64_t entry_hash(const struct entry *entry)
 {
-	uint64_t hash = 1469598103934665603u ^ entry->type;
+	uint64_t hash = 1469598103934665603u ^ entry->type, word;
+	size_t i = 0;
 
-	for (uint32_t i = 0; i < entry->len; i++)
+	/* Whole words, because ASan checks each read. */
+	for (; i + sizeof(word) <= entry->len; i += sizeof(word)) {
+		memcpy(&word, entry->data + i, sizeof(word));
+		hash = (hash ^ word) * 0x9e3779b97f4a7c15u;
+		hash ^= hash >> 32;
+	}
+	for (; i < entry->len; i++)
 		hash = (hash ^ entry->data[i]) * 1099511628211u;
 	return hash;
 }
