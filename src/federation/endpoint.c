@@ -560,7 +560,7 @@ static void deliver_stop(struct message *message)
 	if (e->http == NULL)
 		gone(e);
 	else
-		http_close_then(e->http, gone, e);
+		http_close_then(TAKE(e->http), gone, e); /* keep_open can still run */
 }
 
 void endpoint_stop(struct endpoint *e)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/arena.h"
 #include "base/clock.h"
+#include "base/loop.h"
 #include "federation/endpoint.h"
 #include "lib/free_port.h"
 #include "lib/harness.h"
@@ -10,6 +11,7 @@
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <poll.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -278,5 +280,47 @@ TEST(connections_end_with_the_endpoint)
 	read_until(half, NULL);
 	BIO_free_all(idle);
 	BIO_free_all(half);
+	stop(&f);
+}
+
+static atomic_bool is_stalled;
+
+static void stall(uv_timer_t *timer)
+{
+	uv_close((uv_handle_t *)timer, NULL);
+	is_stalled = true;
+	usleep(1200 * 1000); /* longer than the interval of the job that keeps the port open */
+}
+
+/* A timer runs between two turns of the loop. The next turn then has both the stop and the due job. */
+static void start_stall(struct message *message)
+{
+	static uv_timer_t timer;
+
+	(void)message;
+	uv_timer_init(loop_uv(loop_self()), &timer);
+	uv_timer_start(&timer, stall, 0, 0);
+}
+
+static void post_to_endpoint(struct loop *loop, void *message)
+{
+	if (strcmp(loop_name(loop), "bundle endpoint") == 0)
+		loop_post(loop, message);
+}
+
+TEST(the_endpoint_stops_while_its_port_job_is_due)
+{
+	struct message message = { .deliver = start_stall };
+	struct fixture f;
+	BIO *idle;
+
+	start(&f);
+	idle = dial(&f, NULL);
+	loops_each(post_to_endpoint, &message);
+	while (!is_stalled)
+		usleep(1000);
+	endpoint_stop(f.endpoint);
+	CHECK_STR(read_until(idle, NULL), "");
+	BIO_free_all(idle);
 	stop(&f);
 }
