@@ -73,8 +73,8 @@ KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-schedule
                 "spire 0.3.0 0.3.0-agent vm"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
-        "glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider actionlint " \
-        "cosign"
+        "0.5.0 glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider " \
+        "actionlint cosign"
 GET_PEERS = get_peers("peers", PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
 
@@ -191,7 +191,7 @@ INTEROP = [
 ]
 
 # CI must finish within 70 minutes on two cores with empty caches. Stock SPIRE's build alone takes 11 of them.
-CI_PEERS = "spire plugins trust 0.4.0"
+CI_PEERS = "spire plugins trust 0.5.0"
 CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh-keygen").split())
 CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rotation force-rotation-jwt-authority"
 GET_CI_PEERS = get_peers("peers-ci", CI_PEERS)
