@@ -229,7 +229,7 @@ spec:
           labelSelector: { matchLabels: { app: trefoil } }
       containers:
         - name: spire-server
-          image: trefoil:0.5.0
+          image: trefoil:0.6.0
           args: [-expandEnv, -config, /run/spire/config/server.conf]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
