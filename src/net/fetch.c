@@ -313,14 +313,36 @@ static int on_verify(X509_STORE_CTX *store, void *arg)
 	return rc == CODE_OK;
 }
 
+/* libcurl makes a context for each connection, and another one for an HTTPS proxy. */
 static CURLcode on_ssl_ctx(CURL *easy __attribute__((unused)), void *context, void *arg)
 {
-	const struct transfer *t = arg;
+	struct transfer *t = arg;
 
-	if (t->keeps) /* else on_verify could be called when the transfer is gone */
-		SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION);
-	SSL_CTX_set_cert_verify_callback(context, on_verify, arg);
+	SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION);
+	SSL_CTX_set_cert_verify_callback(context, on_verify, t);
+	SSL_CTX_up_ref(context);
+	t->contexts = xrealloc(t->contexts, (t->n_contexts + 1) * sizeof(SSL_CTX *));
+	t->contexts[t->n_contexts++] = context;
 	return CURLE_OK;
+}
+
+static int reject_certificate(X509_STORE_CTX *store, void *arg __attribute__((unused)))
+{
+	X509_STORE_CTX_set_error(store, X509_V_ERR_CERT_REJECTED);
+	return 0;
+}
+
+/* A connection can outlive its transfer: it is kept for reuse, or libcurl 8.9 and later close it in the background and
+ * still read from it. So its context must forget the transfer. All other callbacks end with the easy handle. */
+static void detach_contexts(struct transfer *t)
+{
+	while (t->n_contexts > 0) {
+		SSL_CTX *context = t->contexts[--t->n_contexts];
+
+		SSL_CTX_set_cert_verify_callback(context, reject_certificate, NULL);
+		SSL_CTX_free(context);
+	}
+	free(TAKE(t->contexts));
 }
 
 static void set_blob(struct transfer *t, CURLoption option, struct span bytes)
@@ -502,6 +524,7 @@ static void end_easy(struct fetcher *f, struct transfer *t)
 		curl_multi_remove_handle(f->multi, t->easy);
 		curl_easy_cleanup(t->easy);
 	}
+	detach_contexts(t);
 	curl_slist_free_all(t->headers);
 	curl_slist_free_all(t->dial);
 	t->easy = NULL;

@@ -30,6 +30,8 @@ struct transfer {
 	bool keeps; /* over a connection that is open, and it stays open */
 	bool none_open; /* ...but there was none */
 	CURL *easy;
+	SSL_CTX **contexts; /* those whose verify callback points to this transfer, each with a reference */
+	size_t n_contexts;
 	struct curl_slist *headers, *dial;
 	struct wait wait;
 	CURLcode result;

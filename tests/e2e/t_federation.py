@@ -7,6 +7,7 @@ from fleet import Balancer
 from hostile import Hostile
 from http_client import http_get
 from lib import *
+from renegotiating_server import RenegotiatingServer
 from sites import *
 import lib
 
@@ -205,6 +206,19 @@ def federation_hostile(w):
     same("health", s.call("Health.Check"), {"status": "SERVING"})
     status = s.stop()
     same("exit status", status, 0)
+
+
+@test("federation-renegotiation")
+def renegotiation(w):
+    """libcurl 8.9 and later still read from a connection after the response."""
+    s = Site(w, "victim", env={"SSL_CERT_FILE": authority(w)}).start()
+    web = RenegotiatingServer(*web_pair(w, "web"), json.dumps(s.own()).encode())
+    relate(s, "partner.test", web.url)
+    until("the bundle is stored", lambda: s.of("partner.test") or not s.alive(), 20)
+    web.proceed.set()
+    until("the connection ends", lambda: web.second_handshakes, 20)
+    same("the client has begun a second handshake", web.second_handshakes[0], False)
+    same("exit status", s.stop(), 0)
 
 
 @test("federation-endpoint-abuse", limit=90, slow=True)
