@@ -14,19 +14,23 @@ enum { STEPS_MS = 100 };
 
 struct checkpointer {
 	struct db *db;
+	struct db *guard; /* reads during a concurrent checkpoint */
 };
 
 enum code checkpointer_open(const char *path, struct checkpointer **out, struct err *err)
 {
-	struct db *db;
+	OWN_STRUCT(db) db = NULL;
+	struct db *guard;
 
 	TRY(db_open(path, DB_CHECKPOINTER, &db, err));
+	TRY(db_open(path, DB_READER, &guard, err));
 	*out = xcalloc(1, sizeof **out);
-	(*out)->db = db;
+	(*out)->db = TAKE(db);
+	(*out)->guard = guard;
 	return CODE_OK;
 }
 
-enum code checkpointer_run(struct checkpointer *checkpointer, bool exclusive, uint32_t *left, struct err *err)
+static enum code copy_frames(struct checkpointer *checkpointer, bool exclusive, uint32_t *left, struct err *err)
 {
 	int frames = 0, moved = 0, rc;
 
@@ -41,6 +45,23 @@ enum code checkpointer_run(struct checkpointer *checkpointer, bool exclusive, ui
 	 * this one did not run, the numbers are -1, and nobody knows what is left. */
 	*left = frames < 0 ? 1 : frames > moved ? (uint32_t)(frames - moved) : 0;
 	return CODE_OK;
+}
+
+/* SQLite before 3.51.3 has the "WAL-reset bug". If a commit resets the WAL just after a checkpoint has read its header,
+ * the checkpoint marks frames of the new WAL as copied, and they are lost.
+ *
+ * An open read transaction rules that out in every version. If the WAL has frames to copy, the reader uses the WAL, and
+ * SQLite cannot reset it. Otherwise the reader uses only the database file, and SQLite copies and marks nothing. */
+enum code checkpointer_run(struct checkpointer *checkpointer, bool exclusive, uint32_t *left, struct err *err)
+{
+	enum code rc;
+
+	if (exclusive) /* nothing commits meanwhile */
+		return copy_frames(checkpointer, true, left, err);
+	TRY(db_exec(checkpointer->guard, "BEGIN; PRAGMA schema_version", err));
+	rc = copy_frames(checkpointer, false, left, err);
+	TRY(db_exec(checkpointer->guard, "COMMIT", err));
+	return rc;
 }
 
 /* `pointer` is the file control that returns the file. */
@@ -70,6 +91,7 @@ void checkpointer_close(struct checkpointer *checkpointer)
 {
 	if (checkpointer == NULL)
 		return;
+	db_close(checkpointer->guard);
 	db_close(checkpointer->db);
 	free(checkpointer);
 }
