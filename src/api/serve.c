@@ -157,11 +157,13 @@ static void let_in_proxied(void *arg)
 	struct err err = { 0 };
 
 	if (proxy_protocol_read(handover->waiting.socket.fd, clock_mono_ms() + PROXY_MS, &handover->waiting.socket.from,
-				&err) == CODE_OK) {
-		let_in(handover);
-	} else {
+				&err) != CODE_OK) {
 		log_debug("Connection closed", KV("subsystem_name", "endpoints"), KV("error", err.text));
 		close(handover->waiting.socket.fd);
+	} else if (handover->to->serve->tcp_closed) { /* during the wait; nothing would close a new connection */
+		close(handover->waiting.socket.fd);
+	} else {
+		let_in(handover);
 	}
 	handover->to->n_proxied--;
 	free(handover);

@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <unistd.h>
@@ -16,6 +17,7 @@ static struct {
 	pid_t parent, session;
 	_Atomic pid_t child;
 	atomic_bool terminal_closed, requested, serving;
+	atomic_int senders; /* signal handlers that may be using `async` and its loop */
 	uv_async_t async;
 	struct wait wait;
 } hangup;
@@ -47,8 +49,10 @@ static void on_signal(int number __attribute__((unused)), siginfo_t *info, void 
 		sigqueue(hangup.child, SIGHUP, (union sigval){ .sival_int = is_from_terminal(info) });
 	} else if (!is_from_terminal(info)) {
 		hangup.requested = true;
+		hangup.senders++;
 		if (hangup.serving)
 			uv_async_send(&hangup.async);
+		hangup.senders--;
 	} else if (!atomic_exchange(&hangup.terminal_closed, true)) { /* a second SIGTERM would skip the drain */
 		kill(getpid(), SIGTERM);
 	}
@@ -95,6 +99,8 @@ void hangup_serve(void (*reload)(void *ctx), void *ctx)
 			task_wait(&hangup.wait, INT64_MAX);
 	}
 	hangup.serving = false;
+	while (hangup.senders > 0) /* a handler can run on a library's thread, and the loop is freed soon */
+		sched_yield();
 	uv_close((uv_handle_t *)&hangup.async, NULL);
 }
 

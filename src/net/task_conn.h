@@ -18,7 +18,7 @@ struct task_conn_options {
 };
 
 struct task_conn_tls {
-	X509_STORE *roots;         /* NULL: do not verify the server */
+	X509_STORE *roots;         /* must outlive the handshake; NULL: do not verify the server */
 	const char *name;          /* host name or IP address that the certificate must contain; NULL: any */
 	struct identity *identity; /* client certificate; may be NULL */
 };

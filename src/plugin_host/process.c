@@ -65,8 +65,8 @@ static void output_freed(uv_handle_t *handle)
 static void output_close(struct output *output)
 {
 	output->process = NULL;
+	uv_close((uv_handle_t *)&output->poll, output_freed); /* first: libuv needs the descriptor to stop polling */
 	close(output->fd);
-	uv_close((uv_handle_t *)&output->poll, output_freed);
 }
 
 static void hand_on(struct output *output, const char *text, size_t len)
@@ -453,6 +453,8 @@ enum code process_check_sum(const char *path, const char *hex, struct err *err)
 	uv_queue_work(loop_uv(loop_self()), &sum->work, add_up, added_up);
 	if (task_wait(&sum->done, INT64_MAX) != CODE_OK) {
 		sum->left = true;
+		if (sum->done.done) /* added_up has run already */
+			sum_free(sum);
 		return err_set(err, CODE_CANCELLED, "shutting down");
 	}
 	buf_hex(&got, sum->digest, sizeof sum->digest);

@@ -220,10 +220,12 @@ enum code query_open_table(struct db *db, const char *table, struct query *out, 
 
 void query_done(struct query *query)
 {
-	if (query->extra)
+	if (query->extra) {
 		sqlite3_finalize(query->statement);
-	else if (query->statement != NULL)
+	} else if (query->statement != NULL) {
 		sqlite3_reset(query->statement);
+		sqlite3_clear_bindings(query->statement); /* they point into the caller's memory */
+	}
 	query->statement = NULL;
 }
 
@@ -232,19 +234,25 @@ void query_reset(struct query *query)
 	sqlite3_reset(query->statement);
 }
 
+/* A statement that has run and was not reset refuses a new value, and would run again with the old pointer. */
+static void check_bound(int rc)
+{
+	assert(rc != SQLITE_MISUSE);
+}
+
 void query_int(struct query *query, int at, int64_t value)
 {
-	sqlite3_bind_int64(query->statement, at, value);
+	check_bound(sqlite3_bind_int64(query->statement, at, value));
 }
 
 void query_text(struct query *query, int at, const char *text)
 {
-	sqlite3_bind_text(query->statement, at, text, -1, SQLITE_STATIC);
+	check_bound(sqlite3_bind_text(query->statement, at, text, -1, SQLITE_STATIC));
 }
 
 void query_blob(struct query *query, int at, const void *data, size_t len)
 {
-	sqlite3_bind_blob64(query->statement, at, len > 0 ? data : "", len, SQLITE_STATIC);
+	check_bound(sqlite3_bind_blob64(query->statement, at, len > 0 ? data : "", len, SQLITE_STATIC));
 }
 
 enum code query_step(struct query *query, bool *row, struct err *err)

@@ -318,6 +318,26 @@ TEST(many_aliases_with_a_common_selector)
 	state_end(&s);
 }
 
+TEST(a_cached_statement_keeps_no_pointer_of_its_last_user)
+{
+	struct state s;
+	struct err err = { 0 };
+	struct db *db;
+	struct query q;
+	char *text;
+
+	state_begin(&s);
+	CHECK_CODE(db_open(s.path, DB_READER, &db, &err), CODE_OK);
+	CHECK_CODE(query_open(db, SQL_ALIAS_FILED, &q, &err), CODE_OK);
+	query_text(&q, 1, "borrowed");
+	query_done(&q);
+	text = sqlite3_expanded_sql(db->statements[SQL_ALIAS_FILED]);
+	CHECK(strstr(text, "borrowed") == NULL);
+	sqlite3_free(text);
+	db_close(db);
+	state_end(&s);
+}
+
 static enum code keep_agent(const struct agent_record *agent, void *ctx, struct err *err __attribute__((unused)))
 {
 	buf_printf(ctx, "%s ", strrchr(agent->id, '/') + 1);
