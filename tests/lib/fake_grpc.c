@@ -91,6 +91,7 @@ struct peer {
 	struct conn *conn;
 	nghttp2_session *session;
 	struct buf request; /* the last one; it fits into one frame */
+	int32_t held;       /* the stream of FAKE_HOLDS */
 };
 
 static ssize_t echo(nghttp2_session *session, int32_t id, uint8_t *out, size_t size, uint32_t *flags,
@@ -112,11 +113,17 @@ static void respond(struct peer *peer, int32_t id)
 	const nghttp2_nv fields[] = { FIELD(":status", "200"), FIELD("grpc-status", "14"),
 				      FIELD("grpc-message", "busy") };
 	enum fake_mode mode = peer->server->mode;
+	const nghttp2_data_provider body = { .read_callback = echo };
 
+	if (mode == FAKE_HOLDS || mode == FAKE_RELEASES)
+		peer->server->mode = FAKE_ANSWERS;
 	peer->server->calls++;
-	if (mode == FAKE_ANSWERS)
-		nghttp2_submit_response(peer->session, id, fields, 1,
-					&(nghttp2_data_provider){ .read_callback = echo });
+	if (mode == FAKE_HOLDS)
+		peer->held = id;
+	if (mode == FAKE_RELEASES)
+		nghttp2_submit_response(peer->session, peer->held, fields, 1, &body);
+	if (mode == FAKE_ANSWERS || mode == FAKE_RELEASES)
+		nghttp2_submit_response(peer->session, id, fields, 1, &body);
 	if (mode == FAKE_UNAVAILABLE)
 		nghttp2_submit_response(peer->session, id, fields, 3, NULL);
 	if (mode == FAKE_GOES_AWAY) {

@@ -17,6 +17,8 @@ enum fake_mode {
 	FAKE_DEAD,        /* reads and ignores everything after the TLS handshake */
 	FAKE_UNAVAILABLE, /* fails each call */
 	FAKE_GOES_AWAY,   /* sends a GOAWAY that excludes the next call, and then changes to FAKE_ANSWERS */
+	FAKE_HOLDS,       /* leaves the next call unanswered, and then changes to FAKE_ANSWERS */
+	FAKE_RELEASES,    /* answers the held call together with the next one, and then changes to FAKE_ANSWERS */
 };
 
 struct fake_grpc {

@@ -218,6 +218,41 @@ UPLINK_TEST(an_urgent_call_does_not_shorten_the_wait_of_later_calls, 2)
 	CHECK_NUM(generation(), 1);
 }
 
+enum { SLOW_ANSWER_MS = 1500 };
+
+/* Keeps the connection busy with quick calls, and then lets the server answer the held one. */
+static void call_beside_held_call(void *done)
+{
+	static const struct method quick = { "/a.B/Quick", TYPE, 60000, CALL_REPEATABLE };
+
+	await_count(&current->calls, 1);
+	for (int waited_ms = 0; waited_ms < SLOW_ANSWER_MS + 300; waited_ms += 300) {
+		CHECK_CODE(call(&quick), CODE_OK);
+		task_sleep(300);
+	}
+	current->mode = FAKE_RELEASES;
+	CHECK_CODE(call(&quick), CODE_OK);
+	*(atomic_int *)done = 1;
+}
+
+/* The only check of time is a lower bound, which a slow machine cannot break. */
+UPLINK_TEST(a_slow_answer_beside_quick_ones_lengthens_the_next_wait, 2)
+{
+	atomic_int done = 0;
+	int64_t began_ms;
+
+	uplink_set_patience(uplink, 3600 * 1000);
+	current->mode = FAKE_HOLDS;
+	task_spawn(loop_self(), "quick calls", call_beside_held_call, &done);
+	CHECK_CODE(call(&repeatable), CODE_OK);
+	CHECK(await_count(&done, 1));
+	uplink_set_patience(uplink, 0);
+	current->mode = FAKE_HANGS;
+	began_ms = clock_mono_ms();
+	CHECK_CODE(call(&repeatable), CODE_OK);
+	CHECK(clock_mono_ms() - began_ms >= 2L * SLOW_ANSWER_MS);
+}
+
 static void make_pings_rare(void *arg __attribute__((unused)))
 {
 	task_sleep(300); /* the first PING is sent during this sleep */

@@ -66,7 +66,7 @@ void silence_learn(const struct uplink_stream *stream)
 	struct allowance *allowance = allowance_of(stream);
 
 	if (stream->was_answered)
-		allow(allowance, later(2 * stream->longest_quiet_ms, allowance->ms / 2));
+		allow(allowance, later(2 * stream->longest_wait_ms, allowance->ms / 2));
 }
 
 /* --- the verdict --- */
@@ -146,7 +146,9 @@ static enum verdict check_call(struct uplink_stream *stream, int64_t now_ms, int
 	int64_t half_ms = current_allowance_ms(stream, now_ms) / 2;
 
 	*next_ms = now_ms + CHECK_MS;
-	stream->longest_quiet_ms = later(stream->longest_quiet_ms, quiet_ms);
+	/* Not quiet_ms: other calls may deliver bytes during this wait, and none during the next. */
+	stream->longest_wait_ms =
+		later(stream->longest_wait_ms, now_ms - later(stream->waiting_since_ms, activity.stream_ms));
 	if (stream->abandoned && now_ms >= silence_deadline_ms(stream))
 		return SERVER_IS_DEAD;
 	if (quiet_ms < half_ms) {
@@ -188,7 +190,7 @@ static enum verdict check_long_poll(struct uplink_stream *stream, int64_t now_ms
 		return KEEP_WAITING;
 	}
 	*next_ms = now_ms + CHECK_MS;
-	stream->longest_quiet_ms = later(stream->longest_quiet_ms, now_ms - ping_ms);
+	stream->longest_wait_ms = later(stream->longest_wait_ms, now_ms - ping_ms);
 	if (now_ms - ping_ms < limit_ms)
 		return KEEP_WAITING;
 	if (stream->suspected_ms == 0) /* after a pause of the agent, the answer may be unread */

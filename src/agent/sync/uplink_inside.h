@@ -36,7 +36,7 @@ struct uplink_stream {
 	int64_t waiting_since_ms; /* 0: no answer is due */
 	int64_t suspected_ms;     /* when half of the allowance had passed; 0: not yet */
 	int64_t pinged_ms;        /* of a long poll: its last PING */
-	int64_t longest_quiet_ms;
+	int64_t longest_wait_ms;
 	bool was_answered;
 };
 
