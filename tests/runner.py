@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""usage: tests/run [-v] [-strict] [-fresh] [-seed N] [-list] [TIER or STEP]...
-       tests/run [-v] [-fresh] [-list] -for FILE...
+"""usage: tests/run [-v] [-strict] [-fresh] [-disturb] [-seed N] [-list] [TIER or STEP]...
+       tests/run [-v] [-fresh] [-disturb] [-list] -for FILE...
 
   gate     the linters, the default tier, and as many other tests of your change as fit into 15 minutes
   own      the default: the project's own tests, without root, Go or foreign programs
@@ -16,6 +16,7 @@
   -v       prints each test's result, not only progress and failures
   -strict  counts a skipped test as failed; always on for own and slow, and with CI=true
   -fresh   also repeats what has passed with the same files; always on for soak and coverage, and with CI=true
+  -disturb runs a CPU hog, and pauses each test's processes at random moments for up to 2 s; needs root; implies -fresh
   -for     names and runs the tests of these files
   -seed N  decides all random choices (default 1; for soak, a random number)
   -list    prints the steps and their commands
@@ -39,6 +40,7 @@ import threading
 import time
 
 import affected
+import disturb
 import gate
 from records import Records
 from tiers import TIERS
@@ -59,8 +61,10 @@ def parse(words):
     if flags & {"-h", "-help", "--help"}:
         print(__doc__, end="")
         sys.exit(0)
-    if flags - {"-v", "-strict", "-list", "-fresh", "-for"} or not (seed is None or seed.isdigit() and int(seed) > 0):
-        refuse("unknown option, or a seed that is not a positive number")
+    if flags - {"-v", "-strict", "-list", "-fresh", "-disturb", "-for"}:
+        refuse("unknown option")
+    if seed is not None and not (seed.isdigit() and int(seed) > 0):
+        refuse("the seed is not a positive number")
     return flags, seed, [word for word in words if word not in flags]
 
 
@@ -83,7 +87,8 @@ def choose(names):
 
 
 def environment(seed):
-    env = {k: v for k, v in os.environ.items() if k not in ("SERVER", "MODE", "MAKEFLAGS", "RECORD", "PASSED")}
+    ours = "SERVER", "MODE", "MAKEFLAGS", "RECORD", "PASSED", "DISTURB"
+    env = {k: v for k, v in os.environ.items() if k not in ours}
     env.update(SEED=seed, ASAN_OPTIONS="detect_leaks=1", UBSAN_OPTIONS="print_stacktrace=1",
                TSAN_OPTIONS="halt_on_error=1 suppressions=%s/tests/tsan.supp" % os.getcwd(),
                GOFLAGS="-buildvcs=false -gcflags=all=-dwarf=false",  # as in tests/peer/tool, to share Go's cache
@@ -144,6 +149,7 @@ class Run:
     def __init__(self, env, records, verbose):
         self.env, self.records, self.verbose = env, records, verbose
         self.waiting, self.running = [], []
+        self.hog = []  # its processes
         self.finished = {}  # step name: whether it passed
         self.counts = collections.Counter()  # ok, FAIL, skip; known counts those of ok that were not repeated
         self.problems = []  # the lines of failed and skipped tests
@@ -171,6 +177,8 @@ class Run:
             self.counts.update(ok=known[""], known=known[""])
             self.finished[step.name] = True
         else:
+            if "DISTURB" in self.env and step.after and not self.hog:  # it would only delay the first build
+                self.hog = disturb.start_hog()
             self.running.append(Job(step, self.env, known, self.events))
 
     def start_ready_steps(self):
@@ -254,6 +262,9 @@ class Run:
                         len(self.finished), total, self.counts["ok"], self.counts["FAIL"],
                         ", ".join(job.step.name for job in self.running)))
         finally:
+            while self.hog:
+                with self.hog.pop() as process:
+                    process.kill()
             for job in self.running:
                 job.stop()
             for job in self.running:
@@ -314,8 +325,11 @@ def main(words):
     if "-list" in flags:
         print(*("%-20s %s" % (step.name, step.line()) for step in dict.fromkeys(steps + selected)), sep="\n")
         return 0
+    if "-disturb" in flags and not disturb.can_pause():
+        refuse("-disturb pauses processes with ptrace, so it needs root with the capability CAP_SYS_PTRACE")
     env = environment(seed or str(random.randrange(2, 1 << 31) if "soak" in tiers else 1))
-    print("Tiers: %s. Seed: %s." % (", ".join(tiers) or "selected tests", env["SEED"]), flush=True)
+    print("Tiers: %s. Seed: %s.%s" % (", ".join(tiers) or "selected tests", env["SEED"],
+                                      " Disturbed." * ("-disturb" in flags)), flush=True)
     announce_downloads(tiers, env)
     sys.stdout.flush()
     if subprocess.run(["deploy/deps", "--tests", *sorted({tier.packages for tier in tiers.values()})]).returncode != 0:
@@ -327,7 +341,9 @@ def main(words):
     env = environment(env["SEED"])  # again, because deps may have installed ccache
     env["DIST_ARCHS"] = "" if "release" in tiers else "amd64"
     in_ci = os.environ.get("CI") == "true"
-    if in_ci or "-fresh" in flags or tiers.keys() & {"soak", "coverage"}:
+    if "-disturb" in flags:
+        env["DISTURB"] = "1"
+    if in_ci or flags & {"-fresh", "-disturb"} or tiers.keys() & {"soak", "coverage"}:
         env["FRESH"] = "1"  # tests/lint reads it too
     run = Run(env, Records(env, trusted="FRESH" not in env), "-v" in flags)
     run.run(steps)
