@@ -455,29 +455,43 @@ def replace_all_machines(w):
     agent = w.agent(balancer).start(token)
     create_entry(first[0], "web", agent.id(first[0]), OWN_UID)
     agent.wait_x509("web")
-    over, fetched, failed = threading.Event(), [], []
+    over, certificates, tokens, failed = threading.Event(), [], [], []
     calling = threading.Lock()  # spire-agent does not repeat a call whose server is killed
 
-    def fetch():
+    def fetch_certificate():
+        same("X.509-SVIDs", agent.x509(), ["spiffe://%s/web" % TD])
+
+    def fetch_token():
+        with calling:
+            return agent.jwt("audience-%d" % len(tokens), "web")  # a new audience needs a server
+
+    def repeat(fetch, results):
         while not over.wait(0.5):
             try:
-                same("X.509-SVIDs", agent.x509(), ["spiffe://%s/web" % TD])
-                with calling:
-                    fetched.append(agent.jwt("audience-%d" % len(fetched), "web"))  # a new audience needs a server
+                results.append(fetch())
             except Fail as e:
                 failed.append(str(e))
-    fetcher = threading.Thread(target=fetch, daemon=True)
-    fetcher.start()
+
+    def await_fetch(what, results):
+        goal = len(results) + 2  # the next result can come from an earlier call
+        until(what, lambda: len(results) >= goal or failed, 30)
+
+    fetchers = [threading.Thread(target=repeat, args=args, daemon=True)
+                for args in ((fetch_certificate, certificates), (fetch_token, tokens))]
+    for fetcher in fetchers:
+        fetcher.start()
     for old in first:
         with calling:
             old.kill()
-            new = join(c)
-            balancer.servers = c.up()
+            await_fetch("an X.509-SVID without " + old.name, certificates)
+        await_fetch("a JWT-SVID without " + old.name, tokens)
+        new = join(c)
+        balancer.servers = c.up()
         until("%s votes" % new.name, lambda: roles(new)[new.name] == "voter" and new.status()["survives"] == 1, 30)
-    before = len(fetched)
-    until("more fetches", lambda: len(fetched) > before + 2 or failed, 30)
+    await_fetch("a JWT-SVID from the new machines", tokens)
     over.set()
-    fetcher.join()
+    for fetcher in fetchers:
+        fetcher.join()
     same("failed fetches", failed, [])
     wait_roles(c.up(), voter="n4 n5 n6", spare="n1 n2 n3")
 
