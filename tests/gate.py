@@ -46,7 +46,7 @@ def plan(change, is_gate):
         steps.append(UNUSED)
     if files := tuple(affected.programs(change, "tests/unit/test_")):
         steps.append(unit("unit-asan", "", after=WITH_ASAN, items=files) if is_gate else
-                     unit("unit", "-release", after=WITH_RELEASE, items=files))
+                     unit("unit-affected", "-release", after=WITH_RELEASE, items=files))
     if targets := affected.programs(change, "tests/fuzz/fuzz_"):
         command = "tests/fuzz/run -n 1000 " + " ".join(targets)
         if is_gate:

@@ -137,15 +137,16 @@ OWN = [
     Step("words", "tests/words", single=True),
     Step("published", "tests/peer/publish -check"),
     RELEASE,
-    end_to_end("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE, awaits=(QUICK_LINT[-1].name,)),
+    end_to_end("e2e", "%s -own -j %d" % (E2E, 8 * CORES), "e2e", WITH_RELEASE, awaits=(QUICK_LINT[-1].name,)),
     Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE, reads=GOLDEN_FILES),
-    unit("unit", "-release", after=WITH_RELEASE),
+    unit("unit", "-release -own", after=WITH_RELEASE),
     simulation("sim", "release", 4),
 ]
 
 FUZZ = Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", after=WITH_ASAN, reads=UNIT_HARNESS + "|tests/fuzz/")
 SLOW = [
     RELEASE,
+    unit("unit-slow", "-release -slow", after=WITH_RELEASE),
     ASAN,
     unit("unit-asan", "", after=WITH_ASAN),
     exploration("membership", "membership_explore", "MEMBERS=5"),
@@ -223,7 +224,7 @@ TSAN_STEPS = [
 RELEASE_STEPS = [
     RELEASE,
     DIST,
-    end_to_end("e2e-portable-all", "%s %s -own -j %d" % (WITH_PORTABLE, E2E, 6 * CORES), after=(DIST.name,)),
+    end_to_end("e2e-portable-all", "%s %s -own -slow -j %d" % (WITH_PORTABLE, E2E, 4 * CORES), after=(DIST.name,)),
     end_to_end("e2e-dist-all", "%s dist-files dist-sbom image-contents" % E2E, after=(RELEASE.name, DIST.name)),
     end_to_end("kubelets-all", "%s -kubelets -j %d" % (E2E, min(CORES, 4)), after=(RELEASE.name, DIST.name)),
     # Beside other tests, an emulated kubelet misses its deadlines.

@@ -49,7 +49,7 @@ def test(name, limit=120, agent=False, cli=False, needs="", slow=False, soak=Fal
     agent, cli: the test needs the stock agent, or the stock server and its CLI.
     needs: words for what else the test needs beyond our programs and openssl: "root", or other programs.
     A test that needs any of these belongs to the interop tier. Any other test may not skip itself.
-    slow: the test needs several seconds of CPU, and belongs to the slow tier instead of the default one.
+    slow: the test belongs to the slow tier instead of the default one. tests/README.md says when.
     soak: the test belongs to the soak tier, whatever it needs. It is a long form, or repeats what cheaper tests show.
     tier: another group than those above. See real_cluster.py.
     """

@@ -51,7 +51,7 @@ def attempt(s, secure, raw, begin=True, wait=0.0, **more):
         pass
 
 
-@test("abuse-garbage")
+@test("abuse-garbage", slow=True)
 def garbage(w):
     s = started(w)
     dice = random.Random(1)

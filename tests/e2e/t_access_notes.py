@@ -66,7 +66,7 @@ def operator_with_role(w):
     has("another path", both.error("agent", "token", "-spiffeID", ID + "/b"), "outside its paths")
 
 
-@test("token-name-in-use")
+@test("token-name-in-use", slow=True)
 def name_in_use(w):
     s = w.server(server="ratelimit { attestation = false }").start()
     scope = "-allow", "tokens", "-path", "/host/"

@@ -400,7 +400,7 @@ def bundle_url(w):
     same("what the socket is told", *asked)
 
 
-@test("agent-bundle-url-gzip")
+@test("agent-bundle-url-gzip", slow=True)
 def bundle_url_gzip(w):
     """An object store returns a compressed bundle. Its host name ends with a dot, which no certificate contains."""
     s, pair = w.server().start(), certificate(w, "bundle.test")

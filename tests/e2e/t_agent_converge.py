@@ -324,7 +324,8 @@ def converges(w, binary, fillers):
 
 
 for size, count in ("few", 0), ("paged", 510):
-    test("agent-converges-" + size, limit=600, soak=count > 0)(lambda w, count=count: converges(w, SERVER, count))
+    test("agent-converges-" + size, limit=600, slow=True, soak=count > 0)(
+        lambda w, count=count: converges(w, SERVER, count))
     test("agent-converges-at-spire-" + size, limit=600, cli=True, soak=count > 0)(
         lambda w, count=count: converges(w, STOCK_SERVER, count))
 

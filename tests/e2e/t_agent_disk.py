@@ -15,7 +15,7 @@ def status(agent):
     return run([OUR_AGENT, "status", "-socketPath", agent.sock])
 
 
-@test("agent-disk-fails")
+@test("agent-disk-fails", slow=True)
 def disk_fails(w):
     """The disks fail before a renewal. The agents are killed while the renewal waits, and after it has been urgent."""
     clock, shim = Clock(w), w.preload("faultio")

@@ -163,7 +163,7 @@ def agent_of_cluster(w):
     return c, a
 
 
-@test("agent-leaves-sick-server")
+@test("agent-leaves-sick-server", slow=True)
 def sick_server(w):
     """The call that meets a sick server is served by another one."""
     c, a = agent_of_cluster(w)
@@ -193,7 +193,7 @@ def sick_server(w):
     has("the log", a.log(mark), SILENT, node.host)
 
 
-@test("agent-stays-with-slow-servers")
+@test("agent-stays-with-slow-servers", slow=True)
 def slow_servers(w):
     """Every address takes 3 s for a JWT-SVID. The agent learns that, and stops moving."""
     plugin = Plugin(w, "CredentialComposer")
@@ -310,7 +310,7 @@ def new_ca(w):
     h.add_entry(3600)
 
 
-@test("agent-rebootstraps-at-new-ca")
+@test("agent-rebootstraps-at-new-ca", slow=True)
 def rebootstraps(w):
     """With rebootstrap_mode it outlasts a delay that is longer than its SVIDs' life."""
     h = Health(w, 'rebootstrap_mode = "auto" rebootstrap_delay = "10s"')

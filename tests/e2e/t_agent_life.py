@@ -127,7 +127,7 @@ def connected_address(pid, port):
                  if row.remote[1] == port and row.state == tcp_table.ESTABLISHED and row.inode in own), None)
 
 
-@test("agent-servers", limit=200)
+@test("agent-servers", limit=200, slow=True)
 def servers(w):
     """Of three at a list of addresses each dies in turn, and one hangs."""
     hosts = ["127.0.0.%d" % n for n in (2, 3, 4)]

@@ -88,7 +88,7 @@ def move(w):
     check(not os.path.exists(host.dir + "/data/members.json"), "the list survives a new enrollment")
 
 
-@test("agent-members-new-history")
+@test("agent-members-new-history", slow=True)
 def new_history(w):
     """A signer is not listed. A recovery and a restore each begin a new list, which then grows again."""
     cluster = Cluster(w, 2, server=NO_LIMIT)
@@ -140,7 +140,7 @@ def single_server(w):
     has("the status", run([OUR_AGENT, "status", "-socketPath", host.sock])[1], "Known servers      : none learned")
 
 
-@test("agent-members-no-wave")
+@test("agent-members-no-wave", slow=True)
 def no_wave(w):
     """Agents learn of a new member on the connections that they have."""
     cluster = Cluster(w, 1, server=NO_LIMIT, env={"TREFOIL_SET": "news.few=1,news.ping_ms=3600000"})

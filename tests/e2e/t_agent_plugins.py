@@ -49,7 +49,7 @@ def of_spire(w):
     same("exit status", a.stop(), 0)
 
 
-@test("agent-plugin-refused")
+@test("agent-plugin-refused", slow=True)
 def refused(w):
     """What cannot work ends `validate` and `run`, which say why."""
     s = w.server()

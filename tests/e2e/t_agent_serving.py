@@ -52,7 +52,7 @@ def successor(path):
     return other
 
 
-@test("agent-socket-lost")
+@test("agent-socket-lost", slow=True)
 def socket_lost(w):
     def regular_file(path):
         os.unlink(path)

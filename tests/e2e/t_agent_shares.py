@@ -107,7 +107,7 @@ def foreign_token():
     return ".".join(base64.urlsafe_b64encode(part.encode()).decode().rstrip("=") for part in parts)
 
 
-@test("agent-attestor-fails")
+@test("agent-attestor-fails", slow=True)
 def attestor_fails(w):
     """Each RPC answers Unavailable, and a stream that was served in part is completed when the attestor recovers."""
     server, plugin, agent, admin = with_failing_plugin(w)
@@ -149,7 +149,7 @@ def attestor_fails(w):
 
 # --- attestors ---
 
-@test("agent-share-plugin")
+@test("agent-share-plugin", slow=True)
 def share_plugin(w):
     """The calls of one process share an attestation, and one caller gets only some of a plugin's turns."""
     server, plugin = w.server().start(), Plugin(w, "AgentWorkloadAttestor")
@@ -359,7 +359,7 @@ def share_requests(w):
     same("exit status", agent.stop(), 0)
 
 
-@test("agent-share-buffers")
+@test("agent-share-buffers", slow=True)
 def share_buffers(w):
     """Responses that wait in sockets, and incomplete headers, count toward the quota."""
     many_files()

@@ -34,7 +34,7 @@ def serial(server):
     return server.call("Agent.ListAgents")["agents"][0]["x509svid_serial_number"]
 
 
-@test("agent-sync-returns", limit=180)
+@test("agent-sync-returns", limit=180, slow=True)
 def returns(w):
     """After an outage, one call renews the agent's SVID and ten X509-SVIDs. The new SVID then comes into use."""
     s = w.server(server=AUDITED + ' agent_ttl = "50s" default_x509_svid_ttl = "50s"').start()

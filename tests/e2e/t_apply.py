@@ -159,7 +159,7 @@ def refuses_mistakes(w):
     refused(strict, w.write("naming.yaml", text), says=["naming.yaml:1", "entry set.a.bad: ", "1 problem;"])
 
 
-@test("apply-federation")
+@test("apply-federation", slow=True)
 def federation(w):
     """The file's bundle is only the first one, and the configuration's relationships stay."""
     port = free_port()

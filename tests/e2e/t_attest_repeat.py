@@ -110,7 +110,7 @@ def repeat_token(w):
     check(banned not in keys.read_text(), "the agent has attested with the banned key")
 
 
-@test("attest-repeat-oidc")
+@test("attest-repeat-oidc", slow=True)
 def repeat_oidc(w):
     """The repeat may have a newer token of the same instance."""
     issuer = Issuer(w, "cloud")
@@ -203,7 +203,7 @@ def repeat_race(w):
         nodes[i % 3].call("Entry.GetAuthorizedEntries", {}, identity(w, responses[2], key))
 
 
-@test("attest-repeat-leader-killed")
+@test("attest-repeat-leader-killed", slow=True)
 def repeat_leader_killed(w):
     """The leader is killed between the commit and the response. The agent repeats at another node."""
     cluster = Cluster(w, server=NO_LIMIT, env={"TREFOIL_FAULT": "attest.respond:1:kill"})

@@ -82,7 +82,7 @@ def refused(node, words, *phrases):
     has("cluster " + words, err, *phrases)
 
 
-@test("autopilot-learner-serves")
+@test("autopilot-learner-serves", slow=True)
 def learner_serves(w):
     """With replacement turned off, the replacement of a dead voter serves, and status and log name the remedy.
     The newcomer does not wait for a vote that the leader has refused."""
@@ -163,7 +163,7 @@ def revoke_at_newcomer(w):
     same("certificates in the bundle", authorities(), 2)
 
 
-@test("autopilot-revoke-is-never-skipped")
+@test("autopilot-revoke-is-never-skipped", slow=True)
 def revoke_is_never_skipped(w):
     """A node that has not applied a removal cannot list the member's authorities, so it must not report success."""
     disks = Disks(w)
@@ -206,7 +206,7 @@ def replaces_hung_disk(w):
     same_entries(c.settle(), want)
 
 
-@test("autopilot-needs-candidate")
+@test("autopilot-needs-candidate", slow=True)
 def needs_candidate(w):
     """A dead voter keeps its vote if there is no candidate. A signer is no candidate."""
     c = Cluster(w, cluster=autopilot("1s"))
@@ -243,7 +243,7 @@ def stays_calm(w):
     same("swaps", swaps(c), 0)
 
 
-@test("autopilot-pause")
+@test("autopilot-pause", slow=True)
 def pause(w):
     """A pause is kept in the state, so it outlives a leader. It can be resumed, and it expires."""
     c = Cluster(w, cluster=autopilot("1s"))

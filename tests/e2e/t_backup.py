@@ -437,7 +437,7 @@ def drill_restore(w):
     w.note = "served after %d ms" % out["serve_ms"]
 
 
-@test("restore-agents", limit=150)
+@test("restore-agents", limit=150, slow=True)
 def restore_agents(w):
     """V20: after a restore an agent that has renewed since is taken at its word once; the CA that signs is one that is published, also
     when the one of the snapshot has been replaced since."""
@@ -477,7 +477,7 @@ def restore_agents(w):
         shutil.rmtree(n.data + ".lost")
 
 
-@test("recover-with-restore", limit=120)
+@test("recover-with-restore", limit=120, slow=True)
 def recover_with_restore(w):
     """V20: a restore that stands in the log and not in the state yet is done by a recovery, too; without its file it says where to put it."""
     c = Cluster(w, 2)

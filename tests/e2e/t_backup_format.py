@@ -64,7 +64,7 @@ def snapshot_keygen(world):
     fails("a full disk", run(redirect + ["/dev/full"]), "no space left on device")
 
 
-@test("snapshot-save-recipient")
+@test("snapshot-save-recipient", slow=True)
 def snapshot_save_recipient(world):
     server = server_with_entry(world)
     (key, first), (_, second) = keygen(world, "1.txt"), keygen(world, "2.txt")
@@ -105,7 +105,7 @@ def snapshot_save_recipient(world):
         os.close(controller)
 
 
-@test("age-files-with-other-keys")
+@test("age-files-with-other-keys", slow=True)
 def other_keys(world):
     """Each reader of key files skips the kinds of keys that it does not support."""
     server, backup = server_with_entry(world), world.dir + "/state.tar.age"

@@ -21,7 +21,7 @@ def state(server):
     return status, [problem["code"] for problem in json.loads(out)["problems"]]
 
 
-@test("backup-without-keys")
+@test("backup-without-keys", slow=True)
 def without_keys(w):
     port, identity = free_port(), w.dir + "/backup.key"
     s = w.server(top=METRICS % port).start()

@@ -235,7 +235,7 @@ def stock_tools(w):
     same("the CA", s.start().active_authority()["authority_id"], wanted)
 
 
-@test("restore-old-keys")
+@test("restore-old-keys", slow=True)
 def old_keys(w):
     """Keys that are one rotation old are refused. Keys that are newer are accepted while they have the newest CA."""
     s = w.server().start()
@@ -272,7 +272,7 @@ def old_keys(w):
     check(s.start().active_authority()["authority_id"] != second, "the server signs without the key")
 
 
-@test("restore-expired")
+@test("restore-expired", slow=True)
 def expired(w):
     """A backup whose CAs have really expired: every command says so, and a restore with -config is refused."""
     s = w.server(server='ca_ttl = "12s"').start()
@@ -296,7 +296,7 @@ def expired(w):
     s.start().serves()
 
 
-@test("restore-validity")
+@test("restore-validity", slow=True)
 def validity(w):
     """All commands print the same times. A backup that is past `usable_until` draws a warning, and still works."""
     s = w.server().start()
@@ -341,7 +341,7 @@ def root_ca(w, name):
     return UPSTREAM % (path, path)
 
 
-@test("restore-upstream-checks")
+@test("restore-upstream-checks", slow=True)
 def upstream_checks(w):
     """With an upstream CA, a restore needs that CA instead of the keys."""
     upstream = root_ca(w, "root")
@@ -393,7 +393,7 @@ def external_keys(w):
     same("the CA", s.start().active_authority()["authority_id"], wanted)
 
 
-@test("restore-keys-killed")
+@test("restore-keys-killed", slow=True)
 def killed(w):
     """After kill -9, no server starts on the directory, there is no state without keys, and the command can repeat."""
     s = w.server().start()
@@ -412,7 +412,7 @@ def killed(w):
     same("the CA", s.start().active_authority()["authority_id"], wanted)
 
 
-@test("restore-sources")
+@test("restore-sources", slow=True)
 def sources(w):
     """`latest`, S3 locations and pipes; a running server; and the places that a restore writes to."""
     identity, recipient = keygen(w)
@@ -557,7 +557,7 @@ def unprivileged(w):
         same(out + err, (status, "Keys             : match" in out), (0, True))
 
 
-@test("restore-bad-input")
+@test("restore-bad-input", slow=True)
 def bad_input(w):
     """Each mistake is named, and nothing is written."""
     identity, recipient = keygen(w)

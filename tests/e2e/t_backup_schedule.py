@@ -126,7 +126,7 @@ def secrets(w):
     check(b"secret-workload" in pathlib.Path(files(w, "*.tar", "plain")[-1]).read_bytes(), "the search finds nothing")
 
 
-@test("backup-failures")
+@test("backup-failures", slow=True)
 def failures(w):
     """After a failed or killed backup, nothing partial is listed and nothing is pruned."""
     s = w.server(top=block(w, more="keep = 1 keep_daily = 0"), env={"TREFOIL_SET": QUICK}).start()
@@ -209,7 +209,7 @@ def hung_directory(w):
     has("validate", out + err, "their directory does not respond")
 
 
-@test("backup-cluster", limit=180)
+@test("backup-cluster", limit=180, slow=True)
 def cluster_backups(w):
     """Every member backs up a CA of any member. The last of three nodes continues, until it is out of service."""
     cluster = Cluster(w, 3, top=block(w), cluster='max_staleness = "5s"',

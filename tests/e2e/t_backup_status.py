@@ -158,7 +158,7 @@ def unusable(w):
     silent.close()
 
 
-@test("backup-status-skipped")
+@test("backup-status-skipped", slow=True)
 def skipped(w):
     """A node that is out of service says why it takes no backups."""
     n1 = Node(w, "n1", cluster='max_staleness = "14s"', top=Block(w, "local", "3s").text,

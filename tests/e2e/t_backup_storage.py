@@ -135,7 +135,7 @@ def backup_s3_credentials(w):
     same("requests for credentials", s3.credential_requests, ["/credentials"] * 2)
 
 
-@test("backup-s3-failures", limit=180)
+@test("backup-s3-failures", limit=180, slow=True)
 def backup_s3_failures(w):
     """A failed backup is counted, is not listed, and deletes nothing. The next good one removes its remains."""
     s3 = S3Mock()
@@ -167,7 +167,7 @@ def backup_s3_failures(w):
     same("the number of backups", len(s3.keys()), 1)
 
 
-@test("backup-s3-hangs")
+@test("backup-s3-hangs", slow=True)
 def backup_s3_hangs(w):
     """The server signs and stops while S3 hangs. An object that arrives after the timeout is not listed."""
     s3 = S3Mock()
@@ -210,7 +210,7 @@ def backup_s3_hangs_one_block(w):
     s3.heal()
 
 
-@test("backup-s3-slow")
+@test("backup-s3-slow", slow=True)
 def backup_s3_slow(w):
     """A read-back and a retention run are no stall while they make progress, even if they take long."""
     s3, stall_s = S3Mock(), PATIENCE
@@ -255,7 +255,7 @@ def backup_s3_killed(w):
     same("the number of backups", len(s3.keys()), 2)
 
 
-@test("backup-s3-locked")
+@test("backup-s3-locked", slow=True)
 def backup_s3_locked(w):
     """A bucket that refuses every delete gets verified backups, and a warning."""
     s3 = S3Mock()
@@ -285,7 +285,7 @@ def backup_s3_locked(w):
     check("not deleted" not in server.cli("status"), "the warning remains after a successful deletion")
 
 
-@test("backup-s3-unlisted")
+@test("backup-s3-unlisted", slow=True)
 def backup_s3_unlisted(w):
     """A backup that a listing does not show is kept, and is reported as failed with the cause."""
     s3 = S3Mock()

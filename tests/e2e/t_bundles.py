@@ -12,7 +12,7 @@ def document(site, **changes):
     return dict(site.own(), **changes)
 
 
-@test("bundles-emptied", limit=90)
+@test("bundles-emptied", limit=90, slow=True)
 def bundles_emptied(w):
     """A trust domain that revokes all its keys is trusted no more; a document that is no bundle changes nothing."""
     source, s = Site(w, "source").start(), Site(w, "one", env={"SSL_CERT_FILE": authority(w)}).start()
@@ -183,7 +183,7 @@ def bundles_damaged_files(w):
     same("roots", len(json.loads(s.cli("bundle", "list", "-id", "other.test", "-output", "json"))["x509_authorities"]), 3)
 
 
-@test("bundles-redirected", limit=60)
+@test("bundles-redirected", limit=60, slow=True)
 def bundles_redirected(w):
     """An endpoint that has moved to another host: followed where the configuration says so."""
     source, env = Site(w, "source").start(), {"SSL_CERT_FILE": authority(w)}

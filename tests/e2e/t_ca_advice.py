@@ -63,7 +63,7 @@ def health_check(node):
 
 
 def former_members(name, cluster_has, member_has, revocable):
-    @test("ca-advice-former-members-" + name)
+    @test("ca-advice-former-members-" + name, slow=name != "self-signed")
     def run(w):
         """Former members get one note. `status -all` and `remove -revoke` revoke what can be revoked, and no more."""
         plugins = {make: make(w) for make in {cluster_has, member_has}}
@@ -104,7 +104,7 @@ for case in (("self-signed", self_signed, self_signed, ("x509", "jwt")),
     former_members(*case)
 
 
-@test("ca-advice-root-in-use")
+@test("ca-advice-root-in-use", slow=True)
 def root_in_use(w):
     """No node taints or advises revoking a root in use. A new root invalidates a former member's CA."""
     pki = Pki(w)
@@ -131,7 +131,7 @@ def root_in_use(w):
     same("orphaned authorities", ids(v1, state="orphaned"), set())
 
 
-@test("ca-advice-revoked-meanwhile")
+@test("ca-advice-revoked-meanwhile", slow=True)
 def revoked_meanwhile(w):
     """`remove -revoke` succeeds if another command has revoked the keys during its wait."""
     v1, _ = two_voters(w)
@@ -151,7 +151,7 @@ def revoked_meanwhile(w):
         same("exit status after\n%s" % removal.log(), removal.exit_code(), 0)
 
 
-@test("ca-advice-partial-revocation")
+@test("ca-advice-partial-revocation", slow=True)
 def partial_revocation(w):
     """A key that cannot be revoked does not keep the others trusted. A taint without a revocation is a warning, and
     its remedy waits for the quorum."""

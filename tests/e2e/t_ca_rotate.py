@@ -355,7 +355,7 @@ def members(world):
     same("active authorities", len(ids(voter, state="active")), 8)
 
 
-@test("cluster-remove-leader")
+@test("cluster-remove-leader", slow=True)
 def remove_leader(world):
     """The leader transfers leadership and is removed, even if it gets the command itself. A refusal changes nothing."""
     nodes = Cluster(world, 4, steady=True)

@@ -70,7 +70,7 @@ def single_member(w):
     writes(original, "after")
 
 
-@test("clones-successor")
+@test("clones-successor", slow=True)
 def successor(w):
     """A VM is moved: the old connections stay open and silent. If the old VM ever resumes, it exits."""
     c = Cluster(w)

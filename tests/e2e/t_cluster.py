@@ -182,7 +182,7 @@ def metadata(w):
         link.close()
 
 
-@test("cluster-fresh", limit=120)
+@test("cluster-fresh", limit=120, slow=True)
 def fresh(w):
     """What was acknowledged by one node is there at another at once: a no of its own state is confirmed first, then it looks again."""
     c = Cluster(w)
@@ -222,7 +222,7 @@ def fresh(w):
         link.close()
 
 
-@test("cluster-refusals", limit=120)
+@test("cluster-refusals", limit=120, slow=True)
 def refusals(w):
     """What must not happen is refused by name and remedy; a server without a cluster says so."""
     s = w.server().start()

@@ -31,7 +31,7 @@ def is_admitted(node, who, method):
     return not (code == 7 and text.startswith("authorization denied for method"))
 
 
-@test("cluster-call-rights")
+@test("cluster-call-rights", slow=True)
 def call_rights(w):
     expected = {method: callers for callers, methods in ALLOWED.items() for method in methods.split()}
     with open(os.path.join(ROOT, "src/api/route.c")) as f:

@@ -112,7 +112,7 @@ def port_in_use(w):
     s.start().serves()  # nothing has to be mended by hand
 
 
-@test("config-unreadable-key")
+@test("config-unreadable-key", slow=True)
 def unreadable_key(w):
     s = w.server().start()
     bundle = s.cli("bundle", "show", "-output", "json")
@@ -158,7 +158,7 @@ def data_dir(w):
     same("run", run(s.argv, seconds=SOON)[0], 1)
 
 
-@test("config-ports")
+@test("config-ports", slow=True)
 def ports(w):
     """Two listeners at one port, and an address that this machine does not have."""
     health = 'health_checks { listener_enabled = true bind_address = "%s" bind_port = "%d" }'
@@ -197,7 +197,7 @@ def two_processes(w):
     same("entries", s.call("Entry.CountEntries"), {"count": 2})
 
 
-@test("config-broken-state")
+@test("config-broken-state", slow=True)
 def broken_state(w):
     s = w.server().start()
     create_entry(s, "web", "spiffe://example.org/node", OWN_UID)
@@ -231,7 +231,7 @@ def other_trust_domain(w):
     s.start().serves()
 
 
-@test("config-cluster-left-out", limit=90)
+@test("config-cluster-left-out", limit=90, slow=True)
 def cluster_left_out(w):
     """Data of a cluster, and a configuration without its block."""
     c = Cluster(w, 2)
@@ -298,7 +298,7 @@ def naming(w):
     has("refused", out + err, 'InvalidArgument', 'failed to create entry: naming: path', '/service-a')
 
 
-@test("config-no-jwt", limit=90)
+@test("config-no-jwt", limit=90, slow=True)
 def no_jwt(w):
     """disable_jwt_svids, also on a server that has had JWT-SVIDs: none are given out, no keys are made, the rest works."""
     health = free_port()
@@ -318,7 +318,7 @@ def no_jwt(w):
         s.stop()
 
 
-@test("config-agent-id-as-selector", limit=60)
+@test("config-agent-id-as-selector", limit=60, slow=True)
 def agent_id_as_selector(w):
     """agent_spiffe_id_as_selector: an alias can mean one node, whatever attested it."""
     for on in True, False:

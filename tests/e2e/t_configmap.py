@@ -95,7 +95,7 @@ def plugin(*places):
     return 'BundlePublisher "k8s_configmap" { plugin_data { clusters = { %s } } }' % ",\n".join(places)
 
 
-@test("configmap")
+@test("configmap", slow=True)
 def configmap(w):
     """Each way to say who one is, each format; what changes, on either side, is followed."""
     authority(w, "kube-ca")

@@ -50,7 +50,7 @@ def target(w):
     has("reset", declined(node, "reset", "-force", "-dataDir", node.data), "Target: data directory " + node.data)
 
 
-@test("confirm-rights")
+@test("confirm-rights", slow=True)
 def rights(w):
     s = w.server().start()
     s.cli("bundle", "set", "-id", "spiffe://" + PARTNER, "-format", "spiffe", stdin=bundle_of(s))

@@ -78,7 +78,7 @@ def history(w):
     check("History" not in server.log(mark), "the status of the history is logged")
 
 
-@test("console-roles")
+@test("console-roles", slow=True)
 def roles(w):
     server = recording(w.server().start())
     agent_with_alias(w, server, "/host")
@@ -120,7 +120,7 @@ def roles(w):
     check("data" not in console.get("entries"), "the console keeps entries that the role no longer shows")
 
 
-@test("commands-with-roles")
+@test("commands-with-roles", slow=True)
 def commands(w):
     """Commands that make further calls for details work if a role denies those calls."""
     server = w.server().start()

@@ -32,7 +32,7 @@ def plant_mistakes(w, server):
     until("the workload is refused", lambda: ask(agent) == DENIED, 20)
 
 
-@test("console-mistakes")
+@test("console-mistakes", slow=True)
 def mistakes(w):
     server = w.server().start()
     console = Console(w, "-socketPath", server.sock)

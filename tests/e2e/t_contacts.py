@@ -102,7 +102,7 @@ def own_agent(w):
     until("the agent has the bundle", lambda: received(server, agent_id) == wanted, 10)
 
 
-@test("contacts-cluster")
+@test("contacts-cluster", slow=True)
 def cluster(w):
     """Pages of several members are merged, and a hung member is named."""
     n1, n2, n3 = Cluster(w, env={"TREFOIL_SET": "contacts.page_bytes=30"}).nodes

@@ -20,7 +20,7 @@ def set_key_id(server, key_id):
     server.cli("bundle", "set", "-id", "spiffe://" + PARTNER, "-format", "spiffe", stdin=json.dumps(bundle))
 
 
-@test("control-characters")
+@test("control-characters", slow=True)
 def control_characters(w):
     s = w.server(server='log_format = "json" audit_log_enabled = true').start()
     stored = TEXT + "\nFORGED"

@@ -95,7 +95,7 @@ def _(w):
         same("a call that needs its window opened", peer.status(3)[0], 0)
 
 
-@test("costs-gathering-holds-nobody-up", limit=120)
+@test("costs-gathering-holds-nobody-up", limit=120, slow=True)
 def _(w):
     """A follower that would let entries gather for an hour takes them at once for whoever waits."""
     c = Cluster(w, steady=True)

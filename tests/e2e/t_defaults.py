@@ -48,7 +48,7 @@ def cluster(w):
     check_logs(w, *CLUSTER_WARNINGS)
 
 
-@test("defaults-runtime-directory")
+@test("defaults-runtime-directory", slow=True)
 def runtime_directory(w):
     """The cache and the confinement agree on the directory, whatever form the variable has."""
     move_to_disk(w)

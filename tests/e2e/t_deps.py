@@ -54,7 +54,7 @@ class Ubuntu:
         return run(["make", "-C", ROOT, *folders, *arguments], env=self.env)
 
 
-@test("deps-other-system", limit=60)
+@test("deps-other-system", limit=60, slow=True)
 def other_system(w):
     """deploy/deps lists the minimum versions, and succeeds only if the system has them all."""
     system = Ubuntu(w)

@@ -126,7 +126,7 @@ def localhost(w):
             has(address, tool("curl", "-s", "-S", "http://%s:%d/%s" % (address, port, path)), words)
 
 
-@test("dialing-socket", limit=60)
+@test("dialing-socket", limit=60, slow=True)
 def place(w):
     """What stands at socket_path, and who may replace it."""
     s = w.server()
@@ -152,7 +152,7 @@ def place(w):
     check(stat.S_ISSOCK(os.stat(s.sock).st_mode), "no socket")
 
 
-@test("dialing-no-credentials", limit=60)
+@test("dialing-no-credentials", limit=60, slow=True)
 def no_credentials(w):
     """What STS and an instance say of why there are none is in the log."""
     class Handler(http.server.BaseHTTPRequestHandler):

@@ -20,7 +20,7 @@ def all_entries(s):
             return found
 
 
-@test("kill9-writers", limit=240)
+@test("kill9-writers", limit=240, slow=True)
 def kill9(w):
     """64 writers while the server is killed and started again: at the end the store holds exactly what was acknowledged, once."""
     kills, processes = (20 if LONG else 5), 2

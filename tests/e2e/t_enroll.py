@@ -101,7 +101,7 @@ def enroll_cluster(w):
     has("another token", host.enroll(new_token(cluster.leader()), code=1), "an agent is running")
 
 
-@test("enroll-bad-tokens")
+@test("enroll-bad-tokens", slow=True)
 def enroll_bad_tokens(w):
     """Each failure names its cause, and leaves the files as they are."""
     node, other, host = Cluster(w, 1, server=NO_LIMIT).nodes[0], w.server().start(), Host(w)
@@ -190,7 +190,7 @@ def interrupted(w):
     has("the output", command.log(), "The agent is enrolled")
 
 
-@test("enroll-again")
+@test("enroll-again", slow=True)
 def enroll_again(w):
     """An interrupted run continues, an edited configuration stays, and an evicted agent enrolls again."""
     server, host = w.server(server=NO_LIMIT).start(), Host(w)

@@ -116,7 +116,7 @@ def frozen_majority(w):
             done.result()
 
 
-@test("errors-wrong-commands")
+@test("errors-wrong-commands", slow=True)
 def wrong_commands(w):
     """Each wrong command in the programs' tables is unknown, and leads to a command that exists."""
     for binary, source in (SERVER, "main.c"), (OUR_AGENT, "agent/main.c"):

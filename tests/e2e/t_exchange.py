@@ -144,7 +144,7 @@ def rules(w):
     same("a role's rule", identity(s, issuer.token(repository_id="7")), "/team/ci")
 
 
-@test("exchange-keys")
+@test("exchange-keys", slow=True)
 def keys(w):
     issuer = Issuer(w)
     issuer.web.serve("/keys", b"", 500)

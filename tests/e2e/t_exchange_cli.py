@@ -59,7 +59,7 @@ def commands(w):
         check(JOB not in job.cli("whoami", *flags), "%s does not override the exchange" % flags[0])
 
 
-@test("exchange-cli-errors")
+@test("exchange-cli-errors", slow=True)
 def errors(w):
     issuer, s, job = start(w)
     token, elsewhere, other = job.env[TOKEN], answering(w, 200), w.server("other", home="other").start()

@@ -161,7 +161,7 @@ def off(w):
         same("HTTP/2", client.code(client.post("a")), 405)
 
 
-@test("exchange-http-pending")
+@test("exchange-http-pending", slow=True)
 def pending(w):
     """Unread responses and slow bodies are limited, and do not keep other clients out."""
     s, _, token = start(w)

@@ -76,7 +76,7 @@ def explained(w):
     has("without an id", s.cli("explain", code=None)[2], "Error: a SPIFFE ID is required: -spiffeID")
 
 
-@test("explain-cluster")
+@test("explain-cluster", slow=True)
 def explained_in_a_cluster(w):
     """Whether the node that is asked signs is a link, too."""
     cluster = Cluster(w, 3, cluster='max_staleness = "1h" fail_closed = ["/node"]', steady=True)
@@ -154,7 +154,7 @@ def explained_federation(w):
     same("it is back", (looks(s)[0], "error" in looks(s)[2]), ("ok", False))
 
 
-@test("explain-federation-cluster", limit=180)
+@test("explain-federation-cluster", limit=180, slow=True)
 def explained_federation_in_a_cluster(w):
     """One node looks by the clock. Whoever is asked knows what it has seen; and what is not known is said to be so."""
     cluster = Cluster(w, 3, steady=True)

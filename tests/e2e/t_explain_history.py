@@ -21,7 +21,7 @@ def undo(server, text):
     server.cli("history", "undo", *re.search(r"run `trefoil history undo (.*?)`", text)[1].split())
 
 
-@test("explain-history")
+@test("explain-history", slow=True)
 def causes(w):
     s = history.recording(w.server().start())
     agent = agent_with_alias(w, s, "/host")
@@ -72,7 +72,7 @@ def causes(w):
         check("history undo" not in text and "-joinToken" not in text, "a remedy that cannot work: " + text)
 
 
-@test("explain-remedies")
+@test("explain-remedies", slow=True)
 def remedies(w):
     """Each command that explain suggests does what explain says."""
     s = history.recording(w.server(top="history { max_records = 1000 }",
@@ -138,7 +138,7 @@ def many_entries(w):
     check(0 < s.log(mark).count("API accessed") < 30, "explain repeats its calls")
 
 
-@test("explain-with-roles")
+@test("explain-with-roles", slow=True)
 def with_roles(w):
     """What a role hides is unknown, and not missing."""
     s = history.recording(w.server().start())

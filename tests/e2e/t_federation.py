@@ -106,7 +106,7 @@ exec unshare -m -- sh -c 'for f in $(ldconfig -p | sed -n "s/.*libcurl.so.4 .*=>
     check(status == 1 and "require libcurl" in err, "a refresh says what is missing: %r" % err)
 
 
-@test("federation-both-down", limit=120)
+@test("federation-both-down", limit=120, slow=True)
 def federation_both_down(w):
     """Two relationships that point at each other, and neither endpoint is there at the start: both servers start, and heal when they are."""
     one, two = Site(w, "one", env=QUICK_POLLS), Site(w, "two", env=QUICK_POLLS)
@@ -324,7 +324,7 @@ def federation_snippets(w):
         has("entry create", server.cli(*words), "spiffe://aws.example.com/service-a", "FederatesWith    : gcp.example.com")
 
 
-@test("federation-istio-url", limit=60)
+@test("federation-istio-url", limit=60, slow=True)
 def federation_istio_url(w):
     """8: istiod checks the host's name, so the endpoint has profile https_web."""
     url = re.search(r'spiffeBundleUrl: "(\S+)"', snippet("istio-mesh.yaml")).group(1)

@@ -87,7 +87,7 @@ def progress(w):
     same("without a terminal", run([SERVER, "entry", "create", "-data", w.dir + "/more.json", "-socketPath", s.sock])[::2], (0, ""))
 
 
-@test("files-half-done", limit=60)
+@test("files-half-done", limit=60, slow=True)
 def half_done(w):
     """The server goes in the middle: the text tells which entries it was about, and that the command can be given again."""
     s = w.server().start()
@@ -244,7 +244,7 @@ def unit(w):
         same("systemd-analyze verify", run(["systemd-analyze", "verify", path]), (0, "", ""))
 
 
-@test("files-openssl-configuration", limit=30)
+@test("files-openssl-configuration", limit=30, slow=True)
 def openssl_configuration(w):
     """One that activates another provider, and so not the default one, is named as what is wrong."""
     path = w.write("openssl.cnf", "openssl_conf = o\n[o]\nproviders = p\n[p]\nbase = b\n[b]\nactivate = 1\n")

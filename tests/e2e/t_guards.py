@@ -23,7 +23,7 @@ def github(w):
     return issuer, w.write("jwks", json.dumps(issuer.jwks))
 
 
-@test("guards-shared-issuer")
+@test("guards-shared-issuer", slow=True)
 def shared_issuer(w):
     issuer, keys = github(w)
     rules = 'require = { ref = ["refs/heads/main"] } path = "/ci/{repository_id}" jwks_file = "%s"' % keys
@@ -49,7 +49,7 @@ def shared_issuer(w):
     clears(s.start(), "issuer_rules")
 
 
-@test("guards-instance-paths")
+@test("guards-instance-paths", slow=True)
 def instance_paths(w):
     issuer, paths = Issuer(w), ("{sha256:iat}", "{sha256:exp}", "{sha256:aud}", "{time}")
     blocks = [issuer.block('%s path = "/%s" claims = { time = ["iat"] }' % (OWNER, path))
@@ -60,7 +60,7 @@ def instance_paths(w):
         until(path + " is refused", lambda: attest(s, issuer.token(aud=path), w.csr("a")[0])[0] == UNAUTHENTICATED, 5)
 
 
-@test("guards-issuer-keys")
+@test("guards-issuer-keys", slow=True)
 def issuer_keys(w):
     issuer = Issuer(w)
     other = issuer.jwks["keys"][0]
@@ -79,7 +79,7 @@ def issuer_keys(w):
         until(kid + " is refused", lambda: x509(s, issuer.token({"kid": kid}))[0] == 401, 5)
 
 
-@test("guards-exchange")
+@test("guards-exchange", slow=True)
 def exchange(w):
     issuer = Issuer(w)
     s = exchange_server(w, issuer.block('require = { roles = ["ci"] } path = "/ci/{repository_id}"'),
@@ -123,7 +123,7 @@ def role_hint(w):
     has("the hint", s.fetch("x509", "-hint", "db")[1], "example.org/db")
 
 
-@test("guards-agent-names")
+@test("guards-agent-names", slow=True)
 def agent_names(w):
     issuer = Issuer(w)
     s = w.server(server=UNLIMITED, plugins=attestor(issuer.block(INSTANCE))).start()

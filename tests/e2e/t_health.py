@@ -94,7 +94,7 @@ def leader_disk(w, order, code, survives):
     same_entries(c.settle(), written)
 
 
-@test("health-leader-disk-hangs")
+@test("health-leader-disk-hangs", slow=True)
 def leader_disk_hangs(w):
     leader_disk(w, "h", "disk_stalled", survives=0)
 
@@ -104,7 +104,7 @@ def leader_disk_slow(w):
     leader_disk(w, "s 300", "slow_disk", survives=1)
 
 
-@test("health-leader-state-hangs")
+@test("health-leader-state-hangs", slow=True)
 def leader_state_hangs(w):
     leader_disk(w, "d", "apply_stalled", survives=1)
 
@@ -126,7 +126,7 @@ def idle_disk_hangs(w):
     await_healthy(c.nodes)
 
 
-@test("health-stale-node-stops-signing")
+@test("health-stale-node-stops-signing", slow=True)
 def stale_node(w):
     """The followers have a leader but cannot apply a deletion. Both stop signing for the deleted entry."""
     disks = Disks(w)
@@ -164,7 +164,7 @@ def reason_changes(w):
     await_healthy(c.nodes)
 
 
-@test("health-cut-link")
+@test("health-cut-link", slow=True)
 def cut_link(w):
     """Leadership moves to the node that reaches both ends of the cut, and all three nodes can write."""
     cuts = Cuts()

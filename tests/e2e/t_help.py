@@ -95,7 +95,7 @@ def help_page(w):
     same("undocumented environment variables", sorted(name for name in variables if "`%s`" % name not in text), [])
 
 
-@test("help-commands")
+@test("help-commands", slow=True)
 def help_commands(w):
     """Every command has a description and an example, and every example parses."""
     sections = commands()

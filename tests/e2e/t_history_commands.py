@@ -59,7 +59,7 @@ def lists_changes(w):
         fails(s, ["history", *args], text)
 
 
-@test("history-earlier-entries")
+@test("history-earlier-entries", slow=True)
 def earlier_entries(w):
     """After each change, `entry show` with each filter is compared with what -at gives later."""
     s = recording(w.server().start())
@@ -102,7 +102,7 @@ def earlier_entries(w):
     has("the other entries", out, "Found 2 entries")
 
 
-@test("history-with-missing-records")
+@test("history-with-missing-records", slow=True)
 def missing_records(w):
     s = recording(w.server(top="history { max_records = 100 }").start())
     alice = Laptop(w, "alice").login(s)

@@ -187,7 +187,7 @@ def settings(w):
     until("all records expire", lambda: not records(s) and not changes(s) and "size" not in status(s), 20)
 
 
-@test("history-bounded")
+@test("history-bounded", slow=True)
 def bounded(w):
     """A busy caller fills the history many times. The file stops growing, and another caller's change stays."""
     s = w.server(server='admin_ids = ["%s"]' % ADMIN, top="history { max_records = 1000 }").start()

@@ -144,7 +144,7 @@ def two_nodes(w):
     is_restored(c.nodes[0], before)
 
 
-@test("undo-restore-and-bundle-delete")
+@test("undo-restore-and-bundle-delete", slow=True)
 def federation(w):
     s, snapshot = recording(w.server().start()), w.dir + "/state.snap"
     create(s, "old")
@@ -180,7 +180,7 @@ def federation(w):
     is_restored(s, before)
 
 
-@test("undo-leaves-out")
+@test("undo-leaves-out", slow=True)
 def leaves_out(w):
     s = recording(w.server(env={"TREFOIL_SET": "prune.entries_ms=200"}).start())
     create(s, "brief", "-entryExpiry", str(int(time.time()) + 1))
@@ -226,7 +226,7 @@ def leaves_out(w):
          [{"kind": "agent", "action": "banned", "name": agent}])
 
 
-@test("undo-with-a-role")
+@test("undo-with-a-role", slow=True)
 def with_a_role(w):
     s = recording(w.server().start())
     s.cli("role", "set", "-name", "team", "-allow", "entries:write", "-path", "/a/", "-parent", "/node")

@@ -116,7 +116,7 @@ def stock_agent(w):
     has("the deletion", warnings(s, "entry", "delete", "/web"), "may be in use on web1", "stay valid until")
 
 
-@test("holders-exchange")
+@test("holders-exchange", slow=True)
 def exchange(w):
     issuer = Issuer(w)
     s = exchange_server(w, issuer.block()).start()
@@ -137,7 +137,7 @@ def full_table(w):
     has("the table", s.cli("holders", "/web"), "holders are missing")
 
 
-@test("holders-cluster", limit=240)
+@test("holders-cluster", limit=240, slow=True)
 def cluster(w):
     c = Cluster(w)
     first, second, third = c.nodes
@@ -162,7 +162,7 @@ def cluster(w):
     frozen.resume()
 
 
-@test("holders-deletions")
+@test("holders-deletions", slow=True)
 def deletions(w):
     s = recording(w.server().start())
     agent = named_agent(w, s, "web1")
@@ -206,7 +206,7 @@ def clashes(w):
     has("a role", team.cli("explain", "/team/e", code=None)[1], "an entry outside your paths has the same first DNS")
 
 
-@test("holders-files-problems")
+@test("holders-files-problems", slow=True)
 def files_problems(w):
     s = w.server().start()
     agent = named_agent(w, s, "web1")

@@ -77,7 +77,7 @@ def both_clients(w):
     same("the names in SNI", set(names), {None, HOST, "other.localhost"})
 
 
-@test("hosts-agent")
+@test("hosts-agent", slow=True)
 def agent_hosts(w):
     """server_address loses its trailing dot in SNI. The bundle's URL and its proxy can have credentials."""
     s, ca = w.server().start(), authority(w)

@@ -106,7 +106,7 @@ def stopped(w):
     same("exit status", s.stop(), 0)
 
 
-@test("hung-plugin-calls")
+@test("hung-plugin-calls", slow=True)
 def calls(w):
     """Each of the server's types is restarted when it answers health checks but no calls, even if callers give up."""
     port = free_port()
@@ -136,7 +136,7 @@ def calls(w):
         s.call("SVID.MintJWTSVID", MINT_JWT)
 
 
-@test("hung-plugin-agent")
+@test("hung-plugin-agent", slow=True)
 def in_the_agent(w):
     """Each of the agent's types is restarted in both cases. A caller outlasts a stopped WorkloadAttestor."""
     port = free_port()
@@ -189,7 +189,7 @@ def only_slow(w):
     s.serves()
 
 
-@test("hung-signing-single")
+@test("hung-signing-single", slow=True)
 def single(w):
     """A single server is not ready while its composer hangs, and recovers without any request."""
     plugin, port = Plugin(w, "CredentialComposer"), free_port()
@@ -268,17 +268,17 @@ def others_sign(w, kind, methods):
     return jwt
 
 
-@test("hung-signing-key-manager")
+@test("hung-signing-key-manager", slow=True)
 def key_manager(w):
     others_sign(w, "KeyManager", "SignData")
 
 
-@test("hung-signing-composer")
+@test("hung-signing-composer", slow=True)
 def composer(w):
     same("the composer's claim", claims(others_sign(w, "CredentialComposer", COMPOSE))["team"][0], "a")
 
 
-@test("hung-signing-never-skips")
+@test("hung-signing-never-skips", slow=True)
 def never_skips(w):
     """A member that lacks this node's composer does not sign for it, so the node goes out of service."""
     c = PluginCluster(w, "CredentialComposer", lambda node: "only-" + node.name, n=2)
@@ -290,7 +290,7 @@ def never_skips(w):
     until("it serves again", lambda: c.nodes[0].listens() and mint(c.nodes[0]), 30)
 
 
-@test("hung-signing-slow-everywhere")
+@test("hung-signing-slow-everywhere", slow=True)
 def slow_everywhere(w):
     """Every node's composer takes longer than a member is waited for. Nodes sign, and stop asking each other."""
     c = PluginCluster(w, "CredentialComposer", n=2)

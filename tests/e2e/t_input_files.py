@@ -174,7 +174,7 @@ def initial_entries(w):
     same("after a restart without the file", ids(s.start()), ["set.initial.full"])
 
 
-@test("initial-entries-killed")
+@test("initial-entries-killed", slow=True)
 def killed(w):
     path = entry_file(w, "initial.json", entry("a"), entry("b"))
     for point in ("initial.before_write", "initial.after_write"):

@@ -111,7 +111,7 @@ class Archive:
         return [run([str(self.prefix / "bin" / name), "--version"])[2].strip() for name in PROGRAMS]
 
 
-@test("install-stage")
+@test("install-stage", slow=True)
 def staged(w):
     """The tree does not depend on the environment, and its checksums cover every file."""
     base = Path(w.dir)
@@ -161,7 +161,7 @@ def life_cycle(w):
     check(not (prefix / "share/doc/trefoil").exists(), "empty directories are left")
 
 
-@test("install-one-program")
+@test("install-one-program", slow=True)
 def one_program(w):
     archive = Archive(w)
     archive.install("--agent")
@@ -187,7 +187,7 @@ def one_program(w):
     has("the unit", (destination / "usr/lib/systemd/system/trefoil.service").read_text(), "=/usr/bin/trefoil run")
 
 
-@test("install-over-0.2.0")
+@test("install-over-0.2.0", slow=True)
 def over_unrecorded(w):
     """`make install` of that release kept no record, and its pages had other names."""
     archive = Archive(w, "2.0.0")
@@ -208,7 +208,7 @@ def elf_header(machine):
     return b"\x7fELF\x02\x01\x01".ljust(16, b"\0") + bytes([3, 0, machine, 0])
 
 
-@test("install-refused")
+@test("install-refused", slow=True)
 def refused(w):
     archive = Archive(w)
     archive.refuses("unknown argument '--prefx'", args=["--prefx"], status=2)
@@ -312,7 +312,7 @@ def mounts(w):
     same("versions", archive.versions(), ["1.0.0", "1.0.0"])
 
 
-@test("install-plugins-directory")
+@test("install-plugins-directory", slow=True)
 def plugins_directory(w):
     """The installed script builds the plugins into the directory in which the installed programs look."""
     archive = Archive(w)

@@ -144,7 +144,7 @@ def istio_cluster(w):
     shown(left, roots)
 
 
-@test("istio-silent")
+@test("istio-silent", slow=True)
 def istio_silent(w):
     """An API server that says nothing costs its own proxies their patience, and nobody else anything: they are told to come again."""
     slow, quick = Crowded(w, "slow"), Crowded(w, "quick")

@@ -72,7 +72,7 @@ def are_tested(w):
     same("jobs that the manual lacks", [c for c in CODES if "`%s`" % c not in page], [])
 
 
-@test("jobs-data-lost")
+@test("jobs-data-lost", slow=True)
 def data_lost(w):
     s = w.server(env=FAST).start()
     create_entry(s, "before", HOST, "unix:uid:1")
@@ -236,7 +236,7 @@ def plugins(w):
     clears(s, "composer_failing", mint)
 
 
-@test("jobs-certificates")
+@test("jobs-certificates", slow=True)
 def certificates(w):
     clock, port = Clock(w), free_port()
     s = exchange_server(w, Issuer(w).block(), env=dict(FAST, **clock.env), plugins=X509POP % w.pop_authority(),
@@ -308,7 +308,7 @@ def upstream_setting(w):
     shows(s, "upstream_unreachable", "none.sock")
 
 
-@test("jobs-issuers")
+@test("jobs-issuers", slow=True)
 def issuers(w):
     issuer = Issuer(w)
     keys = w.write("jwks.json", json.dumps(issuer.jwks))
@@ -325,7 +325,7 @@ def issuers(w):
     clears(s, "issuer_key_unknown", lambda: x509(s, token))
 
 
-@test("jobs-outside-services")
+@test("jobs-outside-services", slow=True)
 def outside_services(w):
     pods, partner, port, collector = Pods(w), Issuer(w), free_port(), free_port()
     pods.forbidden = True
@@ -372,7 +372,7 @@ def history(w):
     clears(s, "history_short")
 
 
-@test("jobs-rotation")
+@test("jobs-rotation", slow=True)
 def rotation(w):
     clock, plugin = Clock(w), Plugin(w, "UpstreamAuthority")
     s = w.server(env=dict(clock.env, **{name: FAST[name] + ",rotate.check_ms=200" for name in FAST}),
@@ -428,7 +428,7 @@ def full_disk(w):
     check(shows(s, "disk_low", "only 1 MiB")["degrades"], "the server is healthy")
 
 
-@test("jobs-features")
+@test("jobs-features", slow=True)
 def features(w):
     """The server starts without its external attestor and publisher, and without the endpoint's port."""
     attestor, publisher = Plugin(w), Plugin(w, "BundlePublisher", "out")

@@ -27,7 +27,7 @@ def join(agent, server):
     return agent.start(json.loads(server.cli("token", "generate", "-output", "json"))["value"])
 
 
-@test("jobs-agents-grouped")
+@test("jobs-agents-grouped", slow=True)
 def grouped(w):
     """Agents of different members share one line, which does not degrade the cluster."""
     c = Cluster(w, server="ratelimit { attestation = false }")
@@ -48,7 +48,7 @@ def grouped(w):
     clears(first, "next_start")
 
 
-@test("jobs-agent-attestor", limit=400)
+@test("jobs-agent-attestor", limit=400, slow=True)
 def attestor(w):
     s, (plugin, binary), port = w.server().start(), pinned_plugin(w, "AgentWorkloadAttestor"), free_port()
     a = new_agent(w, s, top=TELEMETRY % port)
@@ -80,7 +80,7 @@ def clock_offset(w):
     clears(s, "clock_offset")
 
 
-@test("jobs-agent-files", limit=400)
+@test("jobs-agent-files", limit=400, slow=True)
 def files(w):
     s = w.server().start()
     a, runtime = new_agent(w, s), pathlib.Path(w.dir, "run")

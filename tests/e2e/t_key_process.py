@@ -160,7 +160,7 @@ def survives_kills(w, s):
     return before
 
 
-@test("key-process-killed")
+@test("key-process-killed", slow=True)
 def killed(w):
     port = free_port()
     s = w.server(plugins=upstream(make_pki(w)), top=METRICS % port).start()
@@ -173,7 +173,7 @@ def killed(w):
     same("the authorities after a kill of the server", authorities(s.start()), before)
 
 
-@test("key-process-killed-memory")
+@test("key-process-killed-memory", slow=True)
 def killed_memory(w):
     s = w.server()
     edit_config(s, 'KeyManager "disk".*', 'KeyManager "memory" { plugin_data {} }')
@@ -243,7 +243,7 @@ def batch_signer(w, server):
     return sign
 
 
-@test("key-process-cluster")
+@test("key-process-cluster", slow=True)
 def cluster(w):
     """Other members sign for a node whose key process hangs, and `status` names the process."""
     c = Cluster(w, env=NEVER_RESTART, steady=True)
@@ -261,7 +261,7 @@ def cluster(w):
     until("the node signs again", lambda: jwt_signer(sick) == own, 20)
 
 
-@test("key-process-concurrent")
+@test("key-process-concurrent", slow=True)
 def concurrent_calls(w):
     """Calls that share a request to the key process each get their own signature."""
     s = w.server(env=NEVER_RESTART).start()

@@ -61,7 +61,7 @@ def spire_keys(w):
     same("attestations", agent.log().count("Node attestation was successful"), 1)
 
 
-@test("keys-data-wiped", limit=150)
+@test("keys-data-wiped", limit=150, slow=True)
 def data_wiped(w):
     """Keys outlive the state that knew them, and serve it again when it comes back, in whichever file they are."""
     path, snap = w.dir + "/keys.json", w.dir + "/f.snap"

@@ -220,7 +220,7 @@ def warnings(w):
     has("the log", with_key(s, key).start().log(), misplaced, shared, "was a symbolic or hard link")
 
 
-@test("keys-encrypted-beside")
+@test("keys-encrypted-beside", slow=True)
 def beside(w):
     """Another server's file at keys_path stays as it is, and the file next to it is encrypted."""
     s = w.server()
@@ -241,7 +241,7 @@ def beside(w):
     same("the authorities", after_start(with_key(s, key)), first)
 
 
-@test("keys-encrypted-lost-key")
+@test("keys-encrypted-lost-key", slow=True)
 def lost_key(w):
     """A backup restores the CAs under a new encryption key."""
     identity, recipient = keygen(w, "backup")

@@ -127,7 +127,7 @@ class Psat:
         return self.api.token.encode() in request.body
 
 
-@test("kube-retries")
+@test("kube-retries", slow=True)
 def retries(w):
     """Which responses make the client repeat a request, and how often."""
     istio = 'istio { dns_names = ["a"] clusters = { demo = { namespaces = ["spire"] kube_config_file = "%s" } } }'
@@ -161,7 +161,7 @@ def retries(w):
     check(FALLBACK not in s.server.log(), "the server used the fallback")
 
 
-@test("kube-throttling-no-outage")
+@test("kube-throttling-no-outage", slow=True)
 def throttling_is_no_outage(w):
     """Callers can cause throttling. A retry that then runs out of time must not let a withdrawn token pass."""
     s = Psat(w)
@@ -204,7 +204,7 @@ def writers_retry(w):
     check("rejected" not in s.log() + pod.log(), "a repeated request was reported as a failure")
 
 
-@test("kube-exec")
+@test("kube-exec", slow=True)
 def exec_plugin(w):
     """One run serves all requests, a 401 causes one more, and a failure is explained in the log only."""
     s = Psat(w, exec_user(w, "first-secret"))
@@ -230,7 +230,7 @@ def exec_plugin(w):
     check("-secret" not in s.server.log(), "the log has a token")
 
 
-@test("kube-token-rotation")
+@test("kube-token-rotation", slow=True)
 def token_rotation(w):
     """A token file that is replaced during an attestation is read again after the 401."""
     s = Psat(w, {"tokenFile": w.write("token", "old")})

@@ -17,7 +17,7 @@ FORBIDDEN = [
 ]
 
 
-@test("layers-forbidden-includes")
+@test("layers-forbidden-includes", slow=True)
 def forbidden_includes(w):
     src = pathlib.Path(w.dir, "src")
     shutil.copytree(ROOT + "/src", src)

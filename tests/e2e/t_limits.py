@@ -87,7 +87,7 @@ def back(s, rss, descriptors, mib=40):
         until("memory comes back", lambda: s.rss() < rss + mib * 1024, 60, (lambda: False, ""))
 
 
-@test("limits-silent-calls", 200)
+@test("limits-silent-calls", 200, slow=True)
 def silent_calls(w):
     """21 connections with 1,000 attestations each that say nothing: they cost no task and no place in a queue, and end after 10 seconds."""
     s, began = started(w), time.monotonic()
@@ -167,7 +167,7 @@ def dial_idle(s, n, sources, hello=b""):
     return held
 
 
-@test("limits-idle-connections", 200)
+@test("limits-idle-connections", 200, slow=True)
 def idle_connections(w):
     """More connections than the process may open files: the quiet ones make room, and the log and its files do not notice."""
     many_files()

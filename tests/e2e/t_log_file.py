@@ -107,7 +107,7 @@ def edits(w):
     has("many valid ones are appended", verify(*data, w.write("edited.log", "".join(r)))[2], "continues after the last")
 
 
-@test("log-audit-untouched")
+@test("log-audit-untouched", slow=True)
 def untouched(w):
     """One log verifies after everything that can happen to its server, and in the forms in which people copy it."""
     path = w.dir + "/audit.log"
@@ -177,7 +177,7 @@ def killed_in_a_write(w):
          ["the server was killed before it had written the previous record"])
 
 
-@test("log-write-fails")
+@test("log-write-fails", slow=True)
 def write_fails(w):
     """The log cannot grow, and later cannot be created again. The node serves on, reports both, and recovers."""
     path = w.dir + "/audit.log"

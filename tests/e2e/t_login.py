@@ -162,7 +162,7 @@ def wrong_clock(w):
         time.strftime("this machine's time is %Y-%m-%dT%H:%M:%SZ", time.gmtime(tomorrow)))
 
 
-@test("login-contexts")
+@test("login-contexts", slow=True)
 def contexts(w):
     """Two servers with one trust domain: each command goes to the chosen one."""
     production, staging = (w.server(name, home=name + "-home").start() for name in ("production", "staging"))
@@ -262,7 +262,7 @@ def after_a_week(w):
     until("the login has expired", lambda: "expired at" in laptop.cli("entry", "count", code=None)[2], 30)
 
 
-@test("login-cluster", limit=180)
+@test("login-cluster", limit=180, slow=True)
 def cluster(w):
     """A login follows the members, works without a quorum, and is revoked on all nodes at once."""
     c = Cluster(w, 1)

@@ -12,7 +12,7 @@ def address(node):
     return "127.0.0.1:%d" % node.port
 
 
-@test("login-idle-during-move")
+@test("login-idle-during-move", slow=True)
 def idle(w):
     cluster = Cluster(w, 1)
     old = cluster.nodes[0]
@@ -32,7 +32,7 @@ def idle(w):
     console.data("status", lambda data: data["voters"] == 2)
 
 
-@test("login-best-error")
+@test("login-best-error", slow=True)
 def best_error(w):
     """The last attempt goes to an address that accepts connections and never answers."""
     alive, dead = Cluster(w, 2).nodes

@@ -54,7 +54,7 @@ def log_an_error(server, times):
             same("a call that logs an error", link.call("Entry.GetEntry", [{"id": "none"}])[1], NOT_FOUND)
 
 
-@test("loops-log-pipe-full")
+@test("loops-log-pipe-full", slow=True)
 def log_pipe_full(w):
     """With full log pipes, nodes replicate, replace a peer connection, and stop signing for a deleted entry."""
     pipes = {name: LogPipe(w, name) for name in ("n1", "n2", "n3")}

@@ -92,7 +92,7 @@ def joins_refused(w):
     until("n4 votes", lambda: n1.member("n4")["voter"], 20)
 
 
-@test("members-foreign-token", limit=90)
+@test("members-foreign-token", limit=90, slow=True)
 def foreign_token(w):
     """A token whose addresses are those of another cluster by now opens nothing there."""
     c = Cluster(w, 1)
@@ -112,7 +112,7 @@ def foreign_token(w):
     alone.start()
 
 
-@test("members-wiped", limit=180)
+@test("members-wiped", limit=180, slow=True)
 def wiped(w):
     """A member without its data: not by itself, not under its old name beside the old row; removed first, it joins again."""
     c = Cluster(w)
@@ -127,7 +127,7 @@ def wiped(w):
     same("its number is a new one", n1.member("n3")["id"], 4)
 
 
-@test("members-name-taken", limit=120)
+@test("members-name-taken", limit=120, slow=True)
 def name_taken(w):
     """A member that restarts with the name of another member exits, and can return with its own name."""
     c = Cluster(w, 4, steady=True)
@@ -158,7 +158,7 @@ def removed(w):
     until("n3 votes again", lambda: n1.member("n3")["voter"], 20)
 
 
-@test("members-rolled-back", limit=240)
+@test("members-rolled-back", limit=240, slow=True)
 def rolled_back(w):
     """V19: a data directory of before is refused, also by members that have been restarted since; removed, the node joins again."""
     c = Cluster(w)
@@ -382,7 +382,7 @@ def nine(w):
     same("voters", n1.status()["voters"], 2)
 
 
-@test("members-not-reached", limit=60)
+@test("members-not-reached", limit=60, slow=True)
 def members_not_reached(w):
     """A second node whose address leads nowhere: the first one goes on writing, both say what is wrong, and the same token is good for the next try."""
     with socket.socket() as hole, socket.socket() as guest:  # a full queue: whoever else dials gets no answer, as behind a firewall
@@ -409,7 +409,7 @@ def members_not_reached(w):
     check(any(first.gauges(COPY_BYTES)), "the metric does not show the copy")
 
 
-@test("members-moved", limit=90)
+@test("members-moved", limit=90, slow=True)
 def members_moved(w):
     """V19: a member that comes back at another address tells it itself; also two of three. When all have moved, known_members says where to."""
     c = Cluster(w)

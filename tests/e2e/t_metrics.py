@@ -130,7 +130,7 @@ def bench_out_of_files(w):
         has("the error", err.lower(), "too many open files")
 
 
-@test("metrics-tls", limit=120)
+@test("metrics-tls", limit=120, slow=True)
 def metrics_over_tls(w):
     """The page over TLS: by files that are renewed, for readers of a CA; by the server's SVID, for SPIFFE IDs."""
     def get(port, who=None):

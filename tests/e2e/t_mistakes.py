@@ -163,7 +163,7 @@ def refused_workloads(w):
     has("agent show", s.cli("agent", "show", "-name", "web1"), "Agent version     : 0.", "Workload attestor : unix")
 
 
-@test("mistakes-report-limits")
+@test("mistakes-report-limits", slow=True)
 def report_limits(w):
     """A delegate can name any selectors, as a container can with its labels and its environment."""
     s = w.server().start()

@@ -21,7 +21,7 @@ def has_exited(pid):
     return thread_states(pid) <= {"Z", "X"}
 
 
-@test("monitor-exits")
+@test("monitor-exits", slow=True)
 def exits(w):
     """Either process takes all others with it, and the next start does not have to wait for them."""
     s = w.server(plugins=Plugin(w).block).start()
@@ -81,7 +81,7 @@ def stopped(w):
     has("the log", s.log(), "main process (%d) does not answer" % s.child.pid)
 
 
-@test("monitor-reloaded-file")
+@test("monitor-reloaded-file", slow=True)
 def reloaded_file(w):
     """A restart for shared settings uses the last file that was reloaded, and no later edit."""
     s, plugin = w.server().start(), Plugin(w)

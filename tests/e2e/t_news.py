@@ -88,7 +88,7 @@ def changes(w):
         has("its details", wire.details(waiter.headers[stream]["grpc-status-details-bin"])[0], reason)
 
 
-@test("news-limits")
+@test("news-limits", slow=True)
 def limits(w):
     """Agents alone may wait, each a few times; who leaves makes room; a stop waits for none of them."""
     s = w.server(env=ENDLESS).start()
@@ -113,7 +113,7 @@ def limits(w):
     same("the exit status", s.exit_code(), 0)
 
 
-@test("news-many-agents")
+@test("news-many-agents", slow=True)
 def many_agents(w):
     """News that concerns more agents than are notified at once reaches all of them. A large fleet may wait longer."""
     s = w.server(server="ratelimit { attestation = false }",
@@ -198,7 +198,7 @@ def silent_agents(w):
     same("news of the bundle", [waiter.is_news(stream) for waiter, stream in waiting], [True] * 6)
 
 
-@test("news-cluster", limit=180)
+@test("news-cluster", limit=180, slow=True)
 def cluster(w):
     """A change at one node is news at the others, at a signer, too; no node believes another one's mark; it takes no leader."""
     c = Cluster(w, n=2, env=ENDLESS)
@@ -224,7 +224,7 @@ def cluster(w):
     until("it answers alone", lambda: code(signer, AWAIT, who) == 0, 30)
 
 
-@test("news-history")
+@test("news-history", slow=True)
 def history(w):
     """The history ID is the same on each connection, and changes if versions of entries may have been reused."""
     def check_history(s, name, rewind):
@@ -245,7 +245,7 @@ def history(w):
     check_history(n1, "recovered", recover)
 
 
-@test("news-kept-sync")
+@test("news-kept-sync", slow=True)
 def kept_sync(w):
     """The answer that a connection keeps is that of a fresh walk, after each of many changes to a tree of entries."""
     dice, s = random.Random(SEED), w.server().start()

@@ -91,7 +91,7 @@ class Nodes(Pods):
         return answer
 
 
-@test("node-uid-needs-proof")
+@test("node-uid-needs-proof", slow=True)
 def needs_proof(w):
     """The registrar evicts an agent only if the API server confirms the new UID, and never a banned agent."""
     tokens, nodes = Tokens(w), Nodes(w)

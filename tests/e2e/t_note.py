@@ -24,7 +24,7 @@ def changes(server):
     return [(change["what"], change["note"]) for change in reversed(listed)]
 
 
-@test("note-flag")
+@test("note-flag", slow=True)
 def flag(w):
     listed = [command for program, command, _, _ in commands()
               if program == "trefoil" and "\n  -note string" in run([SERVER, *command.split(), "-h"])[2]]

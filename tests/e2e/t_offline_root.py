@@ -339,7 +339,7 @@ def revoke_stock_agent(w):
     replace_root(w, None)
 
 
-@test("root-removed-member")
+@test("root-removed-member", slow=True)
 def removed_member(w):
     """A removed member has a CA from the intermediate CA. The status names the root, and RootEnds stays silent.
     A taint of the root needs a new CA on each current member, and activates that CA."""

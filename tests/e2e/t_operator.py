@@ -47,7 +47,7 @@ def unwell_follower(w, hang, cause):
     return c, disks, unwell
 
 
-@test("operator-killed-follower", limit=240)
+@test("operator-killed-follower", limit=240, slow=True)
 def killed(w):
     unwell_follower(w, lambda disks, node: node.kill(), "it is unreachable")
 
@@ -99,7 +99,7 @@ def hung_disks(w):
     wait_roles(c.nodes, voter="n1 n2 n3", spare="n4")
 
 
-@test("operator-stops-take-turns", limit=240)
+@test("operator-stops-take-turns", limit=240, slow=True)
 def stops_take_turns(w):
     """Of three nodes that ask at once, one may stop. No removal relies on the vote of a node that is draining."""
     c = Cluster(w, drain="60s", env={"TREFOIL_SET": "member.patience_ms=300,stop.reserve_ms=3600000"})
@@ -151,7 +151,7 @@ def cut_off(w):
     until("a lone survivor advises the recovery", lambda: "`trefoil cluster recover`" in remedies(isolated), 30)
 
 
-@test("operator-followers-cut-apart", limit=240)
+@test("operator-followers-cut-apart", limit=240, slow=True)
 def followers_cut_apart(w):
     """The leader may not stop if the followers cannot reach each other, also before any report says so."""
     cuts = Cuts()
@@ -164,7 +164,7 @@ def followers_cut_apart(w):
     leader.cli("cluster", "wait", "-may-stop", "-timeout", "2m")
 
 
-@test("operator-leader-dies-in-a-removal", limit=240)
+@test("operator-leader-dies-in-a-removal", limit=240, slow=True)
 def leader_dies(w):
     """With one of four voters down, a voter that was rejected before it lost its vote would have cost the quorum."""
     c = Cluster(w, 4, env={"TREFOIL_FAULT": "member.vote_taken:1:kill"}, steady=True)

@@ -205,7 +205,7 @@ def empty_server(w):
         fleet.exits(name, "removing SVID and shutting down")
 
 
-@test("outage-new-ca")
+@test("outage-new-ca", slow=True)
 def new_ca(w):
     unknown_cas(w, OUR_AGENT)
 

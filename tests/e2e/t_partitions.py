@@ -30,7 +30,7 @@ def renew_with_same_key(w, node, name, who):
     return w.save_chain(name, reply["svid"]["cert_chain"]), who[1]
 
 
-@test("partition-lost-renewals", limit=240)
+@test("partition-lost-renewals", limit=240, slow=True)
 def lost_renewals(w):
     """V4: which SVIDs of a lost member the others adopt, after the recorded SVIDs have expired."""
     cuts, clock = Cuts(), Clock(w)
@@ -89,7 +89,7 @@ def lost_site(w):
     until("it replaces the revoked SVID", lambda: rotations(agents["own"]) > 1, 30)
 
 
-@test("partition-narrow-link", limit=240)
+@test("partition-narrow-link", limit=240, slow=True)
 def narrow_link(w):
     cuts = Cuts()
     c = cluster_of_three(w, gate=cuts.gate)
@@ -115,7 +115,7 @@ def narrow_link(w):
     check_writes(a, "repaired")
 
 
-@test("partition-isolated-learner", limit=240)
+@test("partition-isolated-learner", limit=240, slow=True)
 def isolated_learner(w):
     cuts = Cuts()
     c = Cluster(w, gate=cuts.gate, steady=True, env=IMPATIENT)
@@ -133,7 +133,7 @@ def isolated_learner(w):
     wait_roles(c.nodes, voter="n1 n2 n3 n4")
 
 
-@test("partition-interrupted-request", limit=240)
+@test("partition-interrupted-request", limit=240, slow=True)
 def interrupted_request(w):
     c = Cluster(w, steady=True)
     spare = join(c, "-spare")

@@ -109,7 +109,7 @@ def adds(w):
     has("export", said(w.server().start(), "federation", "export", "-url", a.url, code=1), "profile.https_spiffe={}")
 
 
-@test("partners-warnings")
+@test("partners-warnings", slow=True)
 def warnings(w):
     a, b = Site(w, "a", env=FAST).start(), Site(w, "b").start()
     old = w.write("old.json", json.dumps(b.own()))
@@ -159,7 +159,7 @@ def lockout(w):
     same("the states", states(a), {b.td: "ok"})
 
 
-@test("partners-mesh")
+@test("partners-mesh", slow=True)
 def mesh(w):
     sites = [Site(w, name).start() for name in "abcde"]
     os.mkdir(w.dir + "/mesh")
@@ -172,7 +172,7 @@ def mesh(w):
         site.cli("diff", "-set", "partners", "-f", w.dir + "/mesh")
 
 
-@test("partners-links")
+@test("partners-links", slow=True)
 def links(w):
     a, b = Site(w, "a").start(), Site(w, "b", env={"TREFOIL_FAULT": "rotate.link:1:kill"}).start()
     add(a, b)

@@ -52,7 +52,7 @@ def all_commands(*words):
     return {words: below} if below[0].startswith("-") else {k: v for word in below for k, v in all_commands(*words, word).items()}
 
 
-@test("person-mistypes")
+@test("person-mistypes", slow=True)
 def mistypes(w):
     """The last line helps; exit codes are SPIRE's, and under its name so is the text."""
     spire = w.dir + "/spire-server"
@@ -95,7 +95,7 @@ def mistypes(w):
                            "-federatesWith", "other.org", code=None)[2], "`trefoil bundle set`")
 
 
-@test("person-waits", limit=300)
+@test("person-waits", limit=300, slow=True)
 def waits(w):
     """What is waited for is shown; Ctrl-C leaves nothing behind."""
     port = free_port()
@@ -139,7 +139,7 @@ def waits(w):
     has("/ready", json.dumps(body), '"not_ready_err": "this server is stopping"')
 
 
-@test("person-restores")
+@test("person-restores", slow=True)
 def restores(w):
     """Nothing is deleted unnamed, and what is named is what is done."""
     s, snap, parent = w.server().start(), w.dir + "/f.snap", "spiffe://example.org/host"

@@ -33,7 +33,7 @@ def wrapper(w):
             os.kill(pid, signal.SIGKILL)
 
 
-@test("plugin-tcp")
+@test("plugin-tcp", slow=True)
 def tcp(w):
     """A plugin may announce a loopback TCP port, as go-plugin's guide for other languages does."""
     for host in "127.0.0.1", "localhost":

@@ -135,7 +135,7 @@ def killed(w):
     check(not os.path.exists(folder), "the next one removes them")
 
 
-@test("plugin-down")
+@test("plugin-down", slow=True)
 def down(w):
     """One that cannot be started again: who needs it hears at once why, and so does who looks."""
     plugin, port, metrics = Plugin(w), free_port(), free_port()
@@ -241,7 +241,7 @@ def composes(w):
     same("a composer that fails", (code, text), (13, "failed to sign X509-SVID: credentialcomposer(own): it is told to fail"))
 
 
-@test("plugin-many-calls")
+@test("plugin-many-calls", slow=True)
 def many_calls(w):
     """A connection has numbers for so many calls only: another one takes its place, and no call is lost."""
     plugin = Plugin(w)
@@ -254,7 +254,7 @@ def many_calls(w):
     check(connections >= 2, "there is one for go-plugin's streams, and one for calls")
 
 
-@test("plugin-hangs")
+@test("plugin-hangs", slow=True)
 def hangs(w):
     """One that does not answer holds up who asks it, and nobody else; nor does it hold up the end."""
     plugin, other = Plugin(w), Plugin(w, name="other")
@@ -276,7 +276,7 @@ def hangs(w):
     same("exit status", s.stop(30), 0)
 
 
-@test("plugin-refused", limit=240)
+@test("plugin-refused", limit=240, slow=True)
 def refused(w):
     """A broken plugin is reported with SPIRE's texts. The server starts without a NodeAttestor, but needs its CA."""
     with open(PLUGIN, "rb") as f:

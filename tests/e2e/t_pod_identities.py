@@ -54,7 +54,7 @@ def namespaces(w):
     same("JSON", {c["pod"]["name"]: c["issued"] for c in chains}, {"web-0": True, "web-1": True, "web-2": False})
 
 
-@test("pod-identities-without-quorum", limit=300)
+@test("pod-identities-without-quorum", limit=300, slow=True)
 def without_quorum(w):
     """SPIRE's calls, on one connection, whose cached answers must follow the pods."""
     pods, token, attestor = two_nodes(w)
@@ -116,7 +116,7 @@ def without_quorum(w):
     until("the agent syncs", lambda: syncs("entries afterward"), 30)
 
 
-@test("pod-identities-our-agent", limit=300)
+@test("pod-identities-our-agent", limit=300, slow=True)
 def our_agent(w):
     """The agent is notified of a provisional entry, also by a server that has restarted without a quorum."""
     pods, token, attestor = two_nodes(w)

@@ -14,7 +14,7 @@ def fails(node, *words, want):
     has("%s at %s" % (" ".join(words), node.name), err, *want)
 
 
-@test("power-no-task", limit=240)
+@test("power-no-task", limit=240, slow=True)
 def no_task(w):
     """Each task of the cluster is refused once, as if clients held all: orders are carried out, a removed node ends, a joiner gets its copy."""
     faults = {"n1": "run a cluster operation:1", "n2": "handle a peer request:1", "n3": "removed:1"}
@@ -83,7 +83,7 @@ def descriptors(w):
     w.note = "%d connections held" % len(sockets)
 
 
-@test("power-patience", limit=240)
+@test("power-patience", limit=240, slow=True)
 def patience(w):
     """A voter that is away for a moment is waited for; one that has been away for longer is not."""
     def waits_for(return_ms):
@@ -149,7 +149,7 @@ def invent(token):
 OPEN = '  signer_permissions = ["entries", "agents"]'
 
 
-@test("power-signer", limit=240)
+@test("power-signer", limit=240, slow=True)
 def signer(w):
     """A signer serves agents; who is at it makes no entries, tokens or members, by its socket or by the link, unless the configuration says so."""
     c = Cluster(w, 2, steady=True)
@@ -225,7 +225,7 @@ def signer_released(w):
     w.note = "%d calls, %d renewals" % (agent.calls, agent.renewals)
 
 
-@test("power-removed", limit=180)
+@test("power-removed", limit=180, slow=True)
 def removed(w):
     """Who removes a member hears what it could still sign with, and how that ends; -revoke ends it."""
     c = Cluster(w, 4, steady=True)
@@ -276,7 +276,7 @@ def forges(w):
             n.stop()
 
 
-@test("power-signer-gives-himself-for-an-agent", limit=180)
+@test("power-signer-gives-himself-for-an-agent", limit=180, slow=True)
 def gives_himself(w):
     """Who has a signer's keys knows the serial numbers of all agents: with one of them on a certificate for a key of his own no other member lets him in."""
     c = Cluster(w, 2, cluster='  signer_permissions = ["agents"]')

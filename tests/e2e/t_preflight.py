@@ -379,7 +379,7 @@ def migration(w):
     same("run after it", spire.start().exit_code(), 1)
 
 
-@test("preflight-journal-file")
+@test("preflight-journal-file", slow=True)
 def journal_file(w):
     """SPIRE 1.8 keeps its CA journal in journal.pem, and leaves the table ca_journals empty."""
     spire = Spire(w).configure()
@@ -405,7 +405,7 @@ def journal_file(w):
             server.kill()
 
 
-@test("preflight-credentials")
+@test("preflight-credentials", slow=True)
 def credentials(w):
     """Files that only the running service or pod has."""
     spire, secret = Spire(w), "/run/credentials/trefoil-test.service/secret"
@@ -456,7 +456,7 @@ def other_user(w):
     check(found == 1 and "read-only file system" in text.lower(), text)
 
 
-@test("preflight-agent")
+@test("preflight-agent", slow=True)
 def agent(w):
     s, file, missing = w.server().start(), w.write("file", ""), w.dir + "/missing"
     bundle = w.write("bundle.pem", s.cli("bundle", "show"))

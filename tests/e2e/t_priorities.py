@@ -123,7 +123,7 @@ def cli_loop(w):
     check(not select.select(clients[-1:], [], [], 0.5)[0], "a flood can fill the loop of the CLI")
 
 
-@test("priorities-cli-hello-first", 240)
+@test("priorities-cli-hello-first", 240, slow=True)
 def cli_hello_first(w):
     """The server chooses a loop when it accepts a connection, so the CLI's ClientHello must be there by then."""
     s = w.server().start()
@@ -154,7 +154,7 @@ def hello_after_outage(w, s, name):
     return hello
 
 
-@test("priorities-agent-asks", 240)
+@test("priorities-agent-asks", 240, slow=True)
 def agent_asks(w):
     """trefoil-agent asks for an early handshake only if its SVID expires soon."""
     s = w.server(server=SETTINGS).start()

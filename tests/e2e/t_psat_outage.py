@@ -64,7 +64,7 @@ def caller_failures(w):
     same("the agent's record", s.server.cli("agent", "list", "-output", "json"), before)
 
 
-@test("psat-outage")
+@test("psat-outage", slow=True)
 def outage(w):
     """A known agent attests within an agent's 30 s deadline when the API server hangs or refuses connections."""
     s = Setup(w)

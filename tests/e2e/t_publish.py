@@ -127,7 +127,7 @@ def publish_formats(w):
     check(not any("use" in k for k in document["keys"]), "no key has a use: %r" % document)
 
 
-@test("publish-credentials")
+@test("publish-credentials", slow=True)
 def publish_credentials(w):
     """The environment, a web identity, a container, the instance: in this order; without any a line that says so."""
     store = Store(w)

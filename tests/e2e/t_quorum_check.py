@@ -54,7 +54,7 @@ def frozen(w):
     unwell_follower(w, lambda disks, node: node.freeze(), "has not answered")
 
 
-@test("quorum-check-hung-disk", limit=240)
+@test("quorum-check-hung-disk", limit=240, slow=True)
 def hung_disk(w):
     unwell_follower(w, lambda disks, node: disks.order(node, "h"), "has a stalled disk")
 

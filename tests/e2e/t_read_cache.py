@@ -62,7 +62,7 @@ def revocations(w, admin, server, await_replication=lambda: None):
         same("an entry that is " + name, agent.state(), (NOT_FOUND, NOT_FOUND, False))
 
 
-@test("cache-revocations")
+@test("cache-revocations", slow=True)
 def _(w):
     s = w.server(server=NO_LIMITS).start()
     revocations(w, s, s)
@@ -81,7 +81,7 @@ def _(w):
     same("after the restore of a snapshot without the entry", agent.state(), (NOT_FOUND, NOT_FOUND, False))
 
 
-@test("cache-revocations-on-a-follower")
+@test("cache-revocations-on-a-follower", slow=True)
 def _(w):
     c = Cluster(w, steady=True)
     revocations(w, c.leader(), c.follower(), c.settle)
@@ -114,7 +114,7 @@ def _(w):
     same("after the expiry", agent.state(), (DENIED, DENIED, DENIED))
 
 
-@test("cache-without-a-leader")
+@test("cache-without-a-leader", slow=True)
 def _(w):
     """The state does not change, so the caches stay valid while the node loses the right to sign."""
     c = Cluster(w, cluster='max_staleness = "14s" fail_closed = ["/sensitive"]')

@@ -77,7 +77,7 @@ def commands(w):
         "/w/9")
 
 
-@test("reader-errors")
+@test("reader-errors", slow=True)
 def errors(w):
     """A refusal has the file, the line and the cause, and changes nothing."""
     s = w.server().start()
@@ -173,7 +173,7 @@ def warnings(w):
         has("the warnings", err, *phrases)
 
 
-@test("reader-server")
+@test("reader-server", slow=True)
 def server(w):
     """The upstream CA, the bundle endpoint's chain, the key file, SSL_CERT_FILE and a partner's bundle."""
     (cert, key), other, third = make_ca(w, "up"), make_ca(w, "other")[0], make_ca(w, "third")[0]

@@ -36,7 +36,7 @@ def linter(w):
          (1, {"src/" + name for name, _, is_rejected in PLANTED if is_rejected}))
 
 
-@test("reasons-in-trailers", limit=90)
+@test("reasons-in-trailers", limit=90, slow=True)
 def trailers(w):
     c = Cluster(w)
     stopped = c.follower()

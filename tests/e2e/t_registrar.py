@@ -284,7 +284,7 @@ def lists(w):
     until("a deleted entry comes back", lambda: is_right(s, pods), 40)
 
 
-@test("registrar-away", limit=240)
+@test("registrar-away", limit=240, slow=True)
 def away(w):
     """The API server goes and comes back, under another token; of two clusters one hangs; the server is started anew while pods come and go."""
     pods, hangs = Pods(w), Pods(w, "hangs")

@@ -156,7 +156,7 @@ def links(w):
     has("the restore", s.cli("snapshot", "restore", w.dir + "/state.snap", "-yes"), "Restored")
 
 
-@test("shared-file-with-key")
+@test("shared-file-with-key", slow=True)
 def shared_file_with_key(w):
     """One file is the CA of an attestor, and later also the upstream key."""
     ca = pathlib.Path(w.pop_authority())

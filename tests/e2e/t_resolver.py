@@ -87,7 +87,7 @@ def hung(w):
     writes(n3, "healed")
 
 
-@test("resolver-record-changes")
+@test("resolver-record-changes", slow=True)
 def record_changes(w):
     """A record disappears, points at another node, and then follows its member to a new IP address."""
     dns, c = start(w)
@@ -118,7 +118,7 @@ def on_port(w, node, port):
     return node
 
 
-@test("resolver-agent")
+@test("resolver-agent", slow=True)
 def agent(w):
     """The agent reconnects to its server's last address while DNS fails or hangs, and then follows a new record."""
     dns, name, paths = Resolver(w), long_name("server"), []

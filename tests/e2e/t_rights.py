@@ -38,7 +38,7 @@ def renew(w, server, name, who):
     return w.save_chain(name, answer(result, "RenewAgent")["svid"]["cert_chain"]), key
 
 
-@test("rights-disk-went-back", limit=120)
+@test("rights-disk-went-back", limit=120, slow=True)
 def disk_went_back(w):
     """A single server's data directory is an older copy: an agent that has renewed since goes on; one that was banned or deleted before does not."""
     s = w.server().start()
@@ -287,7 +287,7 @@ def key_from_below(w):
     same("what is left", [k["key_id"] for k in s.call("Bundle.GetBundle")["jwt_authorities"]], ours)
 
 
-@test("rights-removed-member", limit=180)
+@test("rights-removed-member", limit=180, slow=True)
 def removed_member(w):
     """The CA of a member that has been removed signs for no admin any more, though agents still know it."""
     c = Cluster(w, steady=True)

@@ -96,7 +96,7 @@ def unripe_frozen(w):
         n1.kill()
 
 
-@test("authority-ripens", limit=180)
+@test("authority-ripens", limit=180, slow=True)
 def ripens(w):
     """V8: once all have it and authority_spread is over, each signs with its own; over restarts too, and a new leader takes it up."""
     c = Cluster(w, spread="3s")
@@ -234,7 +234,7 @@ def taint_signer(w):
         os.kill(n2.pid, 18)
 
 
-@test("authority-alone", limit=240)
+@test("authority-alone", limit=240, slow=True)
 def alone(w):
     """V9: the next authority is ripe, the quorum is lost, the present one ends: the node goes over without a command, and tells later."""
     clock = Clock(w)
@@ -262,7 +262,7 @@ def alone(w):
     until("the others hear of it", lambda: n1.status()["leader"] and n1.member("n1")["x509_authority"] == second, 30)
 
 
-@test("authority-activate", limit=120)
+@test("authority-activate", limit=120, slow=True)
 def activate(w):
     """V9: by hand an authority is used only when all that hold ports have it: a member that does not answer is named."""
     c = Cluster(w, spread="1s", steady=True)
@@ -288,7 +288,7 @@ def activate(w):
     same("issuer", issuer(mint(w, n1, "m")), ids["prepared"])
 
 
-@test("authority-memory", limit=120)
+@test("authority-memory", limit=120, slow=True)
 def memory(w):
     """V8: a node that loses its keys has others sign for it until its new authority is ripe; those that never signed do not pile up."""
     c = Cluster(w, 2, spread="10m")

@@ -143,7 +143,7 @@ def role_warnings(w):
     has("apply", warnings(s, "apply", "-f", path, "-set", "x", "-yes"), "role 'team'", "and 1 more")
 
 
-@test("role-logins")
+@test("role-logins", slow=True)
 def role_logins(w):
     """A login has the rights of its role, and is revoked with the role."""
     c = Cluster(w, 3)
@@ -213,7 +213,7 @@ class Racer(threading.Thread):
             self.created.append(self.prefix + str(n))
 
 
-@test("role-removal")
+@test("role-removal", slow=True)
 def role_removal(w):
     """When `role delete` or a narrower `role set` returns, all nodes refuse, and no racing write is applied later."""
     c = Cluster(w, 3, steady=True)
@@ -267,7 +267,7 @@ def snapshot_format(path):
         return struct.unpack("<8xI", f.read(12))[0]
 
 
-@test("role-snapshots")
+@test("role-snapshots", slow=True)
 def role_snapshots(w):
     """An offline restore and a recovery keep the roles, and a restore into a running cluster leaves them alone."""
     node, lost = Cluster(w, 2).nodes

@@ -56,7 +56,7 @@ def writer(w, node, name):
     return role_caller(w, node, name, "-allow", "entries:write", "-path", "/%s/" % name, "-parent", HOST)
 
 
-@test("roles-reader")
+@test("roles-reader", slow=True)
 def reader(w):
     """A read-only login changes nothing, and is never shown an unused join token."""
     node = Cluster(w, 1, server="audit_log_enabled = true").nodes[0]
@@ -102,7 +102,7 @@ def reader(w):
     has("a used token", laptop.cli("entry", "show"), token)
 
 
-@test("roles-moved-entry")
+@test("roles-moved-entry", slow=True)
 def moved_entry(w):
     """An entry that an administrator moves between two teams is deleted for one, and created for the other."""
     node = w.server().start()

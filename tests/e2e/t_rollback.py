@@ -99,7 +99,7 @@ def outlasts_restart(w):
     check(ROLLED_BACK not in restored.start().log(mark), restored.log(mark))
 
 
-@test("rollback-recover")
+@test("rollback-recover", slow=True)
 def recover(w):
     """A damaged record stops the start. `cluster recover` accepts the loss, so the record no longer applies."""
     _, _, restored, _, _ = restarted_without_witness(w)

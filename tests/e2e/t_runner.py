@@ -6,7 +6,7 @@ import shutil
 
 from lib import ROOT, check, has, run, same, test, tool
 
-COPIED = "run base runner.py records.py sources.py affected.py gate.py tiers.py e2e/run e2e/lib.py " \
+COPIED = "run base runner.py records.py sources.py affected.py gate.py tiers.py disturb.py e2e/run e2e/lib.py " \
          "e2e/loopguard.py e2e/preloads.py golden/wire.py golden/schema.txt"
 TIERS = """
 OWN = [Step("check", "echo check >> build/ran; ! grep bad page.txt", single=True, reads="page", awaits=WITH_RELEASE),

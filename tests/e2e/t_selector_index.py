@@ -66,7 +66,7 @@ def rollback(w, release):
         create_blocks(s, 1)
 
 
-@test("selector-index-restore")
+@test("selector-index-restore", slow=True)
 def restore(w):
     s, path = w.server().start(), w.dir + "/state.snap"
     ids = create_blocks(s, 2)[100::BLOCK]

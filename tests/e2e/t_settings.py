@@ -145,7 +145,7 @@ def refusals(w):
     check(secret not in server.log() and not any(secret.encode() in data for data in files), "the secret was stored")
 
 
-@test("settings-file-has-last-word")
+@test("settings-file-has-last-word", slow=True)
 def last_word(w):
     """A hand-written value wins, also after a reload and a restart. An edit that was not loaded stays unused."""
     cluster = Cluster(w, server=lambda name: 'ca_ttl = "12h" jwt_issuer = "a"' if name == "n2" else "")
@@ -203,7 +203,7 @@ def upstream(w):
     check(not any(key in p.read_bytes() for p in pathlib.Path(n4.data).rglob("*") if p.is_file()), "the key is stored")
 
 
-@test("settings-join-beside-edited-files")
+@test("settings-join-beside-edited-files", slow=True)
 def edited_files(w):
     """`join` refuses to add a root to a cluster whose files have an upstream CA, and its remedy works."""
     files = make_pki(w)

@@ -57,7 +57,7 @@ def taken_port(taken):
             "server.federation.bundle_endpoint.port=%d" % taken.getsockname()[1]]
 
 
-@test("settings-import-and-unset")
+@test("settings-import-and-unset", slow=True)
 def import_and_unset(w):
     issuer = Issuer(w)
     s = exchange_server(w, issuer.block('require = { repository_owner_id = ["4711"], "%s" = ["ours"] }' % PROJECT))
@@ -82,7 +82,7 @@ def import_and_unset(w):
     check(issuer.ca not in tool(SERVER, "snapshot", "inspect", w.dir + "/snapshot"), "a restore would add the issuer")
 
 
-@test("settings-attestor-issuer-leaves")
+@test("settings-attestor-issuer-leaves", slow=True)
 def attestor_issuer(w):
     issuer, s, csr = Issuer(w), w.server(server="ratelimit { attestation = false }").start(), w.csr("agent")[0]
     key = "plugins.NodeAttestor.oidc.plugin_data.issuer.github"
@@ -211,7 +211,7 @@ def other_root(w):
     has("again", n3.cli("settings", "set", *UPSTREAM), "Applied on 3 nodes")
 
 
-@test("settings-one-file-for-two-uses")
+@test("settings-one-file-for-two-uses", slow=True)
 def two_uses(w):
     s, files = w.server().start(), make_pki(w)
     both = w.write("both.pem", "".join(pathlib.Path(files, name).read_text() for name in ("ca.crt", "ca.key")))
@@ -284,7 +284,7 @@ def both_versions(w):
     same("restarts of n3", restarts(nodes[2]), 2)
 
 
-@test("exchange-selector-advice")
+@test("exchange-selector-advice", slow=True)
 def selector_advice(w):
     issuer = Issuer(w)
     s = exchange_server(w, issuer.block()).start()

@@ -11,7 +11,7 @@ def advertised(said):
     return json.loads(said)["peer_address"].rsplit(":", 1)[0]
 
 
-@test("setup-address-follows-bind-address")
+@test("setup-address-follows-bind-address", slow=True)
 def follows_bind_address(w):
     """The two addresses stay together, and a new address is no error on a joined node without quorum."""
     n1, n2 = first_node(w), Site(w, "n2")

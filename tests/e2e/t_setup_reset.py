@@ -53,7 +53,7 @@ def last_node(w):
     same("the earlier data", len(set_aside(n2)), 2)
 
 
-@test("reset-member")
+@test("reset-member", slow=True)
 def member(w):
     """A member must leave first. A node that cannot ask its cluster needs -force."""
     n1, n2, n3 = first_node(w), Site(w, "n2"), Site(w, "n3")

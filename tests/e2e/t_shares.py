@@ -354,7 +354,7 @@ def backlog(port):
     return tcp_table.listeners(port)[0].unread
 
 
-@test("shares-handshake-reserve", 240)
+@test("shares-handshake-reserve", 240, slow=True)
 def handshake_reserve(w):
     """Connections that wait for a handshake do not keep later ones in the kernel's backlog, which has no priorities."""
     many_files()
@@ -372,7 +372,7 @@ def handshake_reserve(w):
     check(other.fileno() not in gone, "the connection from another address was closed")
 
 
-@test("shares-handshake-drain", 240)
+@test("shares-handshake-drain", 240, slow=True)
 def handshake_drain(w):
     """A node that stops serving closes most of a long queue without a handshake."""
     many_files()
@@ -405,7 +405,7 @@ def hang_renewals(w, limits):
     return s, agent, login, disks
 
 
-@test("shares-handshake-pause", 240)
+@test("shares-handshake-pause", 240, slow=True)
 def handshake_pause(w):
     """While the writes of new connections are behind, only the CLI gets a handshake."""
     s, agent, login, disks = hang_renewals(w, "first_writes.stopped_ms=600000")
@@ -418,7 +418,7 @@ def handshake_pause(w):
     agent.gets_svid("after the pause")
 
 
-@test("shares-handshake-hung-writes", 240)
+@test("shares-handshake-hung-writes", 240, slow=True)
 def handshake_hung_writes(w):
     """Writes that have stopped do not keep new connections from a signature."""
     s, agent, _, disks = hang_renewals(w, "first_writes.stopped_ms=1000")
@@ -427,7 +427,7 @@ def handshake_hung_writes(w):
     disks.order(s, "0")
 
 
-@test("shares-peer-port", 240)
+@test("shares-peer-port", 240, slow=True)
 def peer_port(w):
     """A member reconnects through a backlog of silent connections to the peer port, and the cluster writes again."""
     many_files()
@@ -494,7 +494,7 @@ def attestation(kind, payload, csr):
     return {"params": {"data": {"type": kind, "payload": b64(payload)}, "params": {"csr": csr}}}
 
 
-@test("shares-rate-limits", 240)
+@test("shares-rate-limits", 240, slow=True)
 def rate_limits(w):
     """With the default rate limits, a neighbor behind the same address uses up nothing of another agent's share."""
     s = start(w, 2, plugins='NodeAttestor "x509pop" { plugin_data { ca_bundle_path = "%s" } }' % w.pop_authority())
@@ -587,7 +587,7 @@ def plugin(w):
         same("calls that reached the plugin", len(composer.calls("ComposeWorkloadJWTSVID")), 32)
 
 
-@test("shares-streams-end", 240)
+@test("shares-streams-end", 240, slow=True)
 def streams_end(w):
     """A stream or a long poll ends when its caller's certificate expires, or when its caller loses its right."""
     operator_id = "spiffe://%s/operator" % TD

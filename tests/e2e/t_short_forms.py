@@ -33,7 +33,7 @@ def entry(server, path="/web"):
     return found
 
 
-@test("short-forms-every-flag")
+@test("short-forms-every-flag", slow=True)
 def every_flag(w):
     """A new flag must take the short forms, or be listed above."""
     server, tested = w.server().start(), 0
@@ -120,7 +120,7 @@ def old_server(w, release):
     names_and_edits(w, recording(w.server(binary=peer_tool(release)).start()))
 
 
-@test("short-forms-agent")
+@test("short-forms-agent", slow=True)
 def real_agent(w):
     """A name from an attestor, and the agent's own commands."""
     server = w.server(plugins='NodeAttestor "x509pop" { plugin_data { ca_bundle_path = "%s" } }' % w.pop_authority())

@@ -18,7 +18,7 @@ def bootstrapped(other, path, more=""):
     return BOOTSTRAPPED % (other.td, other.url, path, more, other.td)
 
 
-@test("audit-exclude-agent-sync")
+@test("audit-exclude-agent-sync", slow=True)
 def exclude_agent_sync(w):
     node = Cluster(w, 1, server="audit_log_enabled = true").nodes[0]
     who, agent_id = w.attest(node, "a")
@@ -92,7 +92,7 @@ def bootstrap_race(w):
     same("the stored roots", site.roots(other.td), site.own_roots())
 
 
-@test("federation-bootstrap-cluster")
+@test("federation-bootstrap-cluster", slow=True)
 def bootstrap_cluster(w):
     """The keys are shared settings, and a member without the file uses the bundle that another member has stored."""
     other = Site(w, "other").start()

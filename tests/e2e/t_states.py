@@ -113,7 +113,7 @@ def alone(w):
     c.settle()
 
 
-@test("states-budget", limit=180)
+@test("states-budget", limit=180, slow=True)
 def budget(w):
     """Without a leader past max_staleness a node gives up its port, and keeps its socket; a leader brings it back."""
     health = free_port()
@@ -203,7 +203,7 @@ def joiner(w):
     same("the authority after a restart", active(), own)
 
 
-@test("states-stop", limit=120)
+@test("states-stop", limit=120, slow=True)
 def stop(w):
     """A planned stop: not ready, but serving for a moment; leadership goes to another first."""
     health = free_port()
@@ -282,7 +282,7 @@ def pending(trailers):
     return re.findall(r"[^, ]+", trailers.get("trefoil-pending", ""))
 
 
-@test("v6-bans", limit=120)
+@test("v6-bans", limit=120, slow=True)
 def bans(w):
     """An acknowledged ban holds on every node at once (V6); a node that does not answer is not waited for, and is named."""
     c = Cluster(w, steady=True)

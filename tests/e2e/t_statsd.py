@@ -116,7 +116,7 @@ def datadog_environment(w):
             plain.wait("spire_%s.uptime_in_ms.%s|g" % (program, HOST))
 
 
-@test("statsd-final-zeros")
+@test("statsd-final-zeros", slow=True)
 def final_zeros(w):
     """A collector's last value of a problem is 0 after the problem is resolved, or the server has stopped."""
     c = Collector()
@@ -188,7 +188,7 @@ def check_filters(w, binary):
         same("blocked by " + keys, [shape for shape in c.shapes() if shape.startswith(tuple(absent))], [])
 
 
-@test("statsd-filters")
+@test("statsd-filters", slow=True)
 def filters(w):
     check_filters(w, SERVER)
 

@@ -44,7 +44,7 @@ def authority(s, kind="x509"):
     return json.loads(s.cli("localauthority", kind, "show", "-output", "json"))["active"]["authority_id"]
 
 
-@test("steady-ahead-at-start")
+@test("steady-ahead-at-start", slow=True)
 def ahead_at_start(w):
     """The first start on a machine whose clock is 8 hours ahead, and a later one: soon after the clock is right, clients connect."""
     clock, health = wrong_clocks(w), free_port()
@@ -75,7 +75,7 @@ def ahead_at_start(w):
     same("the authority that signs", authority(s), before)
 
 
-@test("steady-ahead-for-a-moment")
+@test("steady-ahead-for-a-moment", slow=True)
 def ahead_for_a_moment(w):
     """A server that runs well, and whose clock is a year ahead, then a year behind: after that its authorities are those of before."""
     clock = wrong_clocks(w)
@@ -91,7 +91,7 @@ def ahead_for_a_moment(w):
     same("how often the jumps were told", s.log().count("The clock jumped"), 4)
 
 
-@test("steady-founded-ahead", limit=180)
+@test("steady-founded-ahead", limit=180, slow=True)
 def founded_ahead(w):
     """A cluster whose founder's clock was 8 hours ahead, and is right when the others join: soon all three show what clients take."""
     clock = wrong_clocks(w)

@@ -95,7 +95,7 @@ def reload_starts_service(w):
     files.wait_log("still running", 10)
 
 
-@test("svid-files-slow-program")
+@test("svid-files-slow-program", slow=True)
 def slow_program(w):
     s = Setup(w)
     convert = 'openssl x509 -noout -subject -in "$SPIFFE_CREDENTIAL_FOLDER"/%s > name' % CREDENTIALS

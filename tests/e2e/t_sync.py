@@ -150,7 +150,7 @@ def mark(w):
         waiter.close()
 
 
-@test("sync-signs")
+@test("sync-signs", slow=True)
 def signs(w):
     """One call renews and signs, with the checks and the audit records of SPIRE's RPCs."""
     s = w.server(server='audit_log_enabled = true log_format = "json"').start()
@@ -190,7 +190,7 @@ def signs(w):
     same("other callers", [code(s, SYNC, x) for x in (None, "tcp", w.mint(s, "w", "spiffe://%s/w" % TD))], [DENIED] * 3)
 
 
-@test("sync-rights")
+@test("sync-rights", slow=True)
 def rights(w):
     """A deletion, a ban, an eviction, a taint and a revocation act on the next call of an open connection."""
     s = w.server().start()
@@ -248,7 +248,7 @@ def banned_in_flight(w):
     check(DENIED in results and set(results) <= {0, DENIED}, "codes: %s" % results)
 
 
-@test("sync-cluster", limit=180)
+@test("sync-cluster", limit=180, slow=True)
 def cluster(w):
     """Hashes count at every node, and a bundle counts as received. Without a leader, only an early renewal fails."""
     c = Cluster(w, n=2, env={"TREFOIL_SET": "contacts.confirm_ms=0"})

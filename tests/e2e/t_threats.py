@@ -104,7 +104,7 @@ def post_quantum(w):
                 "does not support post-quantum key exchange")
 
 
-@test("threat-tls-offer", limit=180)
+@test("threat-tls-offer", limit=180, slow=True)
 def tls_offer(w):
     """Versions, ciphers, groups, tickets, resumption, renegotiation of each port that speaks TLS: as tls-offer.txt has them. RECORD=1 writes it anew."""
     bundle = free_port()
@@ -460,7 +460,7 @@ def fleet_returns(w):
 
 
 # --- published fixes of SPIRE -----------------------------------------------
-@test("threat-fleet-renews", limit=400)
+@test("threat-fleet-renews", limit=400, slow=True)
 def fleet_renews(w):
     """Agents renew as fast as they can, each time by a new connection, and the server is killed twice: none is denied, and they go on."""
     s = w.server(server="  audit_log_enabled = true\n  ratelimit { attestation = false signing = false }").start()
@@ -505,7 +505,7 @@ def cve_2021_27098(w):
         check(not re.search("admin|URI:%s\\b|Certificate Sign" % re.escape(wanted), text), text)
 
 
-@test("spire-1.14.6-join-token-race", limit=180)
+@test("spire-1.14.6-join-token-race", limit=180, slow=True)
 def token_race(w):
     """Eight agents with one token, at three nodes at once: one gets in."""
     c = Cluster(w)
@@ -577,7 +577,7 @@ def page_size(w):
     check(SANITIZED or after < before + (8 << 10), "memory grew from %d to %d KiB" % (before, after))
 
 
-@test("spire-CVE-2023-44487")
+@test("spire-CVE-2023-44487", slow=True)
 def cve_2023_44487(w):
     """Calls that are taken back as soon as they are made."""
     w.note = "the agent's slowest round: %.2f s" % beside(w, w.server().start(), ["rapid reset"])
@@ -616,7 +616,7 @@ def table(w):
     same("tests/named: " + said + err, status, 0)
 
 
-@test("threat-keys-stay", limit=180)
+@test("threat-keys-stay", limit=180, slow=True)
 def keys_stay(w):
     """Of every private key of three nodes, nothing is in a state, a log, a snapshot or in what the servers say."""
     c = Cluster(w)

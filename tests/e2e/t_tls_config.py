@@ -36,7 +36,7 @@ def metrics_block(port, tls="use_spire_svid = true"):
     return 'telemetry { Prometheus { host = "127.0.0.1" port = %d tls { %s } } }' % (port, tls)
 
 
-@test("tls-config-listeners")
+@test("tls-config-listeners", slow=True)
 def listeners(w):
     for i, (keys, accepted, refused) in enumerate(POLICIES):
         block, bundle, metrics, agent_metrics = "tls_config { %s }" % keys, free_port(), free_port(), free_port()

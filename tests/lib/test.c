@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The runner of every unit test binary: what TEST() has registered is one cmocka group. A word on the command line runs
- * only the tests whose names contain it. */
+ * only the tests whose names contain it. If UNIT_TIER is set, only the tests of that tier run. */
 #include "lib/test.h"
 
 #include <stdlib.h>
@@ -10,8 +10,12 @@ enum { TESTS_MAX = 512 };
 static struct CMUnitTest tests[TESTS_MAX];
 static size_t n_tests;
 
-void test_register(const char *name, void (*run)(void **state))
+void test_register(const char *name, void (*run)(void **state), const char *tier)
 {
+	const char *wanted = getenv("UNIT_TIER");
+
+	if (wanted != NULL && strcmp(wanted, tier) != 0)
+		return;
 	if (n_tests == TESTS_MAX)
 		abort();
 	tests[n_tests++] = (struct CMUnitTest){ .name = name, .test_func = run };

@@ -15,13 +15,17 @@
 
 #include "base/err.h"
 
-void test_register(const char *name, void (*run)(void **state));
+void test_register(const char *name, void (*run)(void **state), const char *tier);
 
-#define TEST(name)                                                                                                     \
+#define TEST(name) TEST_OF_TIER("own", name)
+/* For a test that needs more than about 1.5 s of CPU, or that a stalled machine can break. */
+#define SLOW_TEST(name) TEST_OF_TIER("slow", name)
+
+#define TEST_OF_TIER(tier, name)                                                                                       \
 	static void test_##name(void **state);                                                                         \
 	__attribute__((constructor)) static void test_register_##name(void)                                            \
 	{                                                                                                              \
-		test_register(#name, test_##name);                                                                     \
+		test_register(#name, test_##name, tier);                                                               \
 	}                                                                                                              \
 	static void test_##name(void **state __attribute__((unused)))
 

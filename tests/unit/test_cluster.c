@@ -437,7 +437,7 @@ static size_t pins_of(struct server *node, const char *name)
 	return 0;
 }
 
-TEST(v19_a_former_key_counts_until_all_know_the_new_one)
+SLOW_TEST(v19_a_former_key_counts_until_all_know_the_new_one)
 {
 	struct errand errand = { .fn = rotate };
 	struct trio trio;

@@ -86,7 +86,7 @@ static bool write_meanwhile(void *ctx)
 	return true;
 }
 
-TEST(a_copy_is_of_one_moment_while_writes_go_on)
+SLOW_TEST(a_copy_is_of_one_moment_while_writes_go_on)
 {
 	struct state *s = state_of(9000); /* several MiB */
 	struct writing writing = { .s = s };

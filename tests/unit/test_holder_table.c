@@ -32,7 +32,7 @@ static void report(uint64_t agent, uint64_t generation)
 }
 
 /* The worst case: one member has all agents, and each entry has two valid SVIDs. */
-TEST(a_large_fleet_fits)
+SLOW_TEST(a_large_fleet_fits)
 {
 	Pb__MemberHoldersRequest request = PB__MEMBER_HOLDERS_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();

@@ -606,7 +606,7 @@ static const char *explore(unsigned n, enum fault fault)
 }
 
 /* MEMBERS=5 takes much longer, and tests/tiers.py runs it once, without a sanitizer. */
-TEST(no_state_violates_an_invariant)
+SLOW_TEST(no_state_violates_an_invariant)
 {
 	const char *members = getenv("MEMBERS");
 

@@ -195,7 +195,7 @@ static void begin_state(struct state *state)
 		state_create(state, entry(numbered("w", i), "/a/leaf", "/a/0"));
 }
 
-TEST(a_batch_gets_the_decisions_of_single_commands)
+SLOW_TEST(a_batch_gets_the_decisions_of_single_commands)
 {
 	static struct state states[2];
 	static struct store_item items[COMMANDS];

@@ -520,7 +520,7 @@ static const char *explore(enum source chosen, enum planted fault, int faults)
 	return violation ?: "";
 }
 
-TEST(no_order_of_events_breaks_an_invariant)
+SLOW_TEST(no_order_of_events_breaks_an_invariant)
 {
 	int faults = (int)strtol(getenv("ROTATION_FAULTS") ?: "1", NULL, 10);
 
@@ -529,7 +529,7 @@ TEST(no_order_of_events_breaks_an_invariant)
 }
 
 /* Each of them hides one fact from the decision. */
-TEST(planted_faults_are_found)
+SLOW_TEST(planted_faults_are_found)
 {
 	CHECK_STR(explore(DISK, FORGETS_REVOCATION, 0), "a revoked authority returns");
 	CHECK_STR(explore(DISK, IGNORES_SVID, 0), "the server's SVID is distrusted");

@@ -248,7 +248,7 @@ TEST(of_two_plans_for_one_set_only_the_first_is_written)
 	state_end(&s);
 }
 
-TEST(many_sets_leave_room_for_request_ids_and_stay_exclusive)
+SLOW_TEST(many_sets_leave_room_for_request_ids_and_stay_exclusive)
 {
 	enum { NOTES_MAX = 10000 };
 	uint64_t planned_at;

@@ -112,7 +112,7 @@ static int64_t index_rows(struct state *s)
 	return n;
 }
 
-TEST(a_search_finds_what_a_scan_finds)
+SLOW_TEST(a_search_finds_what_a_scan_finds)
 {
 	struct state s;
 	int n = 0;
