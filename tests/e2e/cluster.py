@@ -121,9 +121,13 @@ class Cluster:
             return len(names) == 1 and next((n for n in self.up() if n.name in names), None)
         return until("all nodes name one leader", agreed, seconds)
 
-    def follower(self):
+    def leader_and_follower(self):
+        """Two different nodes, even if an election intervenes."""
         leader = self.leader()
-        return next(n for n in self.up() if n is not leader)
+        return leader, next(n for n in self.up() if n is not leader)
+
+    def follower(self):
+        return self.leader_and_follower()[1]
 
     def exchange_reports(self):
         """Waits until each node has a report that each other node made after this call. Needs metrics=True."""

@@ -320,7 +320,7 @@ def workload_socket(w):
         "-workloadSocket cannot be combined with -svid, -key or -bundle")
 
 
-@test("drill-failover", limit=240)
+@test("drill-failover", limit=240, slow=True)
 def drill(w):
     """The drill tells how long writes stall, that nothing is missing, and cleans up; kills are made good by a supervisor."""
     c = Cluster(w)

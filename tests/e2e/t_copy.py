@@ -152,7 +152,7 @@ def federated(w):
     c.nodes[0].cli("bundle", "set", "-id", site.td, "-path", site.save(), "-format", "spiffe")
     load = light_load(c.nodes)
     load.goes_on()
-    victim, leader = c.follower(), c.leader()
+    leader, victim = c.leader_and_follower()
     over, answers = threading.Event(), [0, 0]
 
     def visit():

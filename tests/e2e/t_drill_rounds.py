@@ -49,6 +49,23 @@ def await_unreachable(observer, *nodes):
           lambda: all(observer.member(n.name)["state"] == "unreachable" for n in nodes), 60)
 
 
+@test("drill-loses-no-write")
+def loses_no_write(w):
+    """The checks that hold on any machine. A stall can also fail the drill's own criteria of time."""
+    cluster = three_voters(w)
+
+    def accepted():
+        """The drill refuses to start while a member has not answered recently."""
+        _, out, err = run(command(cluster.nodes, "-rounds", "1", "-output", "json"), seconds=120)
+        check(out or "cannot start the drill" in err, err)
+        return out and json.loads(out)
+    result = until("the cluster is fit for the drill", accepted, 30)
+    (moved,) = result["rounds"]
+    check(moved["from"] != moved["to"] and result["writes"] > 0, str(result))
+    same("missing writes and refused SVIDs", (result["missing"], result["svids_refused"]), (0, 0))
+    same("entries left", [entries(node) for node in cluster.settle()], [{}] * 3)
+
+
 @test("drill-every-voter", limit=240, slow=True)
 def every_voter(w):
     """In a new cluster, in which only the first node has an active CA, each voter leads in turn."""

@@ -110,7 +110,7 @@ def data_lost(w):
 @test("jobs-data-lost-member")
 def data_lost_member(w):
     c = Cluster(w, env=FAST)
-    old, other = c.leader(), c.follower()
+    old, other = c.leader_and_follower()
     shutil.rmtree(old.data + "/raft")
     create_entry(other, "web", HOST, "unix:uid:1")
     same("the member", shows(other, "data_lost", "raft/")["members"], [old.name])
@@ -193,7 +193,7 @@ def publisher(w):
     store.broken = "AccessDenied"
     c = Cluster(w, plugins=block(store, STATIC, 'object_key = "b" format = "pem"'), env=dict(QUIET, **FAST),
                 metrics=True, steady=True)
-    old, other = c.leader(), c.follower()
+    old, other = c.leader_and_follower()
     problem = shows(other, "publisher_failing", "AccessDenied")
     same("who and what", (problem["members"], problem["subject"]), ([old.name], "aws_s3"))
     until("the cluster is healthy", lambda: status(other)["health"] == "healthy", 30)

@@ -347,7 +347,7 @@ def removed_member(w):
     cluster = Cluster(w, plugins=pki.plugin, metrics=True, steady=True)
     until("all members have an active CA", lambda: all(
         member["x509_authority"] for member in cluster.nodes[0].status()["members"]), 30)
-    first, second = cluster.leader(), cluster.follower()
+    first, second = cluster.leader_and_follower()
     first.cli("cluster", "remove", second.name)
     same("the root", {a["upstream_authority_id"] for a in first.status()["stray_authorities"] if a["kind"] == "x509"},
          {pki.root_id})

@@ -64,7 +64,7 @@ def removal_at_hung_disk(w):
     c = Cluster(w, env=disks.env, steady=True)
     spare = join(c, "-spare")
     await_healthy(c.nodes)
-    leader, sick = c.leader(), c.follower()
+    leader, sick = c.leader_and_follower()
     disks.order(sick, "h")
     status, _, err = sick.cli("cluster", "demote", spare.name, "-timeout", "10s", code=None)
     same("the exit status of: " + err, status, 0)

@@ -35,7 +35,7 @@ def lost_renewals(w):
     """V4: which SVIDs of a lost member the others adopt, after the recorded SVIDs have expired."""
     cuts, clock = Cuts(), Clock(w)
     c = cluster_of_three(w, gate=cuts.gate, server='agent_ttl = "15m"', env=clock.env, metrics=True)
-    leader, lost = c.leader(), c.follower()
+    leader, lost = c.leader_and_follower()
     names = "dead", "removed", "revoked", "kept-key", "banned", "cloned"
     first = {name: w.attest(lost, name) for name in names}
     clock.set(11 * 60)
@@ -65,7 +65,7 @@ def lost_site(w):
     """V4: SPIRE's agent returns before the revocation, and Trefoil's agent after it."""
     cuts = Cuts()
     c = cluster_of_three(w, gate=cuts.gate, server='agent_ttl = "%ds"' % ALONE_TTL)
-    leader, lost = c.leader(), c.follower()
+    leader, lost = c.leader_and_follower()
     agents = {"stock": w.agent(lost, "stock"), "own": w.agent(lost, "own", binary=OUR_AGENT)}
     for name, agent in agents.items():
         agent.start(leader.cli("token", "generate", "-spiffeID", "/host/" + name).split(": ")[1].split()[0])

@@ -262,7 +262,8 @@ def failover(w):
     for node in c.nodes:
         clears(node, "federation")
 
-    other, leader, node = Site(w, "c").start(), c.leader(), c.follower()
+    other = Site(w, "c").start()
+    leader, node = c.leader_and_follower()
     adding = Process(w, "add", [SERVER, "federation", "add", other.td, export(other)[0], "-yes", "-socketPath",
                                 node.sock]).spawn()
     leader.kill()

@@ -84,7 +84,7 @@ def _(w):
 @test("cache-revocations-on-a-follower", slow=True)
 def _(w):
     c = Cluster(w, steady=True)
-    revocations(w, c.leader(), c.follower(), c.settle)
+    revocations(w, *c.leader_and_follower(), c.settle)
 
 
 @test("cache-taint-and-revocation")

@@ -73,7 +73,7 @@ def keeps_fetched_bundles(w):
 def during_refresh(w):
     """A frozen member delays the restore after the node has copied the current bundle into the file."""
     partner, c, path = Site(w, "partner").start(), Cluster(w, steady=True), w.dir + "/state.snap"
-    leader, frozen = c.leader(), c.follower()
+    leader, frozen = c.leader_and_follower()
     until("all nodes vote", lambda: leader.status()["voters"] == 3, 30)
     federate(leader, partner)
     leader.cli("snapshot", "save", path)

@@ -93,7 +93,7 @@ def late_renewal(w):
         second = int(time.time())
         until("the next SVID has a later notBefore", lambda: int(time.time()) > second, 5)
     c = Cluster(w)
-    leader, slow = c.leader(), c.follower()
+    leader, slow = c.leader_and_follower()
     first, _ = w.attest(leader, "agent")
     until("the follower knows the agent", lambda: code(slow, ENTRIES, first) == 0, 30)
     peer, (csr, key) = h2.Peer(slow, secure=True, identity=first), w.csr("late")
