@@ -252,7 +252,7 @@ def cluster(w):
     same("the next record", records(victim, after=1205)[0]["number"], 1206)
 
 
-@test("history-members")
+@test("history-members", slow=True)
 def members(w):
     """A change of members names its caller, although the leader proposes it. The leader's settings apply."""
     c = Cluster(w, 3, steady=True, top=lambda name: 'history { keep = "%sh" }' % name[1])

@@ -573,7 +573,7 @@ def log_lines(w):
     has("the log", s.log(mark), 'caller_id="%s"' % other.id, "suppressing most of their log lines")
 
 
-@test("shares-plugin")
+@test("shares-plugin", slow=True)
 def plugin(w):
     """A plugin gets only a few calls of one agent at a time, so the calls of another agent do not queue behind them."""
     composer = Plugin(w, "CredentialComposer")

@@ -47,7 +47,9 @@ static void answer(struct site *site, int fd)
 		if (page->head != NULL)
 			buf_printf(&out, "HTTP/1.1 %s\r\nContent-Length: %zu\r\n\r\n", page->head, page->body.len);
 		buf_append(&out, page->body.data, page->body.len);
-		send(fd, out.data, out.len, MSG_NOSIGNAL);
+		for (size_t sent = 0; sent < out.len; sent += (size_t)n) /* a pause of the process ends a send early */
+			if ((n = send(fd, out.data + sent, out.len - sent, MSG_NOSIGNAL)) < 0)
+				break;
 		if (page->stays)
 			CHECK_NUM(read(fd, site->asked, sizeof site->asked), 0);
 		return;

@@ -369,10 +369,6 @@ TEST(metadata)
 	CHECK_CODE(get_entry(client, "m1", arena), CODE_OK);
 	client_metadata(client, NAME "-min-revision", "x");
 	CHECK_CODE(get_entry(client, "m1", arena), CODE_INVALID_ARGUMENT);
-	client_metadata(client, NAME "-min-revision", "999999999");
-	client_timeout(client, 2000); /* the server gives up a second before */
-	CHECK_CODE(get_entry(client, "m1", arena), CODE_UNAVAILABLE);
-	CHECK(strstr(err.text, "has not reached revision 999999999 (it is at revision ") != NULL);
 }
 
 /* The fingerprint of the certificate that a new connection gets. */
@@ -570,4 +566,19 @@ TEST(after_the_stop)
 		 server->socket);
 	CHECK_STR(err.text, want);
 	api_server_close(server);
+}
+
+SLOW_TEST(an_unreached_revision_is_reported_before_the_deadline)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct api_server *own = api_server_open();
+	struct client *client = api_server_local(own);
+
+	client_metadata(client, NAME "-min-revision", "999999999");
+	client_timeout(client, 2000); /* the server gives up a second before */
+	CHECK_CODE(get_entry(client, "m1", arena), CODE_UNAVAILABLE);
+	CHECK(strstr(err.text, "has not reached revision 999999999 (it is at revision ") != NULL);
+	client_close(client);
+	api_server_stop(own);
+	api_server_close(own);
 }
