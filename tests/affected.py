@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Finds the tests that a change probably affects, the most likely ones first. CI catches what this misses."""
 import collections
+import functools
 import glob
 import math
 import os
@@ -56,11 +57,20 @@ def change_between(*commits):
     return Change(lines, frozenset(+removed))
 
 
+@functools.cache
+def map_rows():
+    """Returns {source file: [its tests in the default tier, those in other tiers]}."""
+    return {file: [part.split() for part in row.split("|")]
+            for file, row in re.findall(r"(?m)^(src/\S+): (.*)", text(MAP))}
+
+
 def mapped(path):
-    """Returns the map's lists of tests for a source file. A file without a line gets those of its directory."""
-    rows = re.findall(r"(?m)^%s\.c: (.*)" % re.escape(os.path.splitext(path)[0]), text(MAP))
-    rows = rows or re.findall(r"(?m)^%s/\w+\.c: (.*)" % re.escape(os.path.dirname(path)), text(MAP))
-    return [[part.split()[:None if len(rows) == 1 else 2] for part in row.split("|")] for row in rows]
+    """Returns the map's lists of tests for a source file. A file without tests gets those of its directory."""
+    own = map_rows().get(os.path.splitext(path)[0] + ".c", [])
+    if any(own):
+        return [own]
+    return [[names[:2] for names in row] for file, row in map_rows().items()
+            if os.path.dirname(file) == os.path.dirname(path)]
 
 
 def naming(path, modules):
@@ -123,14 +133,25 @@ def end_to_end(change):
     return [name for name in ranked(scores) if name in tests]
 
 
+def named_after(module, names):
+    """For daemon/rollout_task: rollout_task or daemon_rollout_task, and without those, rollout or daemon_rollout."""
+    *directories, stem = module.split("/")
+    while stem:
+        if found := {stem, *(directory + "_" + stem for directory in directories)}.intersection(names):
+            return found
+        stem = stem.rpartition("_")[0]
+    return set()
+
+
 def programs(change, prefix):
     """The unit tests or fuzz targets PREFIX*.c that are edited, have a changed file's name, or include its header."""
     paths, scores = {path[len(prefix):-2]: path for path in glob.glob(prefix + "*.c")}, collections.Counter()
     for changed in filter(re.compile(r".*\.[ch]$").match, change.lines):
         module = changed.partition("/")[2][:-2]
         including = [name for name, path in paths.items() if '#include "%s.' % module in text(path)]
+        named = named_after(module, paths)
         for name, path in paths.items():
-            if path == changed or ("_" + module.replace("/", "_")).endswith("_" + name):
+            if path == changed or name in named:
                 scores[name] += EDITED
             elif name in including:
                 scores[name] += 1 / len(including)

@@ -120,7 +120,7 @@ SCENARIO_FILES = HARNESS + "|tests/(sim|crash)/|tests/e2e/(?!t_)"
 SCRIPTS = r"(.*/)?[^./]+$"  # their names have no extension
 # They start at once, beside the build. The end-to-end tests wait for them, and would otherwise leave them little CPU.
 QUICK_LINT = [
-    *map(lint, "format json columns confined fuzzed cited planted".split()),
+    *map(lint, "format json columns confined fuzzed map cited planted".split()),
     lint("python", SCRIPTS + r"|.*\.py$"),
     lint("shell", r"(?!.*\.([ch]|py|md|go)$)"),
     lint("types", r"(?!tests/)(%s|.*\.py$)" % SCRIPTS),
