@@ -4,7 +4,7 @@
 
   gate     the linters, the default tier, and as many other tests of your change as fit into 15 minutes
   own      the default: the project's own tests, without root, Go or foreign programs
-  slow     the project's own tests that need the most CPU, fuzz samples and failing disk writes
+  slow     the project's costlier tests, those that depend on timing, fuzz samples and failing disk writes
   interop  the tests with foreign programs or root; it first lists what it will download
   tsan     the unit tests about threads, and some clusters, under ThreadSanitizer
   lint     the linters

@@ -3,11 +3,12 @@
 import os
 import pathlib
 import shutil
+import sys
 
 from lib import ROOT, check, has, run, same, test, tool
 
 COPIED = "run base runner.py records.py sources.py affected.py gate.py tiers.py disturb.py e2e/run e2e/lib.py " \
-         "e2e/loopguard.py e2e/preloads.py golden/wire.py golden/schema.txt"
+         "coverage_map.py e2e/loopguard.py e2e/preloads.py golden/wire.py golden/schema.txt"
 TIERS = """
 OWN = [Step("check", "echo check >> build/ran; ! grep bad page.txt", single=True, reads="page", awaits=WITH_RELEASE),
        RELEASE, end_to_end("e2e", E2E + " -own", "e2e", WITH_RELEASE)]
@@ -85,6 +86,34 @@ def edit_during_run(w):
     for ran in "a check", "a":
         p.write("src/a.c", "old")
         p.expect(ran)
+
+
+@test("runner-disturbed", needs="root")
+def disturbed(w):
+    """Only the disturbed mode pauses a test's processes. It repeats what has passed, and lists the pauses."""
+    p = Project(w)
+    p.test("timed", """child = Process(w, "child", ["sleep", "3600"]).spawn()
+    if "DISTURB" in os.environ:
+        until("a pause", lambda: thread_states(child.pid) == {"t"}, 60)
+        check(False, "too late")""")
+    p.expect("check timed")
+    has("the failure", p.expect("check timed", "-disturb", status=1), "FAIL e2e/timed: too late", " paused for ")
+
+
+@test("runner-map", slow=True)
+def outdated_map(w):
+    p = Project(w)
+    p.test("a")
+
+    def faults(header, rows):
+        p.write("tests/map.txt", "# when there were %s tests\n%s\n" % (header, rows))
+        return tool("env", "-C", w.dir, sys.executable, "-B", "tests/coverage_map.py")
+
+    same("a current map", faults(1, "src/a.c: a |"), "")
+    has("other files", faults(1, "src/b.c: a |"), "src/a.c: DEFAULT-TEST", "src/b.c, which no longer exists")
+    has("another test", faults(1, "src/a.c: a | gone"), "the test gone")
+    p.write("tests/e2e/t_many.py", "from lib import *\nfor n in range(101):\n    test('new-%d' % n)(print)\n")
+    has("many new tests", faults(1, "src/a.c: a |"), "regenerate it")
 
 
 @test("runner-gate", needs="git")
