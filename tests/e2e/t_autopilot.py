@@ -147,7 +147,7 @@ def replaces_dead_voter(w):
     same_entries(c.settle(), want)
 
 
-@test("autopilot-revoke-at-newcomer")
+@test("autopilot-revoke-at-newcomer", slow=True)
 def revoke_at_newcomer(w):
     """The remedy for a lost voter also works at a node whose own authority is not active yet."""
     c = Cluster(w, spread="10m")

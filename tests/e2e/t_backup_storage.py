@@ -195,7 +195,7 @@ def backup_s3_hangs(w):
     same("the list", listed(server), before)
 
 
-@test("backup-s3-hangs-one-block")
+@test("backup-s3-hangs-one-block", slow=True)
 def backup_s3_hangs_one_block(w):
     """`snapshot backup` takes the other blocks' backups while the first block hangs, and says which one hangs."""
     s3 = S3Mock()

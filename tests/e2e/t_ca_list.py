@@ -36,7 +36,7 @@ def single(world):
     same("the table of show", table(server.cli("localauthority", "x509", "show", "-output", "table")), rows)
 
 
-@test("ca-list-cluster")
+@test("ca-list-cluster", slow=True)
 def cluster(world):
     """The list has new members, removed members and members that are down, and it needs no quorum."""
     nodes = Cluster(world, spread="10m")

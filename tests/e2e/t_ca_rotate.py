@@ -383,7 +383,7 @@ def remove_leader(world):
     check("Transferred leadership" not in leader.log(mark), "a refused removal transferred leadership")
 
 
-@test("cluster-remove-only-signer", limit=180)
+@test("cluster-remove-only-signer", limit=180, slow=True)
 def remove_only_signer(world):
     """In a new cluster, only the first node has an active CA. Its revocation succeeds although no node can sign."""
     nodes = Cluster(world, steady=True, spread="1h")

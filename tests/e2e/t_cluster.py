@@ -15,10 +15,18 @@ def forms(w):
         n.cli("entry", "create", "-parentID", "spiffe://example.org/node", "-spiffeID", "spiffe://example.org/e%d" % i, "-selector", "a:b")
     until("each has an authority of its own", lambda: all(m["x509_authority"] for m in leader.status()["members"]), 20)
     c.settle()
-    leader = c.leader()
-    for n in c.nodes:
+
+    def calm_views():
+        """Each node's status as text and as JSON, from a time without an election or a silent member."""
+        before = [n.status() for n in c.nodes]
+        texts = [n.cli("cluster", "status") for n in c.nodes]
+        after = [n.status() for n in c.nodes]
+        is_calm = all(s["leader"] and s["survives"] for s in before + after) and "survives 0" not in "".join(texts)
+        return is_calm and len({s["term"] for s in before + after}) == 1 and list(zip(c.nodes, texts, after))
+    views = until("the cluster is calm", calm_views, 30)
+    leader = next(n for n in c.nodes if n.name == views[0][2]["leader"])
+    for n, text, s in views:
         same("entries of " + n.name, sorted(entries(n)), ["/e0", "/e1", "/e2"])
-        s = n.status()
         same("what %s tells" % n.name, (s["node"], s["leader"], s["voters"], s["survives"], s["quorum"], s["trust_domain"], s["epoch"]),
              (n.name, leader.name, 3, 1, True, TD, 1))
         same("members", [(m["name"], m["voter"], m["state"], m["api_address"], m["peer_address"]) for m in s["members"]],
@@ -30,7 +38,7 @@ def forms(w):
         n.wait_log("Cluster ready", 10)
         ready = re.search(r'msg="Cluster ready" leader=(\w+) name=%s role=(\w+) ' % n.name, n.log())  # who led then may have lost an election since
         check(ready and (ready[1] == n.name) == (ready[2] == "leader"), lambda: "%s does not say that the cluster is ready:\n%s" % (n.name, n.log()[-2000:]))
-        has("pretty", n.cli("cluster", "status"), "Leader           : " + leader.name, "Voters           : 3 (survives 1)")
+        has("pretty", text, "Leader           : " + leader.name, "Voters           : 3 (survives 1)")
     same("one cluster", len({n.status()["cluster_id"] for n in c.nodes}), 1)
 
 
@@ -145,7 +153,8 @@ def no_quorum(w):
     _, code, text, _ = link.call("Entry.BatchCreateEntry", [{"entries": [{
         "spiffe_id": {"trust_domain": TD, "path": "/x"}, "parent_id": {"trust_domain": TD, "path": "/node"}, "selectors": [{"type": "a", "value": "b"}]}]}])
     same("a write (%s)" % text, wire.CODES[code], "Unavailable")
-    status, _, err = alone.cli("cluster", "wait", "-leader", "-timeout", "2s", code=None)
+    # The command can name the cause only if the server answers once within the timeout.
+    status, _, err = alone.cli("cluster", "wait", "-leader", "-timeout", "%ds" % (2 * PATIENCE), code=None)
     same("wait", status, 1)
     has("wait", err, "has no contact with the leader")
     c.nodes[1].start()
@@ -153,7 +162,7 @@ def no_quorum(w):
     alone.cli("entry", "create", "-parentID", "spiffe://example.org/node", "-spiffeID", "spiffe://example.org/x", "-selector", "a:b")
 
 
-@test("cluster-metadata", limit=90)
+@test("cluster-metadata", limit=90, slow=True)
 def metadata(w):
     """Who answered, at which revision, and not before which one; one request id is one write, on whatever node."""
     c = Cluster(w)

@@ -95,7 +95,7 @@ def plugin(*places):
     return 'BundlePublisher "k8s_configmap" { plugin_data { clusters = { %s } } }' % ",\n".join(places)
 
 
-@test("configmap", slow=True)
+@test("configmap")
 def configmap(w):
     """Each way to say who one is, each format; what changes, on either side, is followed."""
     authority(w, "kube-ca")
@@ -212,7 +212,7 @@ def configmap_pod(w):
     has("the log", s.log(), "serviceaccount/ca.crt", "it may be truncated")
 
 
-@test("configmap-cluster")
+@test("configmap-cluster", slow=True)
 def configmap_cluster(w):
     """The node that leads publishes; one that does not says at once what would be wrong if it did."""
     authority(w, "kube-ca")

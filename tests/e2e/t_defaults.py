@@ -29,7 +29,7 @@ def quick_start(w):
     check_logs(w, *OUTAGE_WARNINGS)
 
 
-@test("defaults-cluster", limit=240)
+@test("defaults-cluster", limit=240, slow=True)
 def cluster(w):
     move_to_disk(w)
     n1, n2, n3 = (server(w, name, 'cluster { name = "%s" bind_address = "127.0.0.1" bind_port = %d }' % (

@@ -49,7 +49,7 @@ def node_checks(world):
     same("backup-location with a bucket", results(doctor(server.start()), "backup-location"), ["ok"])
 
 
-@test("doctor-signer-permissions")
+@test("doctor-signer-permissions", slow=True)
 def signer_permissions(world):
     """The permission is a risk only while the cluster has a signer."""
     c = Cluster(world, n=2, cluster='signer_permissions = ["entries"]')

@@ -109,7 +109,7 @@ def leader_state_hangs(w):
     leader_disk(w, "d", "apply_stalled", survives=1)
 
 
-@test("health-idle-disk-hangs")
+@test("health-idle-disk-hangs", slow=True)
 def idle_disk_hangs(w):
     """A hung disk shows without any writes. The node leaves service until its disk answers."""
     disks = Disks(w)

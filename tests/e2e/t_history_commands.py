@@ -138,7 +138,7 @@ def missing_records(w):
     fails(recording(s), ["entry", "show", "-at", last], "the earliest complete time is")
 
 
-@test("history-follow-survives-failover")
+@test("history-follow-survives-failover", slow=True)
 def follow(w):
     c = Cluster(w)
     laptop = Laptop(w).login(recording(c.nodes[0]))

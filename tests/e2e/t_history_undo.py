@@ -132,7 +132,7 @@ def conflicts(w):
     has("a confirmed undo", Terminal(s, "history", "undo", number).shows("Type yes").ends(0, "yes\n"), "Created 1")
 
 
-@test("undo-at-two-nodes")
+@test("undo-at-two-nodes", slow=True)
 def two_nodes(w):
     c = Cluster(w)
     ids = create_many(recording(c.nodes[0]), 200)

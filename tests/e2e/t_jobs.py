@@ -107,7 +107,7 @@ def data_lost(w):
     same("the rescued CA", (s.cli("bundle", "show"), problems(s)), (bundle, []))
 
 
-@test("jobs-data-lost-member")
+@test("jobs-data-lost-member", slow=True)
 def data_lost_member(w):
     c = Cluster(w, env=FAST)
     old, other = c.leader_and_follower()
@@ -186,7 +186,7 @@ def reload(w):
     has("the check has applied nothing", run([SERVER, "reload", "-config", str(original)], env=env)[1], "history.keep")
 
 
-@test("jobs-publisher")
+@test("jobs-publisher", slow=True)
 def publisher(w):
     """Every member shows the leader's problem, which moves with the leadership and blocks nothing."""
     store = Store(w)

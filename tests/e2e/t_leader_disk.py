@@ -5,7 +5,7 @@ from lib import check, test, until
 from t_rollback import create
 
 
-@test("leader-disk-hangs")
+@test("leader-disk-hangs", slow=True)
 def leader_disk_hangs(w):
     """The two followers commit writes without the leader's disk, and the leader hands over without it."""
     shim, controls = w.preload("faultio"), {}

@@ -25,7 +25,7 @@ def rewrite(node, old, new):
         f.write(text.replace(old, new))
 
 
-@test("members-known", limit=120)
+@test("members-known", limit=120, slow=True)
 def known(w):
     """V17: a bootstrap asks the known members first, and founds no second cluster beside one that serves this trust domain."""
     c = Cluster(w, 1)

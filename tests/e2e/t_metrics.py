@@ -29,7 +29,7 @@ def scrape(port):
     return found
 
 
-@test("metrics-cluster")
+@test("metrics-cluster", slow=True)
 def metrics_of_a_cluster(w):
     """Each series of the contract is there on some node, tells the truth, and goes when its member does. The alert rules name no others."""
     ports = {name: free_port() for name in ("n1", "n2", "n3")}

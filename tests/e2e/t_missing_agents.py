@@ -43,7 +43,7 @@ def missing(w):
     first, second = Cluster(w, 2, server=NO_LIMIT, env=QUICK).nodes
     agents = [w.attest(first, "agent%d" % i) for i in range(4)]
     await_missing(first, "4 of 4 agents", True)
-    same("the exit code", first.cli("status", "-check", code=None)[0], 3)
+    until("the exit code is 3", lambda: first.cli("status", "-check", code=None)[0] == 3, 30)  # 4 during an election
     has("the findings", first.cli("doctor", code=None)[1], "4 of 4 agents")
     Console(w, "-socketPath", first.sock).data("status", lambda data: "4 of 4 agents" in json.dumps(data["problems"]))
     links = [connect(second, who) for who, _ in agents[:2]]

@@ -207,7 +207,7 @@ def older_members(w, release):
     check_writes(new, "removed")
 
 
-@test("operator-finishes-a-revocation", limit=240)
+@test("operator-finishes-a-revocation", limit=240, slow=True)
 def finishes_revocation(w):
     """An interrupted `remove -revoke` leaves a tainted JWT key. The remedy of `status` must revoke it."""
     c = Cluster(w)

@@ -162,7 +162,7 @@ def catches_interrupt(process):
         return int(f.read().split("SigCgt:")[1].split()[0], 16) >> (signal.SIGINT - 1) & 1
 
 
-@test("partition-frozen-leader-request", limit=240)
+@test("partition-frozen-leader-request", limit=240, slow=True)
 def frozen_leader(w):
     """The request goes to the next leader."""
     c = Cluster(w)

@@ -234,7 +234,7 @@ def ready_after_restart(w):
     until("the pod is ready, because the others have no quorum", lambda: is_ready(pod)[0], 20)
 
 
-@test("remove-at-once")
+@test("remove-at-once", slow=True)
 def remove_at_once(w):
     """Two removals that are each safe must not both succeed in a cluster of three."""
     cluster = Cluster(w, 3, steady=True)

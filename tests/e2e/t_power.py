@@ -117,7 +117,7 @@ def patience(w):
     fails(leader, "cluster", "transfer", "n9", "-timeout", "1h", want=["no member is named 'n9'"])
 
 
-@test("power-invented-token", limit=120)
+@test("power-invented-token", limit=120, slow=True)
 def invented_token(w):
     """A secret that the cluster never gave out is refused without a word in the log."""
     c = Cluster(w, 1)
@@ -296,7 +296,7 @@ def gives_himself(w):
         same("a number that nobody has", code(n, ENTRIES, by_chance), DENIED)
 
 
-@test("power-signer-asks", limit=120)
+@test("power-signer-asks", limit=120, slow=True)
 def asks(w):
     """Until agents know a new signer's own authority a voter signs what it asks for, but for no admin."""
     c = Cluster(w, 2, spread="600s", cluster='  admin_ids = ["spiffe://example.org/op"]')

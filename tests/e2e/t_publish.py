@@ -156,7 +156,7 @@ def publish_snippet(w):
     server.serves()
 
 
-@test("publish-cluster")
+@test("publish-cluster", slow=True)
 def publish_cluster(w):
     """One of the nodes publishes, the one that leads; after its end another one does."""
     store = Store(w)

@@ -86,7 +86,7 @@ def revoke_at_once(server, old):
     return said
 
 
-@test("rights-late-renewal", limit=120)
+@test("rights-late-renewal", limit=120, slow=True)
 def late_renewal(w):
     """A frozen node gets a renewal, and signs it only after the agent has renewed at another node."""
     def await_next_second():

@@ -81,7 +81,7 @@ def unripe(w):
     same("n1 signs with its own", issuer(mint(w, n1, "again")), first["active"])
 
 
-@test("authority-unripe-frozen")
+@test("authority-unripe-frozen", slow=True)
 def unripe_frozen(w):
     """V8: the only member with an active CA freezes. A call that waits for it is signed with the next oldest CA."""
     c = Cluster(w, spread="10m")
@@ -212,7 +212,7 @@ def code(n, who):
     return got
 
 
-@test("authority-taint-signer", limit=120)
+@test("authority-taint-signer", limit=120, slow=True)
 def taint_signer(w):
     """V9: the authority that has signed for a joiner is tainted: the joiner shows another certificate, by the one that is good."""
     c = Cluster(w, 2, spread="10m")
@@ -314,7 +314,7 @@ def memory(w):
     w.note = "serves %.1f s after its last start" % took
 
 
-@test("authority-below", limit=120)
+@test("authority-below", limit=120, slow=True)
 def below(w):
     """V8 below an UpstreamAuthority on disk: the joiner's certificates lead to the root that agents know, and its JWT key waits its time."""
     key, root = w.dir + "/root.key", w.dir + "/root.pem"

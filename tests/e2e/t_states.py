@@ -154,7 +154,7 @@ def budget(w):
     n1.serves()
 
 
-@test("states-joiner", limit=120)
+@test("states-joiner", limit=120, slow=True)
 def joiner(w):
     """A joiner serves as soon as it is led, also its bundle endpoint: until agents can know its authority, what it shows is signed by another."""
     health = free_port()
@@ -227,7 +227,7 @@ def stop(w):
     same("one election", now.status()["term"], term + 1)
 
 
-@test("states-keys-lost", limit=180)
+@test("states-keys-lost", limit=180, slow=True)
 def keys_lost(w):
     """All nodes lose their keys: nothing that agents know is left, so waiting would help nobody. The oldest new authority is used at once,
     and signs for the others until agents can know theirs."""

@@ -222,7 +222,7 @@ def rights(w):
     same("the SVID of the revoked CA", a.link.call(SYNC, [{}])[1], UNAUTHENTICATED)
 
 
-@test("sync-expiry")
+@test("sync-expiry", slow=True)
 def expiry(w):
     """A connection ends with the SVID of its handshake, although a call on it has renewed that SVID."""
     s = w.server(server='agent_ttl = "5s"').start()

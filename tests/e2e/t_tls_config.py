@@ -36,7 +36,7 @@ def metrics_block(port, tls="use_spire_svid = true"):
     return 'telemetry { Prometheus { host = "127.0.0.1" port = %d tls { %s } } }' % (port, tls)
 
 
-@test("tls-config-listeners", slow=True)
+@test("tls-config-listeners")
 def listeners(w):
     for i, (keys, accepted, refused) in enumerate(POLICIES):
         block, bundle, metrics, agent_metrics = "tls_config { %s }" % keys, free_port(), free_port(), free_port()
@@ -53,7 +53,7 @@ def listeners(w):
     has("the log", s.log(), "insecure cipher suite filtered out", "TLS_RSA_WITH_RC4_128_SHA")
 
 
-@test("tls-config-cluster")
+@test("tls-config-cluster", slow=True)
 def cluster(w):
     """The peer port keeps its defaults, and a member can use the restricted API port of another."""
     first, second, *others = Cluster(w, 4, server=STRICT).nodes

@@ -51,7 +51,7 @@ def single(w):
     until("the warning clears", lambda: not failing(server), 10)
 
 
-@test("upstream-outage-member")
+@test("upstream-outage-member", slow=True)
 def member(w):
     """A member stays ready while it can sign, and the other members show its failure."""
     outage = Outage(w)

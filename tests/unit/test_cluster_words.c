@@ -56,7 +56,7 @@ static void await_census(struct server *node, size_t heard)
 	}
 }
 
-TEST(v6_members_are_waited_for_and_those_that_are_not_are_named)
+SLOW_TEST(v6_members_are_waited_for_and_those_that_are_not_are_named)
 {
 	struct errand all = { .fn = await_all }, ports = { .fn = await_ports };
 	struct trio trio;
