@@ -153,13 +153,24 @@ def no_quorum(w):
     _, code, text, _ = link.call("Entry.BatchCreateEntry", [{"entries": [{
         "spiffe_id": {"trust_domain": TD, "path": "/x"}, "parent_id": {"trust_domain": TD, "path": "/node"}, "selectors": [{"type": "a", "value": "b"}]}]}])
     same("a write (%s)" % text, wire.CODES[code], "Unavailable")
-    # The command can name the cause only if the server answers once within the timeout.
-    status, _, err = alone.cli("cluster", "wait", "-leader", "-timeout", "%ds" % (2 * PATIENCE), code=None)
-    same("wait", status, 1)
-    has("wait", err, "has no contact with the leader")
+    alone.cli("cluster", "wait", "-leader", "-timeout", "2s", code=1)
     c.nodes[1].start()
     alone.cli("cluster", "wait", "-leader", "-members", "2")
     alone.cli("entry", "create", "-parentID", "spiffe://example.org/node", "-spiffeID", "spiffe://example.org/x", "-selector", "a:b")
+
+
+@test("cluster-wait-names-cause", slow=True)
+def wait_names_cause(w):
+    """The server answers just before the command's deadline, so a stall at that moment hides the cause."""
+    c = Cluster(w)
+    until("the cluster survives one failure", lambda: c.leader().status()["survives"] == 1, 10)
+    alone, *others = c.nodes
+    for node in others:
+        node.kill()
+    until("no leader is heard", lambda: alone.status()["leader"] == "", 10)
+    status, _, err = alone.cli("cluster", "wait", "-leader", "-timeout", "2s", code=None)
+    same("wait", status, 1)
+    has("wait", err, "has no contact with the leader")
 
 
 @test("cluster-metadata", limit=90, slow=True)

@@ -216,7 +216,7 @@ def renegotiation(w):
     relate(s, "partner.test", web.url)
     until("the bundle is stored", lambda: s.of("partner.test") or not s.alive(), 20)
     web.proceed.set()
-    until("the connection ends", lambda: web.second_handshakes, 20)
+    until("the connection is closed", lambda: web.second_handshakes, 20)
     same("the client has begun a second handshake", web.second_handshakes[0], False)
     same("exit status", s.stop(), 0)
 

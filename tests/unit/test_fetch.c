@@ -47,7 +47,7 @@ static void answer(struct site *site, int fd)
 		if (page->head != NULL)
 			buf_printf(&out, "HTTP/1.1 %s\r\nContent-Length: %zu\r\n\r\n", page->head, page->body.len);
 		buf_append(&out, page->body.data, page->body.len);
-		for (size_t sent = 0; sent < out.len; sent += (size_t)n) /* a pause of the process ends a send early */
+		for (size_t sent = 0; sent < out.len; sent += (size_t)n) /* a pause of the process interrupts a send */
 			if ((n = send(fd, out.data + sent, out.len - sent, MSG_NOSIGNAL)) < 0)
 				break;
 		if (page->stays)
