@@ -139,7 +139,7 @@ OWN = [
     RELEASE,
     end_to_end("e2e", "%s -own -j %d" % (E2E, 8 * CORES), "e2e", WITH_RELEASE, awaits=(QUICK_LINT[-1].name,)),
     Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE, reads=GOLDEN_FILES),
-    unit("unit", "-release -own", after=WITH_RELEASE),
+    unit("unit", "-release -own -j %d" % (4 * CORES), after=WITH_RELEASE),
     simulation("sim", "release", 4),
 ]
 

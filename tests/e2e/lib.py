@@ -177,6 +177,23 @@ def thread_states(pid):
     return states
 
 
+def log_thread_activity(pid):
+    """Returns idle, busy or paused (see tests/disturb.py). A thread that waits for the queue's mutex is busy."""
+    for thread in pathlib.Path("/proc/%d/task" % pid).iterdir():
+        found = re.match(r"\d+ \(log\) (.)", (thread / "stat").read_text())
+        if not found:
+            continue
+        if found[1] != "S":
+            return {"R": "busy", "D": "busy", "t": "paused"}.get(found[1], "idle")
+        try:
+            call = (thread / "syscall").read_text().split()
+        except PermissionError:  # without root; a thread that holds the mutex is runnable
+            return "busy" if "R" in thread_states(pid) else "idle"
+        # A mutex uses FUTEX_WAIT_PRIVATE, and a condition variable another operation.
+        return "busy" if call == ["running"] or call[2:3] == ["0x80"] else "idle"
+    return "idle"
+
+
 def kill_and_wait(child):
     """Also waits for a server's other processes, which the kernel kills a moment later."""
     is_monitor = child.poll() is None and server_process(child.pid) != child.pid
@@ -221,15 +238,17 @@ class Process:
         return self.child is not None and self.child.poll() is None
 
     def await_log_thread(self):
-        """Our programs queue their lines for a thread, which is runnable or in disk I/O until it has written them."""
-        def writes():
-            try:
-                return any(re.match(r"\d+ \(log\) [RD]", pathlib.Path(path).read_text())
-                           for path in glob.glob("/proc/%d/task/*/stat" % self.pid))
-            except OSError:  # a thread has exited meanwhile
-                return self.alive()
+        """Our programs queue their lines for a thread. This waits until that thread has written them."""
         end = time.monotonic() + 1  # a busy server never stops logging
-        while self.alive() and writes() and time.monotonic() < end:
+        while self.alive() and time.monotonic() < end:
+            try:
+                activity = log_thread_activity(self.pid)
+            except OSError:  # a thread has exited meanwhile
+                activity = "busy"
+            if activity == "idle":
+                return
+            if activity == "paused":
+                end = time.monotonic() + 1
             time.sleep(0.001)
 
     def log(self, since=0):
