@@ -158,6 +158,7 @@ static void finish(struct item *item, bool written)
 
 static void *writer_main(void *arg __attribute__((unused)))
 {
+	pthread_setname_np(pthread_self(), "log"); /* the confinement forbids naming another thread */
 	pthread_mutex_lock(&queue.lock);
 	for (;;) {
 		struct item *item;
@@ -190,7 +191,6 @@ void log_queue_start(size_t max_bytes)
 	cond_init(&queue.wake);
 	cond_init(&queue.progress);
 	thread_start(&thread, writer_main, NULL, true);
-	pthread_setname_np(thread, "log");
 	pthread_detach(thread);
 	queue.started = true;
 	atexit(log_flush);

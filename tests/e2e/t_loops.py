@@ -3,6 +3,7 @@
 import contextlib
 import ctypes
 import os
+import pathlib
 import re
 import signal
 import subprocess
@@ -203,6 +204,18 @@ int main(void)
     usleep(1);
 }
 """
+
+
+@test("loops-thread-names")
+def thread_names(w):
+    """Confined processes name their threads too. lib.py finds the log thread by its name, to wait for queued lines."""
+    def names(process):
+        with contextlib.suppress(OSError):  # a worker thread has exited meanwhile
+            return {path.read_text().strip() for path in pathlib.Path("/proc/%d/task" % process.pid).glob("*/comm")}
+        return set()
+    s = w.server().start()
+    a = joined(w, s)
+    until("the threads have names", lambda: {"log", "wal"} <= names(s) and "log" in names(a), 10)
 
 
 @test("loops-guard")

@@ -344,6 +344,7 @@ static void *run(void *arg)
 	struct progress progress;
 	enum work work;
 
+	pthread_setname_np(pthread_self(), "wal");
 	do {
 		work = wait_for_work(wal, &writes);
 		progress_begin(&progress, PROGRESS_DISK);
@@ -383,7 +384,6 @@ static void start(struct wal *wal)
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
 	if (rc != 0)
 		log_fatal("Cannot start the Raft log thread", KV("error", strerror(rc)));
-	(void)pthread_setname_np(wal->thread, "wal");
 	wal->running = true;
 }
 
