@@ -138,8 +138,8 @@ OWN = [
     Step("published", "tests/peer/publish -check"),
     RELEASE,
     end_to_end("e2e", "%s -own -j %d" % (E2E, 8 * CORES), "e2e", WITH_RELEASE, awaits=(QUICK_LINT[-1].name,)),
-    Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE, reads=GOLDEN_FILES),
-    unit("unit", "-release -own -j %d" % (4 * CORES), after=WITH_RELEASE),
+    Step("golden", "%s %s -own %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE, reads=GOLDEN_FILES),
+    unit("unit", "-release -own -j %d" % (8 * CORES), after=WITH_RELEASE),
     simulation("sim", "release", 4),
 ]
 
@@ -147,6 +147,7 @@ FUZZ = Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", after=WITH_ASAN, reads
 SLOW = [
     RELEASE,
     unit("unit-slow", "-release -slow", after=WITH_RELEASE),
+    Step("golden-slow", "%s %s -slow %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE, reads=GOLDEN_FILES),
     ASAN,
     unit("unit-asan", "", after=WITH_ASAN),
     exploration("membership", "membership_explore", "MEMBERS=5"),
