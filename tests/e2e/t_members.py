@@ -146,7 +146,7 @@ def name_taken(w):
 @test("members-removed", limit=120)
 def removed(w):
     """A member that was removed while it was away is told so when it comes back, with a token too; without its data it joins."""
-    c = Cluster(w)
+    c = Cluster(w, steady=True)  # an election would leave the removal's outcome unknown
     n1, n3 = c.nodes[0], c.nodes[2]
     n3.stop()
     n1.cli("cluster", "remove", "n3")
