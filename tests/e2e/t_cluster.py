@@ -167,7 +167,7 @@ def wait_names_cause(w):
     alone, *others = c.nodes
     for node in others:
         node.kill()
-    until("no leader is heard", lambda: alone.status()["leader"] == "", 10)
+    until("the node has lost its leader", lambda: alone.status()["leader"] == "", 10)
     status, _, err = alone.cli("cluster", "wait", "-leader", "-timeout", "2s", code=None)
     same("wait", status, 1)
     has("wait", err, "has no contact with the leader")
