@@ -333,7 +333,8 @@ TEST(a_loop_that_is_held_up_is_named)
 	loop_start(held);
 	CHECK(!loops_are_stuck(5000, name));
 	loop_post(held, &message);
-	while (!loops_are_stuck(2500, name) && clock_mono_ms() < limit_ms)
+	/* If the whole process was paused, the other loop is also late for a moment. */
+	while (!(loops_are_stuck(2500, name) && strcmp(name, "held") == 0) && clock_mono_ms() < limit_ms)
 		usleep(10000);
 	CHECK_STR(name, "held");
 	sem_post(&hold_up);
