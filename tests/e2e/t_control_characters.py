@@ -58,7 +58,8 @@ def control_characters(w):
         if "MARK" not in shown or CONTROL.search(shown) or "\nFORGED" in shown:
             failures.append("%s: %r" % (line, shown[:400]))
     check(not failures, "\n".join(failures))
-    for what, shown in ("the log", s.log()), ("a terminal", Terminal(s, "bundle", "list", "-format", "spiffe").ends(0)):
+    on_terminal = Terminal(s, "bundle", "list", "-format", "spiffe").lasting_text()
+    for what, shown in ("the log", s.log()), ("a terminal", on_terminal):
         has(what, shown, "MARK")
         same("control characters in " + what, CONTROL.findall(shown.replace("\r\n", "\n")), [])
     has("invalid UTF-8", run([SERVER, "validate", "-config", w.dir + "/a\udc9b\udce2\udc80b"])[2], r"a\x9b\xe2\x80b")

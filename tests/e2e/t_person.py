@@ -38,9 +38,13 @@ class Terminal:
         same("exit status behind %r" % self.read(), self.child.returncode, status)
         return self.text
 
+    def lasting_text(self):
+        """The output of a command that succeeds, without the progress lines that it erases if the server is slow."""
+        return re.sub(r"\r[^\r\n]*\r +\r", "", self.ends(0))
+
     def visible_text(self):
-        """The output of a command that succeeds, without colors and carriage returns."""
-        return re.sub(r"\x1b\[[\d;]*m|\r", "", self.ends(0))
+        """The same without colors and carriage returns."""
+        return re.sub(r"\x1b\[[\d;]*m|\r", "", self.lasting_text())
 
     def ctrl_c(self):
         self.child.send_signal(signal.SIGINT)
