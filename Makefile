@@ -7,7 +7,7 @@
 # make dist            archives for amd64 and arm64, the image and the chart (deploy/dist/README.md)
 # make site            the manual as a web site with search, in build/site
 # make install DESTDIR= PREFIX=/usr/local, and make uninstall with the same variables
-# V=1 shows the commands. What the build needs: deploy/deps installs it.
+# V=1 shows the commands, and WERROR=1 makes warnings errors. What the build needs: deploy/deps installs it.
 
 NAME    := trefoil
 VERSION := 0.6.0
@@ -30,7 +30,7 @@ AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c libseccomp zlib
 override PKGS := $(shell pkg-config --exists $(PKGS) && echo $(PKGS) || echo $(AGENT_PKGS))
 LANGUAGE_FLAGS := -std=gnu11 -iquote src -iquote $(GEN)
 WARNINGS := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wno-missing-field-initializers
-CFLAGS  += $(LANGUAGE_FLAGS) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread $(WARNINGS) -Werror
+CFLAGS  += $(LANGUAGE_FLAGS) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread $(WARNINGS)
 PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS))
 PKG_LIBS   := $(shell pkg-config --libs $(PKGS))
 DEFINES := -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -D_GNU_SOURCE $(PKG_CFLAGS)
@@ -60,6 +60,11 @@ takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /d
 # Some compilers turn on -fcf-protection by default. It promises shadow stacks, which base/stack.c does not switch, and
 # marks branch targets, which Linux does not check in programs. The test files-binary checks the effect of these flags.
 HARDEN  := $(call takes,-fcf-protection=none) $(or $(call takes,-D_FORTIFY_SOURCE=3),-D_FORTIFY_SOURCE=2)
+# On arm64, sign return addresses. "standard" would also promise a guarded control stack, which base/stack.c lacks.
+HARDEN  += $(call takes,-mbranch-protection=pac-ret)
+# From OpenSSF's guide: a bug with undefined behavior must not let the optimizer remove a check.
+HARDEN  += -fno-delete-null-pointer-checks -fno-strict-overflow -fno-strict-aliasing
+HARDEN  += $(call takes,-ftrivial-auto-var-init=zero)
 # The default linker would need two minutes of CPU for the test programs.
 FAST_LD := $(firstword $(foreach ld,mold gold,$(if $(shell command -v ld.$(ld)),$(call takes,-fuse-ld=$(ld) -w))))
 # Make already runs a linker on each core.
@@ -165,6 +170,8 @@ ifneq ($(strip $(file < $(FLAGS))),$(strip $(CFLAGS)))
 $(shell mkdir -p $(B))$(file > $(FLAGS),$(CFLAGS))
 endif
 endif
+# A newer compiler has new warnings, which must not stop a user's build. This flag changes no object, so it comes last.
+CFLAGS  += $(if $(WERROR),-Werror)
 
 $(B)/%.o: src/%.c $(FLAGS) | gen
 	@echo "  CC $<"
@@ -207,7 +214,7 @@ $(B)/libtested.so: $(OBJ) $(LIBTEST)
 
 # With the shared library a test links five times faster. A test that includes a source file needs the archive, from
 # which the linker then omits that file.
-STATIC_UNITS := $(if $(filter release,$(MODE)),$(UNITS),\
+STATIC_UNITS := $(if $(PORTABLE)$(filter release,$(MODE)),$(UNITS),\
 	$(patsubst tests/unit/%.c,$(B)/tests/%,$(shell grep -ls '^.include ".*\.c"' tests/unit/test_*.c)))
 # Tests named test_agent_* link the agent. Its plugin_table comes first, so the linker omits the server's.
 WITH_AGENT := $(B)/agent/plugins.o $(B)/libagent.a

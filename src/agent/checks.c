@@ -9,6 +9,7 @@
 #include "base/file_access.h"
 #include "base/text_file.h"
 #include "ca/chain.h"
+#include "ca/crypto.h"
 #include "ca/keyfile.h"
 #include "config/agent.h"
 #include "net/listener.h"
@@ -119,12 +120,11 @@ static enum code check_workload_attestors(struct preflight *preflight, struct er
 
 static enum code check_certificate(const char *path, struct err *err)
 {
-	time_t now = (time_t)clock_wall_s();
 	OWN_CERTS certs = { 0 };
 
 	if (certs_load(path, &certs, err) != CODE_OK) /* opening the attestor reports this */
 		return CODE_OK;
-	if (X509_cmp_time(X509_get0_notAfter(certs.list[0]), &now) > 0)
+	if (cert_time(X509_get0_notAfter(certs.list[0])) > clock_wall_s())
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION, "the certificate in %s has expired; renew it", path);
 }

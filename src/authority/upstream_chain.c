@@ -3,6 +3,7 @@
 
 #include "authority/upstream.h"
 #include "ca/chain.h"
+#include "ca/crypto.h"
 #include "proto/pb.h"
 
 #include <string.h>
@@ -31,9 +32,7 @@ bool upstream_is_nested(const Pb__Journal__X509Authority *ca)
 	char unit[sizeof mark];
 
 	return cert_parse(pb_span(ca->certificate), &cert, NULL) == CODE_OK &&
-	       X509_NAME_get_text_by_NID(X509_get_subject_name(cert), NID_organizationalUnitName, unit, sizeof unit) >
-		       0 &&
-	       strcmp(unit, mark) == 0;
+	       cert_subject_text(cert, NID_organizationalUnitName, unit, sizeof unit) && strcmp(unit, mark) == 0;
 }
 
 const Pb__Journal__X509Authority *upstream_newest_ca(const struct config *config, const Pb__Journal *journal)

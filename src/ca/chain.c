@@ -328,14 +328,13 @@ static void search_all(struct search *search)
 static enum code tell_unknown(struct search *search)
 {
 	static const char text[] = "x509: certificate signed by unknown authority";
-	X509_NAME *subject = search->hinted == NULL ? NULL : X509_get_subject_name(search->hinted);
 	OWN_BUF quoted = { 0 };
 	char name[256] = "";
 
 	if (search->hinted == NULL)
 		return err_set(search->err, CODE_PERMISSION_DENIED, "%s", text);
-	if (X509_NAME_get_text_by_NID(subject, NID_commonName, name, sizeof name) <= 0)
-		X509_NAME_get_text_by_NID(subject, NID_organizationName, name, sizeof name);
+	if (!cert_subject_text(search->hinted, NID_commonName, name, sizeof name))
+		cert_subject_text(search->hinted, NID_organizationName, name, sizeof name);
 	go_quote(&quoted, name);
 	return err_set(search->err, CODE_PERMISSION_DENIED,
 		       "%s (possibly because of \"%s\" while trying to verify candidate authority certificate %s)",

@@ -73,6 +73,23 @@ int64_t cert_time(const ASN1_TIME *time)
 	return ASN1_TIME_to_tm(time, &tm) == 1 ? (int64_t)timegm(&tm) : 0;
 }
 
+bool cert_subject_text(const X509 *cert, int nid, char *out, size_t size)
+{
+	const X509_NAME *subject = X509_get_subject_name(cert);
+	int at = X509_NAME_get_index_by_NID(subject, nid, -1);
+	const ASN1_STRING *text = at >= 0 ? X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)) : NULL;
+
+	if (text == NULL || ASN1_STRING_length(text) == 0)
+		return false;
+	snprintf(out, size, "%.*s", ASN1_STRING_length(text), (const char *)ASN1_STRING_get0_data(text));
+	return true;
+}
+
+bool crypto_is_fips(void)
+{
+	return EVP_default_properties_is_fips_enabled(NULL) == 1;
+}
+
 /* --- errors --- */
 
 void err_crypto_text(struct err *err, enum code code, const char *fmt, ...)

@@ -7,6 +7,7 @@
 #include "api/attest/attest_k8s_psat.h"
 #include "base/clock.h"
 #include "ca/chain.h"
+#include "ca/crypto.h"
 #include "ca/key_manager.h"
 #include "kube/kube_check.h"
 
@@ -210,9 +211,9 @@ static void add_ca(struct strings *list, const X509 *cert, struct arena *arena)
 
 static bool is_valid_now(const X509 *cert)
 {
-	time_t now = (time_t)clock_wall_s();
+	int64_t now_s = clock_wall_s();
 
-	return X509_cmp_time(X509_get0_notBefore(cert), &now) < 0 && X509_cmp_time(X509_get0_notAfter(cert), &now) > 0;
+	return cert_time(X509_get0_notBefore(cert)) <= now_s && now_s < cert_time(X509_get0_notAfter(cert));
 }
 
 static void load_cas(struct preflight *preflight, const struct attestor *pop, struct attestor_check *check)

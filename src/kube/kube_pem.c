@@ -78,7 +78,7 @@ static enum code convert_key(const struct kube_pem *pem, X509 *leaf, struct buf 
 static enum code keep_valid_roots(const struct kube_pem *pem, struct result *out, struct err *err)
 {
 	X509_STORE *store = roots_read(pem->text);
-	int n = sk_X509_OBJECT_num(X509_STORE_get0_objects(store));
+	int n = roots_count(store);
 
 	X509_STORE_free(store);
 	if (n <= 0)

@@ -242,21 +242,32 @@ void roots_free(struct roots *roots)
 	free(roots);
 }
 
+int roots_count(X509_STORE *store)
+{
+	STACK_OF(X509) *certs = X509_STORE_get1_all_certs(store);
+	int n = certs != NULL ? sk_X509_num(certs) : 0;
+
+	sk_X509_pop_free(certs, X509_free);
+	return n;
+}
+
 /* --- judging --- */
 
 enum code roots_verify(X509_STORE *store, X509 *leaf, STACK_OF(X509) * chain, struct err *err)
 {
 	OWN(X509_STORE_CTX) ctx = X509_STORE_CTX_new();
-	enum code rc = CODE_OK;
+	enum code rc;
 
-	if (sk_X509_OBJECT_num(X509_STORE_get0_objects(store)) == 0)
-		return err_set(err, CODE_PERMISSION_DENIED,
-			       "tls: failed to verify certificate: no trusted CA certificates found; install "
-			       "ca-certificates, or set SSL_CERT_FILE to a CA bundle");
 	if (ctx == NULL || X509_STORE_CTX_init(ctx, store, leaf, chain) != 1)
 		out_of_memory(0);
 	X509_STORE_CTX_set_default(ctx, "ssl_server");
-	if (X509_verify_cert(ctx) != 1)
+	if (X509_verify_cert(ctx) == 1)
+		rc = CODE_OK;
+	else if (roots_count(store) == 0)
+		rc = err_set(err, CODE_PERMISSION_DENIED,
+			     "tls: failed to verify certificate: no trusted CA certificates found; install "
+			     "ca-certificates, or set SSL_CERT_FILE to a CA bundle");
+	else
 		rc = err_set(err, CODE_PERMISSION_DENIED, "tls: failed to verify certificate: x509: %s",
 			     X509_verify_cert_error_string(X509_STORE_CTX_get_error(ctx)));
 	ERR_clear_error();

@@ -26,6 +26,7 @@ X509_STORE *roots_current(struct roots *roots);
 /* The certificates of a file (ca/pem_file.h), in a store that the caller frees. Damage is not reported: check the file
  * with certs_read. */
 X509_STORE *roots_read(struct span pem);
+int roots_count(X509_STORE *store);
 
 /* Does the chain lead to one of them, for a server? PERMISSION_DENIED, in Go's form, if not. */
 enum code roots_verify(X509_STORE *store, X509 *leaf, STACK_OF(X509) * chain, struct err *err);

@@ -68,10 +68,11 @@ struct span cert_public_key(struct span chain, struct arena *arena, int64_t *end
 {
 	OWN(X509) cert = cert_next(&(struct span){ chain.data, chain.len });
 	const ASN1_BIT_STRING *key = cert != NULL ? X509_get0_pubkey_bitstr(cert) : NULL;
+	size_t len = key != NULL ? (size_t)ASN1_STRING_length(key) : 0;
 	struct tm end;
 
 	*end_s = cert != NULL && ASN1_TIME_to_tm(X509_get0_notAfter(cert), &end) == 1 ? timegm(&end) : INT64_MAX;
-	if (key == NULL || key->length == 0)
+	if (len == 0)
 		return chain;
-	return (struct span){ arena_memdup(arena, key->data, (size_t)key->length), (size_t)key->length };
+	return (struct span){ arena_memdup(arena, ASN1_STRING_get0_data(key), len), len };
 }

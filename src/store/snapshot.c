@@ -23,7 +23,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static const char magic[8] = "SPFTSNAP";
+static const char magic[] = { 'S', 'P', 'F', 'T', 'S', 'N', 'A', 'P' };
 
 enum { PREFIX = 12, RECORD_HEAD = 5, FLUSH_AT = 256 << 10, READ_AHEAD = 256 << 10 };
 

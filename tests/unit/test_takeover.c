@@ -82,7 +82,8 @@ static Pb__Journal__X509Authority *add_expiring(Pb__Journal *journal, const char
 
 	ASN1_TIME_set(X509_getm_notAfter(cert), now_s + left_s);
 	CHECK(X509_sign(cert, key, EVP_sha256()) > 0);
-	buf_hex(&id, X509_get0_subject_key_id(cert)->data, (size_t)X509_get0_subject_key_id(cert)->length);
+	buf_hex(&id, ASN1_STRING_get0_data(X509_get0_subject_key_id(cert)),
+		(size_t)ASN1_STRING_length(X509_get0_subject_key_id(cert)));
 	pki_der(&der, cert);
 	root->asn1 = ca->certificate = copy_of(&der);
 	der.len = 0;

@@ -199,21 +199,24 @@ static bool add_statements(X509 *cert, const struct peer_key *key)
 	return extension != NULL && X509_add_ext(cert, extension, -1) == 1;
 }
 
+OWNABLE(X509_NAME, X509_NAME_free)
+
 static bool fill_certificate(X509 *cert, const struct peer_key *key)
 {
 	char name[PIN_HEX];
-	X509_NAME *subject = X509_get_subject_name(cert);
+	OWN(X509_NAME) subject = X509_NAME_new();
 	uint64_t serial = rand_u64() >> 1;
 
 	pin_hex(&key->pin, name);
-	return X509_set_version(cert, X509_VERSION_3) == 1 &&
+	return subject != NULL && X509_set_version(cert, X509_VERSION_3) == 1 &&
 	       ASN1_INTEGER_set_uint64(X509_get_serialNumber(cert), serial | 1) == 1 &&
 	       ASN1_TIME_set_string(X509_getm_notBefore(cert), "20000101000000Z") == 1 &&
 	       ASN1_TIME_set_string(X509_getm_notAfter(cert), "99991231235959Z") == 1 &&
 	       X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_ASC, (const uint8_t *)name, PIN_HEX - 1, -1, 0) ==
 		       1 &&
-	       X509_set_issuer_name(cert, subject) == 1 && X509_set_pubkey(cert, key->key) == 1 &&
-	       add_statements(cert, key) && X509_sign(cert, key->key, EVP_sha256()) > 0;
+	       X509_set_subject_name(cert, subject) == 1 && X509_set_issuer_name(cert, subject) == 1 &&
+	       X509_set_pubkey(cert, key->key) == 1 && add_statements(cert, key) &&
+	       X509_sign(cert, key->key, EVP_sha256()) > 0;
 }
 
 /* Pin and identity of a key that has its private key and its statements. */

@@ -20,7 +20,7 @@ enum {
 };
 enum { FLAG_RESET = 1 };
 
-static const char magic[8] = "LOGSEG\r\n";
+static const char magic[] = { 'L', 'O', 'G', 'S', 'E', 'G', '\r', '\n' };
 
 void wal_header_encode(const struct segment_header *header, uint8_t out[HEADER_MAX])
 {
