@@ -419,6 +419,7 @@ void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 	struct api_conn *conn;
 
 	if (options.tcp && !admit_anonymous(api, from)) {
+		quota_refused(QUOTA_ANONYMOUS, QUOTA_CONNECTIONS, ip_port_network(from, name));
 		close(socket->fd);
 		return;
 	}

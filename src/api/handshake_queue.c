@@ -13,6 +13,7 @@
 #include "api/handshake_queue.h"
 
 #include "base/sum.h"
+#include "net/conn_limit.h"
 
 #include <errno.h>
 #include <string.h>
@@ -201,8 +202,10 @@ bool handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (
 			read_claims(queue, events[i].data.ptr);
 	}
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
-		for (; n < HANDSHAKE_DROPS_MAX && delay_ms(&queue->lanes[i], now_ms) >= LONGEST_WAIT_MS; n++)
+		for (; n < HANDSHAKE_DROPS_MAX && delay_ms(&queue->lanes[i], now_ms) >= LONGEST_WAIT_MS; n++) {
+			conn_limit_log(CONN_LIMIT_QUEUE_TIME, oldest(&queue->lanes[i])->socket.fd, NULL);
 			drop(take_unserved(queue, oldest(&queue->lanes[i]), now_ms));
+		}
 	return n < HANDSHAKE_DROPS_MAX;
 }
 

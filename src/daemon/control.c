@@ -9,6 +9,7 @@
 #include "base/offload.h"
 #include "base/systemd.h"
 #include "base/task.h"
+#include "net/conn_limit.h"
 #include "net/listener.h"
 
 #include <errno.h>
@@ -55,9 +56,12 @@ static void receive_request(void *arg)
 {
 	struct connection *conn = arg;
 	int timeout_ms = (int)fault_number("control.request_ms", REQUEST_MS);
+	int n_ready = poll(&(struct pollfd){ .fd = conn->fd, .events = POLLIN }, 1, timeout_ms);
 	size_t n_fds = 1;
 
-	if (poll(&(struct pollfd){ .fd = conn->fd, .events = POLLIN }, 1, timeout_ms) <= 0 ||
+	if (n_ready == 0)
+		conn_limit_log(CONN_LIMIT_REQUEST_TIME, conn->fd, NULL);
+	if (n_ready <= 0 ||
 	    receive_with_fds(conn->fd, (struct iovec){ conn->bytes, REQUEST_MAX }, &conn->request.fd, &n_fds, 0) <= 0)
 		return;
 	conn->request.command = (enum control_command)conn->bytes[0];

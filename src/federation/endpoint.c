@@ -377,8 +377,12 @@ static void sweep(uv_timer_t *timer)
 	struct endpoint *e = timer->data;
 	int64_t before_ms = clock_mono_ms() - H2_AGE_MS;
 
-	while (!list_empty(&e->h2) && LIST_ITEM(e->h2.next, struct session, link)->since_ms < before_ms)
-		h2_abort(LIST_ITEM(e->h2.next, struct session, link)->h2);
+	while (!list_empty(&e->h2) && LIST_ITEM(e->h2.next, struct session, link)->since_ms < before_ms) {
+		struct h2 *h2 = LIST_ITEM(e->h2.next, struct session, link)->h2;
+
+		h2_log_limit(h2, CONN_LIMIT_AGE);
+		h2_abort(h2);
+	}
 }
 
 /* --- life --- */

@@ -5,8 +5,9 @@
  *   conn: writable --> nghttp2 --> h2_send.c, the answers' half
  *
  * Windows are opened by hand: the connection's at once, a stream's when its receiver has done with the bytes, so that one
- * slow stream does not stop the others. What costs us something and the client nothing (resets, SETTINGS, pings...) is paid from a bucket; a client
- * that empties it gets ENHANCE_YOUR_CALM. nghttp2 itself limits unsent acknowledgements, CONTINUATION frames and sizes.
+ * slow stream does not stop the others. Frames that cost the client less than the server (early resets, SETTINGS and
+ * pings) are paid from a bucket; a client that empties it gets ENHANCE_YOUR_CALM. nghttp2 itself limits unsent
+ * acknowledgments, CONTINUATION frames and sizes.
  */
 #include "grpc/h2.h"
 
@@ -17,6 +18,7 @@
 #include "grpc/h2_inside.h"
 
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -32,8 +34,9 @@ enum {
 };
 enum { BUCKET = 1000, BUCKET_PER_S = 33 }; /* as nghttp2's later versions do for resets */
 enum { COST_RESET = 1, COST_EMPTY_DATA = 1, COST_SETTINGS = 10, COST_PING = 30 };
+enum { PING_LEN = 8 };
 
-static const uint8_t drain_ping[8] = "draining", alive_ping[8] = "alive???";
+static const uint8_t drain_ping[PING_LEN + 1] = "draining", alive_ping[PING_LEN + 1] = "alive???";
 
 /* --- time --- */
 
@@ -64,6 +67,11 @@ void h2_hold(struct h2 *h2, ptrdiff_t bytes)
 		h2->events->held(h2->ctx, bytes);
 }
 
+void h2_log_limit(const struct h2 *h2, enum conn_limit limit)
+{
+	conn_limit_log(limit, conn_fd(h2->conn), NULL);
+}
+
 /* Takes from the bucket; an empty one ends the connection. */
 static void charge(struct h2 *h2, int cost)
 {
@@ -74,8 +82,20 @@ static void charge(struct h2 *h2, int cost)
 		h2->tokens = BUCKET;
 	h2->tokens_ms = now;
 	h2->tokens -= cost;
-	if (h2->tokens < 0)
-		nghttp2_session_terminate_session(h2->session, NGHTTP2_ENHANCE_YOUR_CALM);
+	if (h2->tokens >= 0)
+		return;
+	h2_log_limit(h2, CONN_LIMIT_FRAMES);
+	nghttp2_session_terminate_session(h2->session, NGHTTP2_ENHANCE_YOUR_CALM);
+}
+
+/* A rapid reset cancels a call before its response. SPIFFE libraries cancel a stream after its first response, for each
+ * SVID that they fetch. So each response pays for one reset. `stream` is NULL if the response has closed it. */
+static void charge_reset(struct h2 *h2, const struct h2_stream *stream)
+{
+	if (h2->free_resets > 0 && (stream == NULL || stream->has_sent_headers))
+		h2->free_resets--;
+	else
+		charge(h2, COST_RESET);
 }
 
 /* --- the end --- */
@@ -208,7 +228,7 @@ static void ping(struct h2 *h2, const nghttp2_ping *frame)
 		return;
 	}
 	h2->ping_ms = INT64_MAX;
-	if (memcmp(frame->opaque_data, drain_ping, sizeof drain_ping) == 0 && h2->drain_ms != INT64_MAX) {
+	if (memcmp(frame->opaque_data, drain_ping, PING_LEN) == 0 && h2->drain_ms != INT64_MAX) {
 		h2->drain_ms = INT64_MAX;
 		nghttp2_submit_goaway(h2->session, NGHTTP2_FLAG_NONE,
 				      nghttp2_session_get_last_proc_stream_id(h2->session), NGHTTP2_NO_ERROR, NULL, 0);
@@ -228,7 +248,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 			stream_frame(h2, frame, stream);
 		break;
 	case NGHTTP2_RST_STREAM:
-		charge(h2, COST_RESET);
+		charge_reset(h2, nghttp2_session_get_stream_user_data(session, frame->hd.stream_id));
 		break;
 	case NGHTTP2_SETTINGS:
 		h2->settings_by_ms = INT64_MAX;
@@ -268,6 +288,19 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, 
 	return 0;
 }
 
+/* nghttp2 closes a session at its own limits, and explains some of them in the frame. */
+static void log_goaway(const struct h2 *h2, const nghttp2_goaway *frame)
+{
+	char detail[128];
+
+	if (frame->error_code == NGHTTP2_NO_ERROR || h2->tokens < 0)
+		return;
+	snprintf(detail, sizeof detail, "%s%s%.*s", nghttp2_http2_strerror(frame->error_code),
+		 frame->opaque_data_len > 0 ? ": " : "", (int)frame->opaque_data_len,
+		 frame->opaque_data_len > 0 ? (const char *)frame->opaque_data : "");
+	conn_limit_log(CONN_LIMIT_HTTP2, conn_fd(h2->conn), detail);
+}
+
 static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
 	struct h2 *h2 = arg;
@@ -276,13 +309,17 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 	if (frame->hd.type == NGHTTP2_GOAWAY && frame->goaway.last_stream_id == INT32_MAX)
 		nghttp2_submit_ping(session, NGHTTP2_FLAG_NONE,
 				    drain_ping); /* nghttp2 would send it first, if it could */
+	if (frame->hd.type == NGHTTP2_GOAWAY)
+		log_goaway(h2, &frame->goaway);
 	if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
 		return 0;
 	h2->sent_since_ping = true;
-	if (!(frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
-		return 0;
 	stream = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
-	if (stream != NULL && !stream->client_ended)
+	if (stream == NULL)
+		return 0;
+	h2->free_resets += !stream->has_sent_headers;
+	stream->has_sent_headers = true;
+	if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) && !stream->client_ended)
 		nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, stream->id, NGHTTP2_NO_ERROR);
 	return 0;
 }
@@ -292,6 +329,9 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 static nghttp2_session_callbacks *callbacks;
 static nghttp2_option *option;
 static pthread_once_t set_up_once = PTHREAD_ONCE_INIT;
+
+/* It came with nghttp2's own limit on resets: in 1.57, and in the security updates of older versions. */
+__attribute__((weak)) void nghttp2_option_set_stream_reset_rate_limit(nghttp2_option *, uint64_t, uint64_t);
 
 static void set_up(void) /* what all sessions share and nothing changes */
 {
@@ -309,6 +349,9 @@ static void set_up(void) /* what all sessions share and nothing changes */
 	nghttp2_option_set_no_http_messaging(option, 1); /* h2_request.c */
 	nghttp2_option_set_max_outbound_ack(option, 100);
 	nghttp2_option_set_max_deflate_dynamic_table_size(option, DEFLATE_TABLE);
+	/* That limit counts every reset, so charge_reset replaces it. No connection has this many streams. */
+	if (nghttp2_option_set_stream_reset_rate_limit != NULL)
+		nghttp2_option_set_stream_reset_rate_limit(option, UINT32_MAX, UINT32_MAX);
 }
 
 static void begin_session(struct h2 *h2)
@@ -381,6 +424,8 @@ static void conn_data(void *ctx, const uint8_t *data, size_t len)
 	if (taken < 0) {
 		if (taken == NGHTTP2_ERR_FLOODED)
 			nghttp2_session_terminate_session(h2->session, NGHTTP2_ENHANCE_YOUR_CALM);
+		if (taken != NGHTTP2_ERR_BAD_CLIENT_MAGIC)
+			conn_limit_log(CONN_LIMIT_HTTP2, conn_fd(h2->conn), nghttp2_strerror((int)taken));
 		err_set(&err, CODE_UNAVAILABLE, "HTTP/2: %s", nghttp2_strerror((int)taken));
 		give_up(h2, true, &err);
 	} else if (is_over(h2)) {
@@ -422,11 +467,13 @@ static void conn_tick(void *ctx)
 
 	h2->ack_ms = INT64_MAX;
 	if (h2->settings_by_ms <= now) {
+		h2_log_limit(h2, CONN_LIMIT_REQUEST_TIME);
 		err_set(&err, CODE_DEADLINE_EXCEEDED, "timed out waiting for the client to start HTTP/2");
 		give_up(h2, true, &err);
 		return;
 	}
 	if (h2->ping_ms != INT64_MAX && h2->ping_ms + KEEPALIVE_WAIT_MS <= now) {
+		h2_log_limit(h2, CONN_LIMIT_KEEPALIVE);
 		err_set(&err, CODE_UNAVAILABLE, "the client did not answer a keepalive ping");
 		give_up(h2, false, &err);
 		return;
@@ -436,14 +483,18 @@ static void conn_tick(void *ctx)
 		h2->events->woken(h2->ctx);
 	}
 	if (h2->finish_ms <= now) {
+		if (h2->is_too_old)
+			h2_log_limit(h2, CONN_LIMIT_AGE);
 		err_set(&err, CODE_UNAVAILABLE, "this node is no longer serving the connection");
 		give_up(h2, false, &err);
 		return;
 	}
 	if (h2->age_ms <= now && h2->events->may_stay != NULL && h2->events->may_stay(h2->ctx))
 		begin_age(h2, now);
-	if (h2->age_ms <= now)
+	if (h2->age_ms <= now) {
+		h2->is_too_old = h2->leave_ms != INT64_MAX;
 		h2_drain(h2, DRAIN_PING_MS, h2->leave_ms);
+	}
 	if (h2->drain_ms <= now) {
 		h2->drain_ms = INT64_MAX;
 		nghttp2_submit_goaway(h2->session, NGHTTP2_FLAG_NONE,

@@ -6,6 +6,7 @@
 #include "base/buf.h"
 #include "grpc/header.h"
 #include "net/conn.h"
+#include "net/conn_limit.h"
 #include "net/slab.h"
 
 /* The server's side of HTTP/2 on one connection: streams, flow control, keepalive, graceful ends, and what a client may
@@ -56,6 +57,7 @@ enum code h2_open(struct conn_pool *pool, const struct h2_options *options, stru
 void h2_drain(struct h2 *h2, int64_t ping_ms, int64_t finish_ms);
 void h2_abort(struct h2 *h2); /* now, for the server stops; `closed` is called from within */
 void h2_end(struct h2 *h2, const char *why); /* the same for another reason */
+void h2_log_limit(const struct h2 *h2, enum conn_limit limit); /* call it before the connection closes */
 
 /* Within `opened` alone: what the client is told that it may do at a time, and how long calls in flight have when the
  * connection's age is over (INT64_MAX: as long as they like). LIMIT_STREAMS, LIMIT_HEADERS and that without it. */

@@ -34,12 +34,14 @@ struct h2 {
 	size_t backlog;
 	double tokens;
 	int64_t tokens_ms;
+	uint32_t free_resets; /* see charge_reset */
 	int64_t max_age_ms; /* of the options */
 	/* clock_mono_ms; INT64_MAX: does not apply */
 	int64_t leave_ms; /* for calls in flight once its age is over */
 	int64_t settings_by_ms, age_ms, heard_ms, ping_ms, drain_ms, finish_ms, wake_ms, ack_ms, probe_ms;
 	bool reading, pinged; /* in conn_data; by what that reads */
 	bool sent_since_ping, drains, dead;
+	bool is_too_old; /* its age has set finish_ms */
 };
 
 struct h2_stream {
@@ -55,6 +57,7 @@ struct h2_stream {
 	size_t queued;
 	struct header *trailers; /* one block */
 	bool client_ended, responded, finished, deferred;
+	bool has_sent_headers; /* the response has left the queue */
 };
 
 /* --- h2.c --- */

@@ -14,6 +14,7 @@
 
 #include "base/arena.h"
 #include "base/list.h"
+#include "net/conn_limit.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -68,7 +69,7 @@ struct conn {
 	int polled; /* the events asked for */
 	enum state state;
 	int handles;       /* of libuv, open */
-	bool any_protocol, reads_to_end, never_lingers;
+	bool any_protocol, reads_to_end, never_lingers, is_client;
 	bool broken, more; /* writing failed; wants `writable` */
 	bool given_up;     /* conn_close has begun */
 	struct err *why;   /* of `broken` */
@@ -344,6 +345,8 @@ static void on_timer(uv_timer_t *timer)
 		conn->events->timer(conn->ctx);
 		return;
 	}
+	if (conn->state == SHAKING && !conn->is_client)
+		conn_limit_log(CONN_LIMIT_REQUEST_TIME, conn->fd, NULL);
 	err_set(&conn->pool->err, CODE_DEADLINE_EXCEEDED, "TLS handshake failed: timed out"); /* if it is that */
 	end(conn, &conn->pool->err);
 }
@@ -563,6 +566,7 @@ enum code conn_open(struct conn_pool *pool, const struct conn_options *options, 
 	conn->any_protocol = options->any_protocol;
 	conn->reads_to_end = options->reads_to_end;
 	conn->never_lingers = options->never_lingers;
+	conn->is_client = options->server_name != NULL;
 	conn->state = conn->tls != NULL ? SHAKING : OPEN;
 	list_init(&conn->ready);
 	list_push(&pool->conns, &conn->link);
@@ -612,6 +616,11 @@ void conn_set_busy(struct conn *conn, bool busy)
 const struct tls *conn_tls(const struct conn *conn)
 {
 	return conn->tls;
+}
+
+int conn_fd(const struct conn *conn)
+{
+	return conn->fd;
 }
 
 struct conn_pool *conn_pool_new(struct loop *loop)

@@ -76,5 +76,6 @@ bool conn_has_input(const struct conn *conn); /* the peer has sent what we have 
 void conn_set_busy(struct conn *conn, bool busy); /* see conn_slot_set_busy */
 
 const struct tls *conn_tls(const struct conn *conn);
+int conn_fd(const struct conn *conn);
 
 #endif

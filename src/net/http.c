@@ -5,6 +5,7 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
+#include "net/conn_limit.h"
 
 #include <assert.h>
 #include <ctype.h>
@@ -275,10 +276,12 @@ static bool next_request(struct http_connection *c)
 	if ((len == 0 && c->in.len < HEAD_MAX) || c->in.len < c->awaited)
 		return false;
 	c->awaited = 0;
-	if (len == 0)
+	if (len == 0) {
+		conn_limit_log(CONN_LIMIT_REQUEST_SIZE, conn_fd(c->conn), NULL);
 		refuse(c, 431);
-	else
+	} else {
 		len += serve_head(c, (struct span){ c->in.data, len });
+	}
 	if (c->awaited > 0)
 		return false;
 	send_deferred(c); /* the handler may have finished it */
@@ -318,6 +321,7 @@ static void conn_data(void *ctx, const uint8_t *data, size_t len)
 	struct http_connection *c = ctx;
 
 	if (c->in.len > PIPELINE_MAX) { /* it sends on while we answer */
+		conn_limit_log(CONN_LIMIT_REQUEST_SIZE, conn_fd(c->conn), NULL);
 		hang_up(c, false);
 		return;
 	}
@@ -364,6 +368,8 @@ static void conn_tick(void *ctx)
 	struct http_connection *c = ctx;
 
 	if (!c->is_paused) {
+		if (c->begun) /* closing an idle connection is normal in HTTP/1.1 */
+			conn_limit_log(CONN_LIMIT_REQUEST_TIME, conn_fd(c->conn), NULL);
 		hang_up(c, false);
 		return;
 	}

@@ -118,6 +118,11 @@ static void broke(struct stream *stream, int number)
 		uv_timer_start(&stream->timer, on_timer, 0, 0);
 }
 
+int stream_fd(const struct stream *stream)
+{
+	return stream->fd;
+}
+
 void stream_add_packets(const struct stream *stream, struct tcp_packets *sum)
 {
 	if (stream != NULL)

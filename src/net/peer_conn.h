@@ -49,6 +49,7 @@ void stream_write(struct stream *stream, const void *data, size_t len);
 void stream_flush(struct stream *stream);
 size_t stream_waiting(const struct stream *stream);   /* bytes that the kernel has not taken */
 void stream_pause(struct stream *stream, bool pause); /* no reading; up to 64 KiB may still come */
+int stream_fd(const struct stream *stream);
 void stream_add_packets(const struct stream *stream, struct tcp_packets *sum); /* NULL adds nothing */
 
 /* No event comes any more. `flush`: what has been written is sent, the peer is given a moment to take it. */

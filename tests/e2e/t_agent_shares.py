@@ -424,6 +424,7 @@ print(flush=True), sys.stdin.read()"""
             is_served(agent, "own")
         until("the connections are closed", lambda: agent.descriptors() <= before, 20)
     check("Cannot accept" not in agent.log(), "the agent has run out of descriptors")
+    agent.wait_log("the listener has too many connections", 10)
 
 
 # --- the log ---

@@ -41,6 +41,7 @@ def limits(w):
     server = w.server(server="admin_ids = []", env=as_service(w.dir, "control.request_ms=500")).start()
     with connect(server) as silent:
         same("what a silent client gets", silent.recv(1), b"")
+    has("the log", server.log(), "did not finish its handshake or its request in time")
     same("the exit status", server.stop(), 0)
 
     server.env = as_service(w.dir)

@@ -443,6 +443,7 @@ def peer_port(w):
     os.kill(flooded.pid, signal.SIGCONT)
     until("the cluster writes", lambda: returning.cli("token", "generate", code=None)[0] == 0, 60)
     check(len(tcp_table.inodes(flooded.pid)) < 200, "the node keeps the flood's connections")
+    flooded.wait_log("the listener has too many connections", 10)
 
 
 def revision(s):

@@ -288,6 +288,11 @@ static void reset_one(struct rawh2 *wire, int i)
 	rawh2_frame(wire, RST_STREAM, 0, 2 * i + 3, "\0\0\0\x08", 4);
 }
 
+static void reset_again(struct rawh2 *wire, int i __attribute__((unused)))
+{
+	rawh2_frame(wire, RST_STREAM, 0, 1, "\0\0\0\x08", 4);
+}
+
 static void settings_one(struct rawh2 *wire, int i)
 {
 	(void)i;
@@ -310,9 +315,24 @@ TEST(floods)
 {
 	/* Several times the limits, because the allowances refill while a slow server reads. */
 	check_flood(reset_one, 5000);
+	check_flood(reset_again, 5000);
 	check_flood(settings_one, 1500);
 	check_flood(ping_one, 500);
 	check_flood(empty_data_one, 5000);
+}
+
+/* Clients do this for each SVID that they fetch. The number is above our limit and that of nghttp2. */
+TEST(a_reset_after_the_response_is_free)
+{
+	struct rawh2 *wire = rawh2_dial(server->socket);
+
+	for (int32_t id = 1; id < 2 * 3000; id += 2) {
+		rawh2_request(wire, id, 0, ENTRY "CountEntries", NULL);
+		rawh2_message(wire, id, END_STREAM, "", 0);
+		CHECK(rawh2_finish(wire, id, &frame, NULL));
+		rawh2_frame(wire, RST_STREAM, 0, id, "\0\0\0\x08", 4);
+	}
+	rawh2_close(wire);
 }
 
 TEST(a_client_that_pings_in_measure)

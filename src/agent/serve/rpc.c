@@ -505,9 +505,11 @@ static bool evict_for(const struct rpc_conn *newcomer)
 		if (order > 0 && gives_way(conn, newcomer->grpc.account))
 			victim = conn;
 	}
-	if (victim != NULL)
-		h2_end(victim->grpc.h2, "the agent needs the connection for another caller");
-	return victim != NULL;
+	if (victim == NULL)
+		return false;
+	h2_log_limit(victim->grpc.h2, CONN_LIMIT_CONNECTIONS);
+	h2_end(victim->grpc.h2, "the agent needs the connection for another caller");
+	return true;
 }
 
 static void accepted(void *ctx, int fd)

@@ -288,7 +288,8 @@ static void end_the_late(struct links *links, int64_t now)
 		if (wire->state == WIRE_DIALING) /* the dial has its own deadline, and knows the cause */
 			continue;
 		if ((wire->state < WIRE_UP || idle_joiner) && wire->deadline_ms <= now)
-			wire_end(wire, LINK_DOWN_ENDED, false, "timed out waiting for a response");
+			wire_end_at_limit(wire, CONN_LIMIT_REQUEST_TIME, LINK_DOWN_ENDED,
+					  "timed out waiting for a response");
 	}
 }
 

@@ -223,7 +223,7 @@ static void reply(struct wire *wire, uint64_t id, enum code code, struct buf *bo
 	*body = (struct buf){ 0 };
 	wire_add(wire, outgoing);
 	if (wire->outgoing_bytes > PARCEL_BYTES_MAX)
-		wire_end(wire, LINK_DOWN_CLOSED, false, "the peer is not reading responses");
+		wire_end_at_limit(wire, CONN_LIMIT_UNREAD, LINK_DOWN_CLOSED, "the peer is not reading responses");
 }
 
 static void answered(struct message *message)

@@ -2,6 +2,7 @@
 #ifndef RAFT_LINK_LINK_INSIDE_H
 #define RAFT_LINK_LINK_INSIDE_H
 
+#include "net/conn_limit.h"
 #include "net/listener.h"
 #include "net/peer_conn.h"
 #include "raft/link/link.h"
@@ -204,6 +205,7 @@ struct wire *wire_new(struct links *links, enum link_kind kind, bool dialled);
 void wire_dial(struct wire *wire, const char *address, int64_t timeout_ms);
 void wire_accept(struct links *links, int fd);
 void wire_end(struct wire *wire, enum link_down how, bool flush, const char *why); /* harmless if it is dead */
+void wire_end_at_limit(struct wire *wire, enum conn_limit limit, enum link_down how, const char *why);
 void wire_refuse(struct wire *wire, enum link_refusal reason, const char *text);   /* tells the owner too */
 void wire_hang_up(struct wire *wire, enum link_refusal reason, const char *text);
 void wire_want_flush(struct wire *wire);

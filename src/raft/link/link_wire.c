@@ -211,6 +211,13 @@ void wire_end(struct wire *wire, enum link_down how, bool flush_it, const char *
 	links_want_flush(links);
 }
 
+void wire_end_at_limit(struct wire *wire, enum conn_limit limit, enum link_down how, const char *why)
+{
+	if (!wire->dialled && wire->stream != NULL)
+		conn_limit_log(limit, stream_fd(wire->stream), NULL);
+	wire_end(wire, how, false, why);
+}
+
 void wire_hang_up(struct wire *wire, enum link_refusal reason, const char *text)
 {
 	OWN_BUF words = { 0 };
@@ -596,7 +603,7 @@ static void evict_stranger(struct links *links)
 			break;
 	}
 	if (victim != NULL)
-		wire_end(victim, LINK_DOWN_CLOSED, false, "too many concurrent connections");
+		wire_end_at_limit(victim, CONN_LIMIT_CONNECTIONS, LINK_DOWN_CLOSED, "too many concurrent connections");
 }
 
 static void note_source(struct wire *wire, int fd)
