@@ -100,6 +100,15 @@ static bool decode(const char *prefix, const char *text, uint8_t key[AGE_KEY_LEN
 
 /* --- X25519 --- */
 
+static enum code check_available(struct err *err)
+{
+	if (!crypto_is_fips())
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "OpenSSL is in FIPS mode, which lacks the algorithms of encrypted backups and key files; "
+		       "do without the encryption, and keep the CA keys in an HSM or KMS");
+}
+
 static bool derive_recipient(struct age_identity *identity)
 {
 	OWN(EVP_PKEY) key = EVP_PKEY_new_raw_private_key(EVP_PKEY_X25519, NULL, identity->key, AGE_KEY_LEN);
@@ -138,6 +147,7 @@ enum code age_recipient_parse(const char *text, struct age_recipient *out, struc
 	uint8_t secret[AGE_KEY_LEN];
 	OWN_BUF cause = { 0 };
 
+	TRY(check_available(err));
 	if (strcasestr(text, IDENTITY_PREFIX) != NULL)
 		return err_set(
 			err, CODE_INVALID_ARGUMENT,
@@ -181,6 +191,7 @@ static struct age_identities identities_new(void)
 
 enum code age_identities_generate(struct age_identities *out, struct err *err)
 {
+	TRY(check_available(err));
 	*out = identities_new();
 	out->n = 1;
 	if (RAND_priv_bytes(out->items[0].key, AGE_KEY_LEN) == 1 && derive_recipient(&out->items[0]))
@@ -254,6 +265,7 @@ enum code age_identities_parse(struct span text, const char *name, struct age_id
 	OWN_AGE_IDENTITIES found = identities_new();
 	bool has_public_key = false, in_pem = false;
 
+	TRY(check_available(err));
 	if (age_applies(text))
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "\"%s\" is an encrypted file and not a private key; if it is a key with a passphrase, "

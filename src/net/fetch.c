@@ -17,6 +17,7 @@
 #include "net/lookup.h"
 #include "net/proxy.h"
 #include "net/roots.h"
+#include "net/tls_policy.h"
 
 #include <netdb.h>
 #include <openssl/err.h>
@@ -31,6 +32,7 @@
 enum { CONNECT_MS = 30 * 1000, KEPT_MAX = 64, LOOKUP_POLL_MS = 10 };
 
 struct sock { /* of libcurl's, that it waits for */
+	struct link link; /* in the fetcher's socks, until libuv is asked to close `poll` */
 	uv_poll_t poll;
 	curl_socket_t fd;
 	int events; /* what libcurl waits for */
@@ -115,6 +117,7 @@ static int want_socket(CURL *easy __attribute__((unused)), curl_socket_t fd, int
 
 	if (what == CURL_POLL_REMOVE) {
 		if (sock != NULL) {
+			list_remove(&sock->link);
 			uv_poll_stop(&sock->poll);
 			uv_close((uv_handle_t *)&sock->poll, sock_closed);
 			curl_multi_assign(f->multi, fd, NULL);
@@ -130,6 +133,7 @@ static int want_socket(CURL *easy __attribute__((unused)), curl_socket_t fd, int
 			return -1;
 		}
 		sock->poll.data = sock;
+		list_push(&f->socks, &sock->link);
 		curl_multi_assign(f->multi, fd, sock);
 	}
 	if (what & CURL_POLL_IN)
@@ -147,6 +151,7 @@ struct fetcher *fetcher_new(struct loop *loop)
 
 	f->loop = loop;
 	f->roots = roots_new();
+	list_init(&f->socks);
 	uv_timer_init(loop_uv(loop), &f->timer);
 	f->timer.data = f;
 	return f;
@@ -194,6 +199,8 @@ void fetcher_free(struct fetcher *f)
 		curl_multi_setopt(f->multi, CURLMOPT_TIMERFUNCTION, NULL);
 		curl_multi_cleanup(f->multi);
 	}
+	LIST_FOR_SAFE (item, &f->socks) /* of connections that libcurl was closing in the background */
+		free(LIST_ITEM(item, struct sock, link));
 	roots_free(f->roots);
 	free(f);
 }
@@ -318,7 +325,7 @@ static CURLcode on_ssl_ctx(CURL *easy __attribute__((unused)), void *context, vo
 {
 	struct transfer *t = arg;
 
-	SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION);
+	tls_harden(context);
 	SSL_CTX_set_cert_verify_callback(context, on_verify, t);
 	SSL_CTX_up_ref(context);
 	t->contexts = xrealloc(t->contexts, (t->n_contexts + 1) * sizeof(SSL_CTX *));

@@ -2,6 +2,7 @@
 #ifndef NET_FETCH_INSIDE_H
 #define NET_FETCH_INSIDE_H
 
+#include "base/list.h"
 #include "base/task.h"
 #include "base/url.h"
 #include "net/fetch.h"
@@ -14,6 +15,7 @@
 #define GIVEN_UP "the request was canceled"
 
 struct fetcher {
+	struct link socks;
 	struct loop *loop;
 	struct roots *roots;
 	CURLM *multi; /* NULL: nothing has been fetched yet */

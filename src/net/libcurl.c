@@ -8,9 +8,12 @@
 
 #include <curl/curl.h>
 #include <dlfcn.h>
+#include <openssl/opensslv.h>
 #include <pthread.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #ifdef CURL_STATICLIB
 
@@ -34,6 +37,21 @@ enum code libcurl_load(struct err *err)
 
 static void *library;
 
+/* fetch.c passes libcurl's TLS contexts to our OpenSSL, which would corrupt those of another library or version. */
+static enum code check_tls_library(struct err *err)
+{
+	const char *theirs = curl_version_info(CURLVERSION_NOW)->ssl_version ?: "no TLS library";
+	char ours[32];
+
+	snprintf(ours, sizeof ours, "OpenSSL/%d.", OPENSSL_VERSION_MAJOR);
+	if (strstr(theirs, ours) != NULL)
+		return CODE_OK;
+	return err_set(err, CODE_UNAVAILABLE,
+		       "HTTPS requests require a libcurl that uses OpenSSL %d, as this program does, but the system's "
+		       "libcurl uses %s; install another libcurl, or use a release archive",
+		       OPENSSL_VERSION_MAJOR, theirs);
+}
+
 enum code libcurl_load(struct err *err)
 {
 	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -50,7 +68,7 @@ enum code libcurl_load(struct err *err)
 			out_of_memory(0);
 	}
 	pthread_mutex_unlock(&lock);
-	return rc;
+	return rc != CODE_OK ? rc : check_tls_library(err);
 }
 
 static void *find(const char *name)
@@ -69,6 +87,7 @@ static void *find(const char *name)
 	}
 
 HAND_ON(CURLcode, curl_global_init, (long flags), (flags))
+HAND_ON(curl_version_info_data *, curl_version_info, (CURLversion age), (age))
 HAND_ON(CURL *, curl_easy_init, (void), ())
 HAND_ON(void, curl_easy_cleanup, (CURL *easy), (easy))
 HAND_ON(const char *, curl_easy_strerror, (CURLcode number), (number))

@@ -14,6 +14,7 @@
 #include "base/arena.h"
 #include "base/host_name.h"
 #include "base/reason.h"
+#include "ca/crypto.h"
 #include "ca/key.h"
 #include "net/tls_policy.h"
 #include "net/tls_provider.h"
@@ -54,10 +55,12 @@ OWNABLE(SSL_CTX, SSL_CTX_free)
 	"ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384:"                     \
 	"ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305"
 #define CIPHERS_TLS13 "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-/* OpenSSL has the first three since 3.5, and so the star: a client sends a key for each such group at once. An older one
- * refuses the whole list. As in Go, a server prefers the groups before a slash even if it must ask for a key share. */
-#define GROUPS_PQ "*X25519MLKEM768:SecP256r1MLKEM768:SecP384r1MLKEM1024"
-#define GROUPS "X25519:P-256:P-384:P-521"
+
+/* OpenSSL has the post-quantum groups since 3.5. In FIPS mode it lacks X25519. */
+static const char *const groups[] = {
+	"X25519MLKEM768", "SecP256r1MLKEM768", "SecP384r1MLKEM1024", "X25519", "P-256", "P-384", "P-521"
+};
+enum { GROUPS_PQ = 3 };
 
 static const unsigned char protocols[][9] = {
 	[TLS_ALPN_H2] = "\2h2",
@@ -199,10 +202,7 @@ static int on_verify(X509_STORE_CTX *store, void *arg)
 
 static bool set_groups(SSL_CTX *ssl, bool only_pq)
 {
-	if (SSL_CTX_set1_groups_list(ssl, only_pq ? GROUPS_PQ : GROUPS_PQ "/*" GROUPS) == 1)
-		return true;
-	ERR_clear_error();
-	return !only_pq && SSL_CTX_set1_groups_list(ssl, GROUPS) == 1;
+	return tls_set_groups(ssl, groups, only_pq ? GROUPS_PQ : sizeof groups / sizeof *groups);
 }
 
 enum code tls_check_pq(struct err *err)
@@ -211,6 +211,9 @@ enum code tls_check_pq(struct err *err)
 
 	if (ssl != NULL && set_groups(ssl, true))
 		return CODE_OK;
+	if (crypto_is_fips())
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "OpenSSL is in FIPS mode, and its FIPS provider has no post-quantum key exchange");
 	return err_set(
 		err, CODE_FAILED_PRECONDITION,
 		"the installed OpenSSL %s does not support post-quantum key exchange; version 3.5 or later is required",
@@ -236,7 +239,8 @@ static enum code set_up(struct tls_context *context, struct err *err)
 	if (context->options.only_pq)
 		TRY(tls_check_pq(err));
 	SSL_CTX_set_min_proto_version(ssl, context->options.only_tls13 || context->options.only_pq ? TLS1_3_VERSION : TLS1_2_VERSION);
-	SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE);
+	SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET | SSL_OP_CIPHER_SERVER_PREFERENCE);
+	tls_harden(ssl);
 	SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
 	SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
 	SSL_CTX_set_num_tickets(ssl, 0);

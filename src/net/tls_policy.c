@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Restricts the TLS version, cipher suites and key exchange groups of a listener. config/config_tls.c has the names. */
+/* Restricts the features, TLS version, cipher suites and groups of a context. config/config_tls.c has the names. */
 #include "net/tls_policy.h"
 
 #include "config/config.h"
@@ -11,6 +11,11 @@
 
 OWNABLE(SSL_CTX, SSL_CTX_free)
 
+/* OpenSSL 3.2 added the option. A program that was built with an older version may run with a newer one. */
+#ifndef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+#define SSL_OP_NO_RX_CERTIFICATE_COMPRESSION SSL_OP_BIT(33)
+#endif
+
 static bool has_group(SSL_CTX *ssl, const char *name)
 {
 	bool has = SSL_CTX_set1_groups_list(ssl, name) == 1;
@@ -19,30 +24,30 @@ static bool has_group(SSL_CTX *ssl, const char *name)
 	return has;
 }
 
-/* The post-quantum groups come first, and a slash follows them, as in the default list of tls.c. */
-static enum code set_groups(SSL_CTX *ssl, const struct strings *groups, struct err *err)
+/* In OpenSSL's list, a client sends a key at once for each group with a star. As in Go, a server prefers the groups
+ * before the slash even if it must ask for a key. OpenSSL knows those two marks since 3.5. */
+bool tls_set_groups(SSL_CTX *ssl, const char *const *names, size_t n)
 {
 	OWN_BUF list = { 0 };
-	bool was_pq = false;
+	bool has_marks = has_group(ssl, "*P-256"), was_pq = false;
 
-	for (size_t i = 0; i < groups->n; i++) {
-		bool is_pq = strstr(groups->items[i], "MLKEM") != NULL;
+	for (size_t i = 0; i < n; i++) {
+		bool is_pq = strstr(names[i], "MLKEM") != NULL, is_marked = has_marks && is_pq != was_pq;
 
-		if (!has_group(ssl, groups->items[i]))
+		if (!has_group(ssl, names[i]))
 			continue;
 		if (list.len > 0)
-			buf_put(&list, is_pq == was_pq ? ':' : '/');
-		buf_puts(&list, groups->items[i]);
+			buf_put(&list, is_marked ? '/' : ':');
+		buf_printf(&list, "%s%s", is_marked ? "*" : "", names[i]);
 		was_pq = is_pq;
 	}
-	if (list.len == 0)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "tls_config.curve_preferences: the installed OpenSSL %s supports none of the curves; "
-			       "add X25519, or install OpenSSL 3.5 or later",
-			       OpenSSL_version(OPENSSL_VERSION_STRING));
-	if (SSL_CTX_set1_groups_list(ssl, buf_text(&list)) != 1)
-		return tls_err(err, CODE_INTERNAL, "cannot apply tls_config.curve_preferences");
-	return CODE_OK;
+	return list.len > 0 && SSL_CTX_set1_groups_list(ssl, buf_text(&list)) == 1;
+}
+
+/* Compressed certificates would let an unauthenticated peer reach zlib and zstd. No SPIFFE library sends them. */
+void tls_harden(SSL_CTX *ssl)
+{
+	SSL_CTX_set_options(ssl, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
 }
 
 enum code tls_policy_apply(SSL_CTX *ssl, const struct config_tls *policy, bool keep_groups, struct err *err)
@@ -51,7 +56,12 @@ enum code tls_policy_apply(SSL_CTX *ssl, const struct config_tls *policy, bool k
 		SSL_CTX_set_min_proto_version(ssl, TLS1_3_VERSION);
 	if (policy->ciphers != NULL && SSL_CTX_set_cipher_list(ssl, policy->ciphers) != 1)
 		return tls_err(err, CODE_FAILED_PRECONDITION, "cannot apply tls_config.cipher_suites");
-	return keep_groups || policy->groups.n == 0 ? CODE_OK : set_groups(ssl, &policy->groups, err);
+	if (keep_groups || policy->groups.n == 0 || tls_set_groups(ssl, policy->groups.items, policy->groups.n))
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "tls_config.curve_preferences: the installed OpenSSL %s supports none of the curves; "
+		       "add secp256r1, or install OpenSSL 3.5 or later",
+		       OpenSSL_version(OPENSSL_VERSION_STRING));
 }
 
 enum code tls_policy_check(const struct config *config, struct err *err)

@@ -7,8 +7,14 @@
 #include <openssl/ssl.h>
 #include <stdbool.h>
 
-/* Applies tls_config {} to listeners. Clients and the peer port never use it, so members always offer whatever another
- * member's API port accepts. */
+/* Turns off the TLS features that only an attacker would use. Every context needs it, including those of libcurl. */
+void tls_harden(SSL_CTX *ssl);
+
+/* Offers those of the groups that OpenSSL has. Post-quantum groups must come first. False: OpenSSL has none of them. */
+bool tls_set_groups(SSL_CTX *ssl, const char *const *names, size_t n);
+
+/* The other functions apply tls_config {} to listeners. Clients and the peer port never use it, so members always offer
+ * whatever another member's API port accepts. */
 
 struct config;
 struct config_tls;

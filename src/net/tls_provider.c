@@ -7,6 +7,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/own.h"
+#include "ca/crypto.h"
 #include "net/tls_decoder.h"
 
 #include <openssl/core.h>
@@ -166,8 +167,8 @@ static void set_up(void)
 	OSSL_LIB_CTX *made;
 
 	OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CONFIG, NULL);
-	if (!OSSL_PROVIDER_available(NULL, "default"))
-		return; /* the machine's configuration has others alone, as for FIPS: it is not gone around */
+	if (!OSSL_PROVIDER_available(NULL, "default") || crypto_is_fips())
+		return; /* the system's configuration has chosen another provider, and TLS must use it too */
 	whole = OSSL_PROVIDER_load(NULL, "default");
 	made = OSSL_LIB_CTX_new();
 	if (whole == NULL || made == NULL) {

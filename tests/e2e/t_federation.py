@@ -106,6 +106,15 @@ exec unshare -m -- sh -c 'for f in $(ldconfig -p | sed -n "s/.*libcurl.so.4 .*=>
     check(status == 1 and "require libcurl" in err, "a refresh says what is missing: %r" % err)
 
 
+@test("federation-foreign-libcurl", needs="system-libcurl")
+def federation_foreign_libcurl(w):
+    """A libcurl on another OpenSSL is refused before it gets a request."""
+    os.rename(w.preload("foreign_libcurl"), w.dir + "/libcurl.so.4")
+    one = Site(w, "one", [WITH_WEB % dict(td="two.test", url="https://127.0.0.1:1/")], env={"LD_LIBRARY_PATH": w.dir})
+    has("a refresh", one.start().refresh("two.test", code=None)[2], "the system's libcurl uses OpenSSL/1.1.1")
+    same("exit status", one.stop(), 0)
+
+
 @test("federation-both-down", limit=120, slow=True)
 def federation_both_down(w):
     """Two relationships that point at each other, and neither endpoint is there at the start: both servers start, and heal when they are."""

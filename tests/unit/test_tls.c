@@ -406,6 +406,40 @@ TEST(a_key_update_after_the_handshake_works)
 	done(&server);
 }
 
+static void note_compression(int is_sent, int version __attribute__((unused)), int type, const void *message,
+			     size_t len, SSL *ssl __attribute__((unused)), void *is_invited)
+{
+	enum { COMPRESS_CERTIFICATE = 27 };
+	const uint8_t *at = message, *end = at + len;
+
+	if (is_sent || type != SSL3_RT_HANDSHAKE || at[0] != SSL3_MT_CERTIFICATE_REQUEST)
+		return;
+	*(int *)is_invited = false;
+	/* The header, an empty context and the length of the extensions come first. */
+	for (at += 4 + 1 + 2; at < end; at += 4 + (at[2] << 8 | at[3]))
+		*(int *)is_invited |= (at[0] << 8 | at[1]) == COMPRESS_CERTIFICATE;
+}
+
+/* OpenSSL has certificate compression since 3.2. */
+TEST(a_client_is_not_invited_to_compress_its_certificate)
+{
+	struct end server = { .identity = identity("/CN=server", NULL) };
+	SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+	BIO *to_it, *from_it;
+	SSL *ssl = other_client(context, &to_it, &from_it);
+	int is_invited = -1;
+
+	SSL_set_msg_callback(ssl, note_compression);
+	SSL_set_msg_callback_arg(ssl, &is_invited);
+	open_context(&server, false, true);
+	begin(&server);
+	CHECK_NUM(shake_other(ssl, to_it, from_it, &server), TLS_OK);
+	CHECK_NUM(is_invited, false);
+	SSL_free(ssl);
+	SSL_CTX_free(context);
+	done(&server);
+}
+
 TEST(versions_and_protocols)
 {
 	struct end server = { .identity = identity("/CN=server", NULL) };

@@ -8,6 +8,7 @@
 #include "base/fault.h"
 #include "base/offload.h"
 #include "base/systemd.h"
+#include "ca/crypto.h"
 #include "ca/key_cipher.h"
 #include "ca/key_manager.h"
 #include "config/backup.h"
@@ -67,6 +68,7 @@ static void add_process(const struct server *server, struct arena *arena, Pb__No
 	out->libraries = arena_alloc(arena, 2 * sizeof *out->libraries);
 	out->libraries[out->n_libraries++] = OpenSSL_version(OPENSSL_VERSION);
 	out->libraries[out->n_libraries++] = arena_printf(arena, "libuv %s", uv_version_string());
+	out->fips_mode = crypto_is_fips();
 	if (sched_getaffinity(0, sizeof cores, &cores) == 0)
 		out->cores = (uint32_t)CPU_COUNT(&cores);
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0)

@@ -267,11 +267,15 @@ static void check_lifetimes(struct assessment *a, const Pb__NodeFacts *facts)
 
 static void check_key_encryption(struct assessment *a, const Pb__NodeFacts *facts)
 {
+	const char *hsm = "Keep the CA keys in an HSM or KMS.";
+	const char *encrypt = pod_remedy(REMEDY_KEY_ENCRYPTION,
+					 "Set encryption_key_credential in KeyManager \"disk\", or use an HSM.");
+
 	if (facts->keys_unencrypted)
-		WARN(a,
-		     pod_remedy(REMEDY_KEY_ENCRYPTION,
-				"Set encryption_key_credential in KeyManager \"disk\", or use an HSM."),
-		     "the private CA keys are stored unencrypted");
+		WARN(a, facts->fips_mode ? hsm : encrypt, "the private CA keys are stored unencrypted");
+	if (facts->fips_mode)
+		assessment_add(a, RESULT_OK, hsm,
+			       "OpenSSL is in FIPS mode, so key files and backups are not encrypted");
 }
 
 static void check_socket(struct assessment *a, const Pb__NodeFacts *facts)
