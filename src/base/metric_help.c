@@ -203,7 +203,8 @@ static const char table[] =
 	       "Unix time at which the agent's own SVID expires.")
 	METRIC(NAME "_agent_disk_failing", gauge, "",
 	       "1 while the agent cannot store its keys, SVID or trust bundle, otherwise 0.")
-	METRIC("bootstraped", gauge, "", "1 if the agent has received a trust bundle from a server, otherwise 0.")
+	METRIC("bootstrapped", gauge, "", "1 if the agent has received a trust bundle from a server, otherwise 0.")
+	METRIC("bootstraped", gauge, "", "The same as `bootstrapped`, under the name that SPIRE 1.13 uses.")
 	METRIC("bootstrap_attempts", gauge, "mode=bootstrap,rebootstrap",
 	       "Number of attempts to bootstrap since the agent started or began to bootstrap again.")
 	METRIC("node.attestor.new_svid", counter, "attestor status",

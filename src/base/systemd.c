@@ -4,10 +4,12 @@
 
 #include "base/buf.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
+#include <unistd.h>
 
 static struct {
 	int fd; /* made at once: clients may hold all descriptors later */
@@ -28,6 +30,24 @@ void systemd_open(void)
 	systemd.len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path));
 	systemd.fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	unsetenv("NOTIFY_SOCKET");
+}
+
+void systemd_pass_on(pid_t wrapper)
+{
+	static const char *const names[] = { "WATCHDOG_PID", "LISTEN_PID" };
+	char text[sizeof systemd.address.sun_path];
+
+	snprintf(text, sizeof text, "%d", (int)getpid());
+	for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+		if (strtol(getenv(names[i]) ?: "", NULL, 10) == wrapper)
+			setenv(names[i], text, true);
+	unsetenv("LISTEN_PIDFDID"); /* it is optional, and also identifies the wrapper */
+	if (!systemd_listens())
+		return;
+	memcpy(text, systemd.address.sun_path, sizeof text);
+	if (text[0] == '\0')
+		text[0] = '@';
+	setenv("NOTIFY_SOCKET", text, true);
 }
 
 bool (*systemd_relay)(const char *lines, const char *status);

@@ -230,6 +230,10 @@ def kubelet_tls(w):
             fails(a, caller, phrase)
             same("its end", a.stop(), 0)
         same("requests", kubelet.asked, [("/pods", None)])
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            data = "kubelet_read_only_port = %d" % closed.getsockname()[1]
+            fails(started(w, s, "k8s", data), caller, "put that address into MY_NODE_NAME")
 
 
 @test("agent-attest-kubelet-troubles", needs="root")

@@ -159,3 +159,12 @@ def openshift(w):
              (pod.get("hostPID", False), pod["containers"][0]["securityContext"].get("privileged", False)))
         same("other volumes", {key for volume in pod["volumes"] for key in volume} - set(allowed["volumes"]), {"name"})
     same("the relabeling", pod["initContainers"][0]["command"][0], "chcon")
+
+    def kubelet_addresses(*values):
+        pod = objects(Helm(w).template("csiDriver.selinuxImage=tools", *values))["DaemonSet", "spire-agent"]
+        return [variable.get("value") or variable["valueFrom"]["fieldRef"]["fieldPath"]
+                for variable in pod["spec"]["template"]["spec"]["containers"][0]["env"]
+                if variable["name"] == "MY_NODE_NAME"]
+    own = "agent.extraEnv[0].name=MY_NODE_NAME", "agent.extraEnv[0].value=own"
+    same("the kubelet's address", [kubelet_addresses(), kubelet_addresses("openshift=true"),
+                                   kubelet_addresses("openshift=true", *own)], [[], ["status.hostIP"], ["own"]])

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import ssl
 import sys
 import threading
@@ -322,6 +323,30 @@ def program(w):
     until("the program ends with the command", lambda: "stopped" in files.log(), 30)
     same("standard streams", run(s.argv + ["--", "cat"], stdin="\x1b[0m")[:2], (0, "\x1b[0m"))
     same("a killed program", run(s.argv + ["--", "sh", "-c", "kill -9 $$"])[0], 137)
+
+
+SERVICE = """import os, socket
+own = [os.environ[name] == str(os.getpid()) for name in ("WATCHDOG_PID", "LISTEN_PID")]
+systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+systemd.sendto(b"WATCHDOG=1 %r" % own, os.environ["NOTIFY_SOCKET"].replace("@", "\\0"))
+os.write(3, b"an activated socket")
+"""
+
+
+@test("svid-files-program-notifies")
+def program_notifies(w):
+    """A wrapped service keeps its watchdog and its activated sockets. A hook gets no access to systemd."""
+    s = Setup(w)
+    start = 'exec 3>&1; export WATCHDOG_PID=$$ LISTEN_PID=$$ LISTEN_FDS=1; exec "$@"'
+    for address in w.dir + "/notify", "@" + w.dir:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as systemd:
+            systemd.bind(address.replace("@", "\0"))
+            done = run(["sh", "-c", start, "sh", *s.argv, "-prepare", 'test -z "$NOTIFY_SOCKET"', "--", sys.executable,
+                        "-c", SERVICE], env={**os.environ, "NOTIFY_SOCKET": address})
+            same(done[2], done[:2], (0, "an activated socket"))
+            while not (message := systemd.recv(4096)).startswith(b"WATCHDOG"):
+                pass
+            same("the program's message", message, b"WATCHDOG=1 [True, True]")
 
 
 @test("svid-files-full-disk", needs="root")

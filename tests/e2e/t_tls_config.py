@@ -136,7 +136,8 @@ def agent_metrics_tls(w):
     for i, (tls, admitted) in enumerate([(by_id, listed), (by_ca, from_ca)]):
         port = free_port()
         a = joined(w, s, "a%d" % i, top=metrics_block(port, tls))
-        has("the page", until("the client is admitted", lambda: scrape(port, admitted), 20), "spire_agent_started{")
+        has("the page", until("the client is admitted", lambda: scrape(port, admitted), 20), "spire_agent_started{",
+            "spire_agent_bootstraped{", "spire_agent_bootstrapped{")
         for client in {None, listed, other, from_ca} - {admitted}:
             same("the page for %s" % (client,), scrape(port, client), None)
         same("the agent's exit status", a.stop(), 0)

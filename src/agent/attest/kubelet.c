@@ -88,6 +88,17 @@ enum code kubelet_open(const struct kubelet_access *access, struct kubelet **out
 
 /* --- its pods --- */
 
+/* `status` is 0 if the kubelet has not responded. */
+static const char *remedy_for(const struct kubelet_access *access, int status)
+{
+	if (status == 403)
+		return " (the agent's service account needs the \"get\" permission on nodes/pods, or before "
+		       "Kubernetes 1.33 on nodes/proxy)";
+	if (status == 0 && access->node_name == NULL)
+		return " (if the kubelet listens only on the node's address, put that address into MY_NODE_NAME)";
+	return "";
+}
+
 enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, struct pod_list *list, struct err *err)
 {
 	const struct kubelet_access *access = kubelet->access;
@@ -110,8 +121,5 @@ enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, struct p
 		return CODE_OK;
 	kubelet->reload_at_ms = 0; /* newer files may be the remedy */
 	return err_wrap(err, CODE_INTERNAL, "unable to list pods from the kubelet at %s%s", request.host,
-			client.status == 403
-				? " (the agent's service account needs the \"get\" permission on nodes/pods, or before "
-				  "Kubernetes 1.33 on nodes/proxy)"
-				: "");
+			remedy_for(access, client.status));
 }

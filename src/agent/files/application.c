@@ -124,6 +124,8 @@ static void exec_child(char *const *argv, bool is_hook, pid_t parent, int failur
 		setsid();
 		dup2(STDERR_FILENO, STDOUT_FILENO);
 		close(STDIN_FILENO);
+	} else {
+		systemd_pass_on(parent);
 	}
 	if (getppid() == parent && (!is_hook || open("/dev/null", O_RDONLY) == STDIN_FILENO))
 		execvp(argv[0], argv);

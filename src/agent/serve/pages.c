@@ -76,6 +76,7 @@ static void refresh_gauges(void *ctx)
 		1);
 	gauge("uptime_in_ms", clock_mono_ms() - agent->started_ms);
 	gauge("bootstraped", agent->has_cached_bundle);
+	gauge("bootstrapped", agent->has_cached_bundle);
 	count_bootstrap_attempts("bootstrap", agent->rebootstraps ? 0 : agent->bootstrap_attempts);
 	count_bootstrap_attempts("rebootstrap", agent->rebootstraps ? agent->bootstrap_attempts : 0);
 	gauge("sync_bundles_total", bundles);

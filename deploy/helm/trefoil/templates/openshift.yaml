@@ -3,7 +3,7 @@
 {{- $driver := eq $account "spiffe-csi-driver" }}
 {{- if $driver }}
 {{- if not $.Values.csiDriver.selinuxImage }}
-  {{- fail "openshift needs csiDriver.selinuxImage: name an image that has chcon, such as Red Hat's ubi9/ubi-minimal" }}
+  {{- fail "openshift needs csiDriver.selinuxImage: name an image that has chcon, with its registry" }}
 {{- end }}
 ---
 apiVersion: v1
