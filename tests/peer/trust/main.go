@@ -6,6 +6,7 @@
 //	bundles.go   bundle endpoints and their readers
 //	workload.go  workloads that ask each other by mTLS, and what the Workload API tells them
 //	probe.go     a workload that keeps making new Workload API calls
+//	consumer.go  a workload that a test controls through its input
 package main
 
 import (
@@ -33,7 +34,7 @@ var (
 	addr    = fs.String("addr", "127.0.0.1:0", "serve, answer: where to listen")
 	cert    = fs.String("cert", "", "serve: PEM file of the certificate")
 	key     = fs.String("key", "", "serve: PEM file of its key")
-	socket  = fs.String("workload", "", "answer, ask, bundles, probe: path of the Workload API's socket")
+	socket  = fs.String("workload", "", "answer, ask, bundles, probe, consume: path of the Workload API's socket")
 	allow   = fs.String("allow", "", "answer: SPIFFE IDs and trust domains, with commas between, that are answered")
 	timeout = fs.Duration("timeout", 10*time.Second, "fetch, ask, probe: of one request")
 )
@@ -49,6 +50,7 @@ var commands = []struct {
 	{"ask", "ask another workload each -every, on a new connection; a line for each failure, and one at the end", ask},
 	{"bundles", "follow the Workload API: a line for each set of X.509-SVIDs (their authorities) and bundles", bundles},
 	{"probe", "fetch an X509-SVID and a new JWT-SVID at each interval; a line for each round", probe},
+	{"consume", "hold an X.509 source and a JWT source, and answer the commands on the input", consume},
 }
 
 func main() {
