@@ -57,7 +57,7 @@ def sbom(w):
         same("the copy in the archive", sha256(tree + "/share/doc/trefoil/sbom.cdx.json"), sha256(f.name))
         components = {c["bom-ref"]: c for c in bom["components"]}
         depends = {d["ref"]: d["dependsOn"] for d in bom["dependencies"]}
-        same("the components", set(components), set(SYMBOLS) | set(PROGRAMS))
+        same("the components", set(components), {"debian", *SYMBOLS, *PROGRAMS})
         for name in PROGRAMS:
             path = "%s/bin/%s" % (tree, name)
             same("the digest of " + name, components[name]["hashes"][0]["content"], sha256(path))
