@@ -27,6 +27,7 @@ Missing packages are installed by deploy/deps. The last line is "N passed, N fai
 """
 import collections
 import contextlib
+import ctypes
 import math
 import os
 import queue
@@ -47,6 +48,7 @@ from tiers import TIERS
 
 LOGS = "build/tests"
 PROGRESS_SECONDS = 20
+CLONE_NEWNS = 0x20000
 STOP_SECONDS = 30  # for a stopped step to clean up
 RESULT = re.compile(r"(ok|FAIL|skip|known) (\S.*)")
 
@@ -86,6 +88,18 @@ def choose(names):
     return tiers, list(steps.values())
 
 
+def is_shm_usable():
+    memory = os.access("/dev/shm", os.W_OK) and os.statvfs("/dev/shm")
+    return memory and memory.f_bavail * memory.f_frsize > 2 << 30 and not memory.f_flag & os.ST_NOEXEC
+
+
+def replace_shm():
+    """Mounts a /dev/shm that only this run sees, if the user may. Docker's own is small and forbids programs, and its
+    /tmp is an overlay, which cannot hold the layers of the tests' overlays."""
+    if ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0:
+        subprocess.run("mount --make-rslave / && mount -t tmpfs shm /dev/shm", shell=True)
+
+
 def environment(seed):
     ours = "SERVER", "MODE", "MAKEFLAGS", "RECORD", "PASSED", "DISTURB"
     env = {k: v for k, v in os.environ.items() if k not in ours}
@@ -96,10 +110,8 @@ def environment(seed):
     if shutil.which("ccache") and "CC" not in env:
         env.update(CC="ccache cc", CCACHE_NOHASHDIR="1", CCACHE_BASEDIR=os.getcwd())
     # Servers start much faster in memory. Tests inject disk faults themselves, so a real disk would show nothing more.
-    if "TMPDIR" not in env and os.access("/dev/shm", os.W_OK):
-        memory = os.statvfs("/dev/shm")
-        if memory.f_bavail * memory.f_frsize > 2 << 30 and not memory.f_flag & os.ST_NOEXEC:
-            env["TMPDIR"] = "/dev/shm"
+    if "TMPDIR" not in env and is_shm_usable():
+        env["TMPDIR"] = "/dev/shm"
     return env
 
 
@@ -327,6 +339,8 @@ def main(words):
         return 0
     if "-disturb" in flags and not disturb.can_pause():
         refuse("-disturb pauses processes with ptrace, so it needs root with the capability CAP_SYS_PTRACE")
+    if "TMPDIR" not in os.environ and not is_shm_usable():
+        replace_shm()
     env = environment(seed or str(random.randrange(2, 1 << 31) if "soak" in tiers else 1))
     print("Tiers: %s. Seed: %s.%s" % (", ".join(tiers) or "selected tests", env["SEED"],
                                       " Disturbed." * ("-disturb" in flags)), flush=True)
@@ -340,6 +354,8 @@ def main(words):
         signal.signal(number, lambda number, _: sys.exit(128 + number))
     env = environment(env["SEED"])  # again, because deps may have installed ccache
     env["DIST_ARCHS"] = "" if "release" in tiers else "amd64"
+    if tiers.keys() - {"own", "slow"}:  # users run those two, with any compiler
+        env["WERROR"] = "1"
     in_ci = os.environ.get("CI") == "true"
     if "-disturb" in flags:
         env["DISTURB"] = "1"

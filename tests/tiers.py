@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The test tiers and their steps. tests/runner.py runs them, and tests/README.md describes them."""
+import glob
 import os
 from typing import NamedTuple
 
@@ -74,7 +75,7 @@ KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-schedule
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
         "0.5.0 glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider " \
-        "actionlint cosign"
+        "actionlint cosign java-spiffe rust-spiffe trivy"
 GET_PEERS = get_peers("peers", PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
 
@@ -113,6 +114,22 @@ PORTABLE = "backup-s3 backup-s3-failures backup-s3-moto publish-s3-dots federati
 WITH_PORTABLE = "SERVER=build/portable/amd64/trefoil"
 # Debian's ccache has a link for each compiler. Only the release tier builds for arm64 too.
 DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist ARCHS=$DIST_ARCHS", single=True, reads=None)
+
+# The archives contain newer libraries than Debian 12 has. These steps run the code that calls them, under ASan.
+SYSROOT = Step("sysroot", "tests/shipped -sysroot", single=True, reads=None)
+SHIPPED = Step("build-shipped", "tests/shipped", single=True, reads=None)
+SHIPPED_UNITS = "tls* conn h2 grpc* channel endpoint fetch* http* roots acme webacme link link_hostile x509 csr jw* " \
+                "key svid pem_file age store store_crash store_page_cache store_wal_writes checkpoint* snapshot " \
+                "view copy"
+SHIPPED_E2E = "federation-renegotiation federation-hostile federation-web federation-endpoint-abuse backup-s3 " \
+              "backup-s3-failures publish-s3 exchange-keys abuse threat-http2-floods limits-logged kill9-writers " \
+              "snapshot-save cluster-leader-killed agent-x509pop consumers-go"
+
+
+def unit_files(patterns):
+    return " ".join(sorted(os.path.basename(path)[len("test_"):-len(".c")] for pattern in patterns.split()
+                           for path in glob.glob("%s/unit/test_%s.c" % (os.path.dirname(__file__), pattern))))
+
 
 GOLDEN_FILES = PRODUCT + "|tests/golden/"
 SCENARIO_FILES = HARNESS + "|tests/(sim|crash)/|tests/e2e/(?!t_)"
@@ -193,8 +210,9 @@ INTEROP = [
 ]
 
 # CI must finish within 70 minutes on two cores with empty caches. Stock SPIRE's build alone takes 11 of them.
-CI_PEERS = "spire plugins trust 0.5.0"
-CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh-keygen").split())
+CI_PEERS = "spire plugins trust py-spiffe trivy 0.5.0"
+CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh-keygen nginx shipped "
+                     "system-libcurl").split())
 CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rotation force-rotation-jwt-authority"
 GET_CI_PEERS = get_peers("peers-ci", CI_PEERS)
 WITH_CI_PEERS = (RELEASE.name, GET_CI_PEERS.name)
@@ -203,9 +221,15 @@ CI = [
     *OWN,
     *CHANGE_LINT,
     GET_CI_PEERS,  # before the ASan build, which then uses the CPU while the tests with SPIRE wait
+    SYSROOT,
     *SLOW,
     UNUSED,
-    end_to_end("e2e-ci", "%s -interop -with %s -j %d" % (E2E, CI_NEEDS, 4 * CORES), "e2e", WITH_CI_PEERS),
+    SHIPPED,
+    unit("unit-shipped", "-shipped " + unit_files(SHIPPED_UNITS), after=(SHIPPED.name,)),
+    end_to_end("e2e-shipped", "SERVER=build/portable/asan/trefoil %s -j %d %s" % (E2E, 2 * CORES, SHIPPED_E2E),
+               after=(SHIPPED.name, GET_CI_PEERS.name)),
+    end_to_end("e2e-ci", "%s -interop -with %s -j %d" % (E2E, CI_NEEDS, 4 * CORES), "e2e", WITH_CI_PEERS,
+               awaits=(SYSROOT.name,)),
     end_to_end("e2e-asan-ci", "SERVER=build/asan/trefoil %s -with %s -j %d %s" % (E2E, CI_NEEDS, CORES, UNDER_ASAN),
                "e2e", WITH_CI_PEERS + WITH_ASAN),
     Step("suites-ci", "%s %s" % (SUITES, CI_SUITES), "suites", WITH_CI_PEERS, awaits=("e2e-ci",)),

@@ -1,5 +1,5 @@
-# Runs .ci/run and `make dist` for each change, and all other tests each week and on request. For a tag, it runs all
-# but the soak tier, and drafts the release. See CONTRIBUTING.md.
+# Runs .ci/run and builds the release's files for each change. For a tag, it also drafts the release. weekly.yml has the
+# other tests. See CONTRIBUTING.md.
 name: Build
 
 on:
@@ -7,9 +7,6 @@ on:
     branches: [main]
     tags: ['v[0-9]*']
   pull_request:
-  schedule:
-    - cron: '17 2 * * 6'
-  workflow_dispatch:
 
 permissions:
   contents: read
@@ -23,74 +20,34 @@ defaults:
     shell: bash
 
 jobs:
-  plan:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 5
-    outputs:
-      commands: ${{ steps.list.outputs.commands }}
-    steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
-        with: { persist-credentials: false }
-      # A job may last six hours, so each step of the soak tier is a job of its own.
-      - id: list
-        run: |
-          echo .ci/run > commands
-          if [ "$EVERYTHING" = true ] || [ "$GITHUB_REF_TYPE" = tag ]; then
-            printf 'tests/run %s\n' interop tsan release >> commands
-            echo "BASE=$(tests/released/last) tests/run lint" >> commands
-          fi
-          if [ "$EVERYTHING" = true ]; then
-            tests/run -list soak | awk '$1 !~ /^(build-|peers)/ { print "tests/run", $1 }' >> commands
-          fi
-          echo "commands=$(jq -Rnc '[inputs]' commands)" >> "$GITHUB_OUTPUT"
-        env:
-          EVERYTHING: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
-
   test:
-    needs: plan
-    name: ${{ matrix.command }} on ${{ matrix.image }}, ${{ matrix.runner }}
-    runs-on: ${{ matrix.runner }}
-    timeout-minutes: ${{ matrix.command == '.ci/run' && 90 || 360 }}
-    strategy:
-      fail-fast: false
-      matrix:
-        runner: [ubuntu-24.04]
-        image: ['debian:12']
-        command: ${{ fromJSON(needs.plan.outputs.commands) }}
-        include:
-          - { runner: ubuntu-24.04, image: 'debian:13', command: tests/run }
-          - { runner: ubuntu-24.04-arm, image: 'debian:13', command: tests/run }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
     container:
-      image: ${{ matrix.image }}
-      # The tests create namespaces and cgroups, boot systemd, and keep their files in memory.
-      options: --privileged --init --shm-size 8g
+      image: debian:12
+      # The tests create namespaces, mounts and cgroups, and boot systemd. tests/run mounts its own /dev/shm.
+      options: --privileged --init --cgroupns host
     steps:
       # Without git, the checkout would have no history, from which the tests build the earlier releases.
       - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates bzip2 zstd
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0, persist-credentials: false }
       - run: git config --system safe.directory '*'
-      - if: matrix.command != 'tests/run'
-        uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with: { go-version: '1.26', check-latest: true, cache: false }
-      - if: matrix.command != 'tests/run'
-        uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         with: { init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba }
-      # The caches of the weekly jobs would displace those that each change needs.
-      - if: matrix.command == '.ci/run' || matrix.command == 'tests/run'
-        uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache
-          key: ${{ matrix.runner }}-${{ matrix.image }}-${{ matrix.command }}-${{ github.sha }}
-          restore-keys: ${{ matrix.runner }}-${{ matrix.image }}-${{ matrix.command }}-
-      - run: ${{ matrix.command }}
+          key: ci-${{ github.sha }}
+          restore-keys: ci-
+      - run: .ci/run
         env:
           BASE: ${{ github.event.pull_request.base.sha || !github.event.created && !github.event.forced && github.event.before || '' }}
       - if: failure()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
-        with:
-          name: test-logs-${{ strategy.job-index }}
-          path: build/tests
+        with: { name: test-logs, path: build/tests }
 
   # This job uses no cache, so that nothing from another run can get into a release.
   dist:
@@ -161,11 +118,13 @@ jobs:
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with: { pattern: '{dist,packages-*}', merge-multiple: true, path: files }
       - run: cd files && sha256sum --check SHA256SUMS && sha256sum -- *.deb >> SHA256SUMS
+      # GitHub attests the builds of a private repository only with an Enterprise plan.
       - id: attest
+        if: ${{ !github.event.repository.private }}
         uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
         with: { subject-checksums: files/SHA256SUMS }
       - run: |
-          cp "$PROVENANCE" files/provenance.sigstore.json
+          [ -z "$PROVENANCE" ] || cp "$PROVENANCE" files/provenance.sigstore.json
           deploy/dist/release-notes "$GITHUB_REF_NAME" > notes.md
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file notes.md files/*
         env:

@@ -522,13 +522,17 @@ TEST(calls_leave_nothing_behind)
 	enum { OFTEN = 2000, LEFT = 8 }; /* bytes a call */
 	OWN_STRUCT(client) local = api_server_local(server);
 	OWN_STRUCT(client) stranger = api_server_tls(server, NULL);
-	size_t before;
+	size_t before, between, after;
 
 	ask_often(local, stranger, OFTEN / 4);
 	before = allocated();
-	ask_often(local, stranger, OFTEN);
-	if (allocated() > before + 2 * OFTEN * LEFT)
-		fail_msg("%d calls have left %zu bytes", 2 * OFTEN, allocated() - before);
+	ask_often(local, stranger, OFTEN / 2);
+	between = allocated();
+	ask_often(local, stranger, OFTEN / 2);
+	after = allocated();
+	/* A leak grows in both halves. Another thread of the server can allocate once, at any time. */
+	if (between > before + OFTEN * LEFT && after > between + OFTEN * LEFT)
+		fail_msg("%d calls have left %zu bytes", 2 * OFTEN, after - before);
 }
 
 /* A node that may not answer holds no TCP port (availability.md V1). */
