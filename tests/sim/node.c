@@ -305,6 +305,7 @@ static void io_conf(void *ctx, uint64_t index, const struct conf *conf, bool com
 {
 	struct node *node = ctx;
 
+	majority_note_change();
 	if (!options.verbose || !committed)
 		return;
 	printf("%8" PRId64 " node %" PRIu64 " has the configuration of %" PRIu64 ":", now, node->id, index);

@@ -187,7 +187,7 @@ static void chaos_run(void)
 
 	course_begin();
 	while (sim_next(options.fault_ms))
-		;
+		majority_check();
 	now = options.fault_ms;
 	course_heal();
 	while (sim_next(options.fault_ms + options.heal_ms / 2))
@@ -270,8 +270,9 @@ static void report(uint64_t seeds, uint64_t failed, const struct counters *sum)
 	       ", doubtful %" PRIu64 ", fast %" PRIu64 ", events %" PRIu64 "\n",
 	       sum->changes, sum->promotions, sum->removals, sum->grown, sum->transfers, sum->reads, sum->disk_reads,
 	       sum->lost, sum->doubtful, sum->fast, sum->events);
-	printf("sick disks %" PRIu64 ", rollbacks %" PRIu64 ", single faults %" PRIu64 "\n", sum->sick_disks,
-	       sum->rollbacks, sum->single_faults);
+	printf("sick disks %" PRIu64 ", rollbacks %" PRIu64 ", single faults %" PRIu64 ", lost minorities %" PRIu64
+	       "\n",
+	       sum->sick_disks, sum->rollbacks, sum->single_faults, sum->minorities);
 }
 
 int main(int argc, char **argv)

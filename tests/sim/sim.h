@@ -174,8 +174,8 @@ extern uint64_t committed_last; /* the highest that was applied anywhere */
 
 struct counters {
 	uint64_t committed, elections, crashes, partitions, pauses, snapshots, copies, changes, promotions, removals,
-		transfers, reads, grown, disk_reads, lost, doubtful, fast, sick_disks, rollbacks,
-		single_faults, events, simulated_ms;
+		transfers, reads, grown, disk_reads, lost, doubtful, fast, sick_disks, rollbacks, single_faults,
+		minorities, events, simulated_ms;
 };
 extern struct counters counters;
 
@@ -189,6 +189,9 @@ void course_begin(void);
 void course_heal(void);
 void course_acknowledged(const struct node *by);
 void course_check_end(uint64_t committed_before);
+
+void majority_note_change(void); /* a node's configuration has changed, or was committed */
+void majority_check(void);       /* between two events */
 
 void gray_run(void);
 void gray_committed(const struct entry *entry); /* it is applied for the first time */
