@@ -351,3 +351,52 @@ TEST(step_down)
 	CHECK_NUM(box.role.role, CORE_CANDIDATE);
 	core_free(box.core);
 }
+
+/* The candidate's log has promoted node 4, and this node's log has not. */
+TEST(r11_a_member_votes_whatever_its_own_log_says)
+{
+	struct conf conf = conf_of(3, 1);
+	struct entry *entry = core_founding_entry(&conf);
+	struct core_recovered found = { .term = 1, .first = 1, .entries = &entry, .n = 1 };
+	struct peer_message pre_vote = { .kind = PEER_PRE_VOTE, .term = 2, .pre_vote = { 1, 2, 1 } };
+	struct peer_message vote = { .kind = PEER_VOTE, .term = 2, .vote = { 2, 2, 1, true } };
+
+	CHECK_CODE(start(&found, 4), CODE_OK);
+	entry_unref(entry);
+	tick(5000);
+	set_links(CORE_LINK_FULL);
+	receive(2, &pre_vote);
+	CHECK(last_sent(PEER_PRE_VOTE_RESULT, 2)->pre_vote_result.granted);
+	receive(2, &vote);
+	CHECK(last_sent(PEER_VOTE_RESULT, 2)->vote_result.granted);
+	vote.vote.candidate = 3;
+	receive(3, &vote);
+	CHECK(!last_sent(PEER_VOTE_RESULT, 3)->vote_result.granted);
+	tick(5000);
+	CHECK(last_sent(PEER_PRE_VOTE, 2) == NULL); /* it does not campaign */
+	core_free(box.core);
+}
+
+TEST(a_leader_overtakes_a_signers_term_late_and_in_bounded_steps)
+{
+	uint64_t term;
+
+	start_founder(3, 1);
+	win_election();
+	store_all();
+	term = box.term;
+	for (int ms = 0; ms < 15000; ms += 100) {
+		core_overtake_term(box.core, INT64_MAX);
+		acknowledge(2, 2);
+		box.n_sent = 0;
+		tick(100);
+	}
+	CHECK_NUM(box.role.role, CORE_LEADER);
+	CHECK_NUM(box.term, term);
+	core_overtake_term(box.core, INT64_MAX);
+	store_votes();
+	CHECK_NUM(box.role.role, CORE_CANDIDATE);
+	CHECK_NUM(box.term, term + 1001);
+	CHECK(last_sent(PEER_VOTE, 2)->vote.disrupt_leader);
+	core_free(box.core);
+}

@@ -148,6 +148,9 @@ void core_read_log(struct core *core, uint64_t peer, struct entry *const *entrie
  * spoke is dead. To be called at once, or not at all. If it led, this node asks for pre-votes after a short wait
  * (consensus.md "Detecting a crashed leader"). */
 void core_leader_died(struct core *core, uint64_t peer);
+/* A member that is not trusted has rejected this leader's entries, and claims a later term. If the claim lasts, the
+ * leader raises its own term and campaigns at once, so that it stays the leader. */
+void core_overtake_term(struct core *core, uint64_t term);
 /* This node once stored the committed entry (index, term), and was active in `active_term`. If it is behind that, it
  * neither votes nor campaigns until it has caught up (R24). The numbers come from core_io.rolled_back. */
 void core_lost_data(struct core *core, uint64_t index, uint64_t term, uint64_t active_term);

@@ -104,8 +104,8 @@ void core_hurry(struct core *core, uint64_t id)
 		peer->hurry = mirror_last(core->mirror);
 }
 
-/* The last index that the peer may receive now. R11: a voter receives its own demotion only after the commit. The
- * voter stops voting as soon as it has the entry, and all other members could still lose that entry. */
+/* The last index that the peer may receive now. R11: a voter receives its own demotion only after the commit. With
+ * the only copy of that entry, the voter would neither campaign nor vote for a candidate with a shorter log. */
 static uint64_t send_limit(const struct core *core, const struct core_peer *peer)
 {
 	const struct mirror_conf *newest = mirror_conf_last(core->mirror), *before;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Leader election with PreVote: see election.h. Rules kept here: R18, R20.
+/* Leader election with PreVote: see election.h. Rules kept here: R11, R18, R20.
  *
  * Nothing here makes a vote valid: the library checks the term and the log, and promise.c stores the vote. This file
  * only withholds votes and chooses the moment to ask for them. */
@@ -8,6 +8,7 @@
 #include "base/rand.h"
 
 enum { YIELD_PAUSE = 6 }; /* election timeouts */
+enum { OVERTAKE_AFTER_MS = 15 * 1000, OVERTAKE_TERMS = 1000 };
 
 static uint64_t term_now(const struct core *core)
 {
@@ -114,14 +115,16 @@ void core_leader_died(struct core *core, uint64_t peer)
 
 /* -- campaigning -- */
 
+/* R11: the role in this node's log does not matter, because the candidate's log may have a later one. */
 static bool may_vote(const struct core *core, uint64_t term)
 {
-	return is_voter(core, core->id) && !core->installing && rollback_may_vote(core, term);
+	return !core->installing && rollback_may_vote(core, term);
 }
 
 static bool may_campaign(const struct core *core)
 {
-	return may_vote(core, term_now(core) + 1) && !core->promises.busy && core->durable == mirror_last(core->mirror);
+	return is_voter(core, core->id) && may_vote(core, term_now(core) + 1) && !core->promises.busy &&
+	       core->durable == mirror_last(core->mirror);
 }
 
 static void begin_round(struct core *core)
@@ -248,6 +251,26 @@ int64_t election_deadline(const struct core *core)
 	return at;
 }
 
+/* If another leader had that term, this node would lose its quorum during the delay. The delay and the bound also
+ * limit what a false term costs. */
+void core_overtake_term(struct core *core, uint64_t term)
+{
+	struct election *election = &core->campaign;
+	uint64_t own = term_now(core);
+
+	if (!core_is_leader(core) || term <= own)
+		return;
+	if (election->behind_in != own) {
+		election->behind_in = own;
+		election->behind_since_ms = core->now;
+	}
+	if (core->now - election->behind_since_ms < OVERTAKE_AFTER_MS || core->member.transfer != NULL)
+		return;
+	core_adopt_term(core, term - own < OVERTAKE_TERMS ? term : own + OVERTAKE_TERMS);
+	prepare(core, mirror_last(core->mirror), mirror_last_term(core->mirror), true, true);
+	core_settle(core);
+}
+
 /* -- messages -- */
 
 /* Above 0: the candidate's log is more complete than this node's. */
@@ -348,6 +371,7 @@ static void receive_vote(struct core *core, uint64_t from, const struct peer_mes
 {
 	struct raft_message in = { .type = RAFT_REQUEST_VOTE };
 	bool is_newer = message->term > term_now(core);
+	int role;
 
 	in.request_vote.version = 2;
 	in.request_vote.term = message->term;
@@ -357,7 +381,9 @@ static void receive_vote(struct core *core, uint64_t from, const struct peer_mes
 		in.request_vote.last_log_index = message->vote.last_index;
 		in.request_vote.last_log_term = message->vote.last_term;
 	}
+	role = libraft_swap_own_role(&core->raft, RAFT_VOTER);
 	core_step_message(core, from, &in, NULL, 0);
+	libraft_swap_own_role(&core->raft, role);
 	if (message->term != term_now(core))
 		return;
 	if (raft_voted_for(&core->raft) == from)

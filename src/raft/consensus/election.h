@@ -26,6 +26,10 @@ struct election {
 	uint64_t backed;        /* it has yielded to this candidate, and supports no other before `backed_until_ms` */
 	int64_t backed_until_ms;
 
+	/* core_overtake_term */
+	uint64_t behind_in; /* the last term in which this leader has seen a later term */
+	int64_t behind_since_ms;
+
 	/* POLLING */
 	uint64_t round;
 	int64_t asked_ms; /* the first request of this round; -1: not sent yet */

@@ -37,6 +37,22 @@ static inline void libraft_expire_election_timer(struct raft *raft)
 		raft->candidate_state.randomized_election_timeout = 0;
 }
 
+/* Changes the role of this node in the library's configuration, and returns the previous role. The library grants a
+ * vote only if that role is RAFT_VOTER. A node that is not listed cannot have been promoted, and stays unlisted. */
+static inline int libraft_swap_own_role(struct raft *raft, int role)
+{
+	for (unsigned i = 0; i < raft->configuration.n; i++) {
+		struct raft_server *server = &raft->configuration.servers[i];
+		int previous = server->role;
+
+		if (server->id != raft->id)
+			continue;
+		server->role = role;
+		return previous;
+	}
+	return role;
+}
+
 /* Makes a leader forget what member `id` has acknowledged, and probe it at `next`. The library never lowers a match
  * index itself. Returns false if its record of the member, which raft.h does not declare, has another layout. */
 static inline bool libraft_reset_progress(struct raft *raft, raft_id id, raft_index next)

@@ -32,8 +32,7 @@ static void end_transfer(struct core *core, enum code code, const char *why)
 /* -- preconditions, checked at the request and again just before the change is submitted
  * --------------------------------- */
 
-/* R11. A server refuses its vote while it is no voter in its own log: were the leader to die with a majority of the new
- * voters in that state, nobody could be elected any more. */
+/* R11. A node cannot campaign while it is no voter in its own log, and up to release 0.5.0 it does not vote either. */
 static enum code check_majority(struct core *core, const struct conf *next, struct err *err)
 {
 	const struct mirror_conf *now = mirror_conf_last(core->mirror);
@@ -110,7 +109,7 @@ static enum code next_conf(struct core *core, const struct core_change *change, 
 		TRY(conf_add(next, change->id, change->address, CONF_STANDBY, err));
 	} else {
 		TRY(check_role(now, change, err));
-		if (change->id == core->id) /* R11: if the entry stayed uncommitted, this node could no longer vote */
+		if (change->id == core->id) /* R11: if the entry stayed uncommitted, this node could not campaign */
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "member %" PRIu64 " is the leader: transfer leadership first", change->id);
 		if (change->kind == CORE_REMOVE)
