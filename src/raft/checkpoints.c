@@ -11,6 +11,9 @@
 #include "raft/pipeline.h"
 #include "raft/raft_loop.h"
 #include "raft/restore.h"
+#include "raft/snapshot_send.h"
+
+#include <sys/param.h>
 
 enum {
 	SYNC_STEP = 2 * FILE_SYNC_STEP / 4096, /* frames; twice the step, because the WAL is written sequentially */
@@ -81,7 +84,7 @@ void checkpoints_note(struct replica *r, uint32_t frames)
 static void compact_log(struct replica *r)
 {
 	struct position durable;
-	uint64_t keep;
+	uint64_t trailing, keep;
 
 	pthread_mutex_lock(&r->lock);
 	durable = r->checkpoints->durable;
@@ -89,7 +92,8 @@ static void compact_log(struct replica *r)
 	if (r->core == NULL)
 		return;
 	raft_loop_tick(r);
-	keep = core_snapshot(r->core, &durable, (uint64_t)fault_number("log.trailing", TRAILING));
+	trailing = snapshot_send_trailing(r, durable.index);
+	keep = core_snapshot(r->core, &durable, MAX(trailing, (uint64_t)fault_number("log.trailing", TRAILING)));
 	if (keep > 0)
 		wal_cut(r->wal, keep);
 }

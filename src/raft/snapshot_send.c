@@ -13,13 +13,28 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { BYTES_PER_S = 64 << 20 };
+enum {
+	BYTES_PER_S = 64 << 20,
+	INSTALL_MS = 2000,      /* the core asks for another snapshot until the member has acknowledged the first */
+	HOLD_MS = 60 * 1000,    /* without progress */
+	HOLD_ENTRIES = 1000000, /* a member that never catches up must not fill the leader's disk */
+};
 
+/* A member that gets a snapshot will need the log entries after it. */
+struct log_hold {
+	uint64_t peer; /* 0: a free slot */
+	uint64_t index;
+	int64_t progress_ms, delivered_ms;
+};
+
+/* Raft loop. */
 struct snapshot_send {
-	uint64_t active; /* Raft loop: a bit for each member ID modulo 64 */
+	uint64_t active; /* a bit for each member ID modulo 64 */
+	struct log_hold holds[CONF_MAX];
 };
 
 void snapshot_send_init(struct replica *r)
@@ -39,6 +54,62 @@ Pb__Triple *snapshot_send_encode_position(const struct position *position, struc
 	out->conf_index = position->conf_index;
 	out->conf = (ProtobufCBinaryData){ conf.len, arena_memdup(arena, conf.data, conf.len) };
 	return out;
+}
+
+/* --- the log entries after a snapshot --- */
+
+/* Returns the member's hold, or else the slot that has been idle longest. */
+static struct log_hold *find_hold(struct replica *r, uint64_t peer)
+{
+	struct log_hold *holds = r->snapshot_send->holds, *hold = holds;
+
+	for (size_t i = 1; i < CONF_MAX && hold->peer != peer; i++)
+		if (holds[i].peer == peer || holds[i].progress_ms < hold->progress_ms)
+			hold = &holds[i];
+	return hold;
+}
+
+/* A hold that exists keeps its index, because the member may still install the earlier snapshot. */
+static struct log_hold *hold_log(struct replica *r, uint64_t peer)
+{
+	struct log_hold *hold = find_hold(r, peer);
+	struct replica_status status;
+
+	replica_status(r, &status);
+	if (hold->peer != peer || clock_mono_ms() - hold->progress_ms > HOLD_MS)
+		*hold = (struct log_hold){ .peer = peer, .index = status.applied };
+	hold->progress_ms = clock_mono_ms();
+	return hold;
+}
+
+static void note_delivery(struct replica *r, uint64_t peer)
+{
+	struct log_hold *hold = find_hold(r, peer);
+
+	if (hold->peer == peer)
+		hold->progress_ms = hold->delivered_ms = clock_mono_ms();
+}
+
+uint64_t snapshot_send_trailing(struct replica *r, uint64_t index)
+{
+	uint64_t trailing = 0;
+
+	for (struct log_hold *hold = r->snapshot_send->holds; hold < r->snapshot_send->holds + CONF_MAX; hold++) {
+		uint64_t match;
+
+		if (hold->peer == 0)
+			continue;
+		match = core_match(r->core, hold->peer);
+		if (match > hold->index || snapshot_send_is_active(r, hold->peer))
+			hold->progress_ms = clock_mono_ms();
+		hold->index = MAX(hold->index, match);
+		if (r->role.role != CORE_LEADER || match >= index || clock_mono_ms() - hold->progress_ms > HOLD_MS ||
+		    hold->index + HOLD_ENTRIES < index)
+			*hold = (struct log_hold){ 0 };
+		else if (hold->index <= index) /* the entry at the index has the term for the consistency check */
+			trailing = MAX(trailing, index - hold->index + 1);
+	}
+	return trailing;
 }
 
 /* --- sending a file --- */
@@ -175,8 +246,10 @@ static enum code deliver(const struct transfer *t, struct snapshot *s)
 	log_info("Sent a Raft snapshot", KV("subsystem_name", "raft"), KV_NUM("member", (int64_t)t->peer),
 		 KV_NUM("index", (int64_t)position.index));
 	raft_loop_tick(r);
-	if (t->for_core)
-		core_copy_sent(r->core, t->peer, &position);
+	if (!t->for_core)
+		return CODE_OK;
+	note_delivery(r, t->peer);
+	core_copy_sent(r->core, t->peer, &position);
 	return CODE_OK;
 }
 
@@ -209,6 +282,8 @@ void snapshot_send_start(struct replica *r, uint64_t peer, bool for_core)
 	struct transfer *t;
 
 	if (r->links == NULL || snapshot_send_is_active(r, peer))
+		return;
+	if (for_core && clock_mono_ms() < hold_log(r, peer)->delivered_ms + INSTALL_MS)
 		return;
 	r->snapshot_send->active |= 1ull << peer % 64;
 	t = xmalloc(sizeof *t);

@@ -10,6 +10,8 @@ void snapshot_send_init(struct replica *replica);
  * asked for it, and is notified when it has arrived. */
 void snapshot_send_start(struct replica *replica, uint64_t peer, bool for_core);
 bool snapshot_send_is_active(const struct replica *replica, uint64_t peer);
+/* How many entries up to `index` the log must keep for the members that are catching up from a snapshot. */
+uint64_t snapshot_send_trailing(struct replica *replica, uint64_t index);
 
 /* In a task. After OK, the member has the file on its disk. The first sends the frozen state to the second voter. */
 enum code snapshot_send_initial(struct replica *replica, uint64_t peer, const struct position *base, struct err *err);
