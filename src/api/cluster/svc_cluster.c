@@ -118,9 +118,10 @@ static enum code remove_member(struct call *call, const char *name, Pb__ClusterR
 	/* Until this node has applied the removal, it would list no authorities, and none would be revoked. */
 	if ((rc == CODE_OK || rc == CODE_NOT_FOUND) && !out->is_self && !request.is_current)
 		return err_because(call->err, CODE_UNAVAILABLE, REASON_IN_DOUBT,
-				   "'%s' is no longer a member, but this node has not caught up with the leader; run "
-				   "the command again, here or on another member",
-				   name);
+				   "'%s' is %s a member, but this node has not caught up with the leader, so no "
+				   "authorities were listed or revoked; run the command again, here or on another "
+				   "member",
+				   name, rc == CODE_OK ? "no longer" : "not");
 	for (size_t i = 0; rc == CODE_NOT_FOUND && i < after.n; i++)
 		if (after.members[i].removed && strcmp(after.members[i].name, name) == 0)
 			rc = CODE_OK; /* the answer to an earlier attempt may have been lost */

@@ -3,6 +3,7 @@
  * tells a refusal (1: nothing changed) from what may have happened (2). */
 #include "api/cluster/strays.h"
 #include "base/clock.h"
+#include "base/reason.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/reach.h"
@@ -37,10 +38,11 @@ static enum code change(struct cli *cli, struct rpc rpc, struct err *err)
 	if (rc == CODE_DEADLINE_EXCEEDED || rc == CODE_CANCELLED || rc == CODE_UNKNOWN ||
 	    (rc == CODE_UNAVAILABLE && cli->lost)) {
 		cli->exit_code = EXIT_UNKNOWN_OUTCOME;
-		return err_set(err, rc,
-			       "%s\nThe change may still have been applied (outcome unknown). Check with `" NAME
-			       " cluster status`",
-			       err->text);
+		/* With that reason, the server's own text says what is still unknown. */
+		return err_set(err, rc, "%s\n%sCheck with `" NAME " cluster status`", err->text,
+			       err->reason == REASON_IN_DOUBT
+				       ? ""
+				       : "The change may still have been applied (outcome unknown). ");
 	}
 	return rc;
 }
