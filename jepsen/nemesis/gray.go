@@ -72,7 +72,7 @@ var Grays = []Gray{
 	{Name: "link-cut", Title: "One link is cut", Inject: oneLink(lose(100)), Truth: badLink(0, 1)},
 	{Name: "link-slow", Title: "150 ms of added latency on one link", Inject: oneLink(addRoundTrip(150)),
 		Truth: badLink(1)},
-	{Name: "cpu-starved", Title: "The CPU is limited to 2% of a core", Inject: starve, Truth: sick(1)},
+	{Name: "cpu-starved", Title: "The CPU is limited to 2% of a core", Inject: starve, Truth: sick(0, 1)},
 	{Name: "plugin-hangs", Title: "The KeyManager plugin hangs", Inject: hangPlugin, Truth: sick(1),
 		Needs: cluster.Options{Plugin: true}, Alone: true},
 	{Name: "resolver-hangs", Title: "DNS hangs, and the node's connections are reset", Inject: hangResolver(false),
