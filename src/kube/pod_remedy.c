@@ -51,7 +51,6 @@ static const char *const texts[] = {
 			   "(docs/kubernetes/operations.md#replace-a-lost-volume)",
 	[REMEDY_DIVERGED] = "copy this pod's volume, which alone has those changes. To continue without them, replace "
 			    "this pod's claim (docs/kubernetes/operations.md#replace-a-lost-volume)",
-	[REMEDY_UNKNOWN_KEY] = "read that pod's log",
 	[REMEDY_APPROVE_SETTING] = "move the setting into the pods' configuration (Helm value server.config)",
 };
 

@@ -18,6 +18,7 @@
 #include "raft/clocks.h"
 #include "raft/forwarding.h"
 #include "raft/raft_loop.h"
+#include "raft/signer.h"
 #include "store/codec.h"
 #include "store/outcome.h"
 
@@ -75,7 +76,7 @@ struct submission {
 };
 
 struct batches {
-	uint64_t incarnation; /* constant: marks the batches of this process in the log */
+	uint64_t random; /* constant: see own_origin */
 	struct raft_signal wake;
 
 	/* under the lock */
@@ -97,11 +98,17 @@ void batches_init(struct replica *r)
 {
 	struct batches *b = r->batches = arena_zalloc(r->arena, sizeof *b);
 
-	b->incarnation = rand_u64() >> 1 | 1;
+	b->random = rand_u64();
 	list_init(&b->proposals);
 	list_init(&b->own);
 	list_init(&b->forwarded);
 	list_init(&b->submissions);
+}
+
+/* Marks the batches of this process in the log. */
+static uint64_t own_origin(const struct replica *r)
+{
+	return signer_origin(r->id, r->batches->random);
 }
 
 void batches_close(struct replica *r)
@@ -182,7 +189,7 @@ static struct batch *find_batch(const struct replica *r, uint64_t sequence)
 
 void batches_applied(struct replica *r, const struct store_parcel *applied)
 {
-	struct batch *batch = applied->boot == r->batches->incarnation ? find_batch(r, applied->sequence) : NULL;
+	struct batch *batch = applied->boot == own_origin(r) ? find_batch(r, applied->sequence) : NULL;
 
 	if (batch == NULL)
 		return;
@@ -214,7 +221,7 @@ static void encode(const struct replica *r, struct batch *batch)
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Parcel message = PB__PARCEL__INIT;
 
-	message.boot = r->batches->incarnation;
+	message.boot = own_origin(r);
 	message.sequence = batch->sequence;
 	message.n_commands = batch->n;
 	if (batch->alone)

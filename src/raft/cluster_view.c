@@ -186,6 +186,7 @@ static void describe_cluster(struct replica *r, struct arena *arena, struct repl
 		.cluster_id = arena_strdup(arena, r->record.cluster_id),
 		.name = r->cluster != NULL ? r->cluster->name : "",
 		.leader_name = arena_strdup(arena, member_table_name(r, core->now.leader)),
+		.unknown_peer = arena_strdup(arena, status_unknown_peer(r)),
 		.epoch = r->record.epoch,
 		.term = core->now.term,
 		.leader = core->now.leader,

@@ -75,6 +75,8 @@ static enum code filter(struct replica *r, const struct link_request *request, s
 	signer.id = from->id;
 	signer.name = from->name;
 	signer.node_id = from->node_id;
+	signer.members = r->members->rows;
+	signer.n_members = r->members->n;
 	TRY(view_open(r->reader, &view, err));
 	if (view_journal(view, from->node_id, arena, &journal, NULL) == CODE_OK)
 		signer.journal = journal;

@@ -222,6 +222,7 @@ enum code join_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 	answer.epoch = r->record.epoch;
 	answer.n_members = r->members->n;
 	answer.members = r->members->rows;
+	answer.index = r->members->index;
 	answer.grows = conf_voters(&status.conf) == 1;
 	pb_encode(&answer, &rpc->response);
 	return CODE_OK;
@@ -241,7 +242,7 @@ static enum code take_answer(struct replica *r, struct span body, struct err *er
 	snprintf(r->record.cluster_id, sizeof r->record.cluster_id, "%s", answer->cluster_id);
 	r->record.joined = answer->grows ? JOINED_AS_SECOND_VOTER : JOINED_CATCHING_UP;
 	r->id = answer->id;
-	TRY(learned_members_save(r, answer->members, answer->n_members, err));
+	TRY(learned_members_save(r, answer, err));
 	member_table_set(r, TAKE(arena), answer->members, answer->n_members);
 	return CODE_OK;
 }

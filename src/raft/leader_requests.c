@@ -51,8 +51,7 @@ enum code leader_requests_handle(struct replica *r, struct peer_rpc *rpc, struct
 
 	while (methods[kind] != rpc->request->method)
 		kind++;
-	if (from != NULL && from->signer &&
-	    ((kind != REQUEST_REMOVE && kind != REQUEST_STOP) || strcmp(in->name, from->name) != 0))
+	if (from != NULL && from->signer && strcmp(in->name, from->name) != 0)
 		return err_set(err, CODE_PERMISSION_DENIED,
 			       "'%s' is a signer and cannot manage the cluster's members: run the command on a voter, "
 			       "such as '%s' at %s",

@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Members that this node knows only from other members. The links accept them until the state has their rows. They
- * never override a row of the state. There are three sources:
+/* A member table that this node has from another member. A node that is behind would reject or ignore a leader or a
+ * candidate that has joined or was promoted since, and so would never receive that change. The learned table therefore
+ * overrides the state's rows until the state has reached its index. There are three sources:
  *
- * - The response to a join. These rows are also saved in a file, in case the node exits before it has caught up.
- * - A member that follows an unknown leader. That leader joined while this node was down. This node would reject the
- *   leader's key, and so never receive the log entry with the leader's row.
- * - A member that is ahead of this node and has no leader. The only candidate that can win may be unknown here, and may
- *   need this node's vote. */
+ * - The response to a join. It is also saved in a file, in case the node exits before it has caught up.
+ * - A trusted member that is ahead of this node, and has no leader or another leader than this node.
+ * - A member that has proved that it is trusted (introduction.c). */
 #include "raft/learned_members.h"
 
 #include "base/file.h"
 #include "base/file_later.h"
 #include "proto/pb.h"
 #include "raft/member_table.h"
+#include "raft/peer_policy.h"
 
 enum { ASK_MS = 900 };
 
@@ -37,19 +37,20 @@ bool learned_members_exist(const struct replica *r)
 	return r->learned->encoded.len > 0;
 }
 
-static void encode(Pb__Member **members, size_t n, struct buf *out)
+static void encode(Pb__Member **members, size_t n, uint64_t index, struct buf *out)
 {
 	Pb__MembersAnswer all = PB__MEMBERS_ANSWER__INIT;
 
 	all.n_members = n;
 	all.members = members;
+	all.index = index;
 	out->len = 0;
 	pb_encode(&all, out);
 }
 
-enum code learned_members_save(struct replica *r, Pb__Member **members, size_t n, struct err *err)
+enum code learned_members_save(struct replica *r, const Pb__ClusterJoinAnswer *answer, struct err *err)
 {
-	encode(members, n, &r->learned->encoded);
+	encode(answer->members, answer->n_members, answer->index, &r->learned->encoded);
 	return file_replace(r->learned->path, buf_span(&r->learned->encoded), NULL, err);
 }
 
@@ -64,65 +65,92 @@ void learned_members_load(struct replica *r)
 
 enum code learned_members_handle(struct replica *r, struct peer_rpc *rpc, struct err *err __attribute__((unused)))
 {
-	encode(r->members->rows, r->members->n, &rpc->response);
+	encode(r->members->rows, r->members->n, r->members->index, &rpc->response);
 	return CODE_OK;
+}
+
+/* Most changes of a row are restarts, which are not worth a log line. */
+static bool changes_trust(const struct replica *r, const Pb__MembersAnswer *table)
+{
+	for (size_t i = 0; i < table->n_members; i++) {
+		const Pb__Member *row = table->members[i], *known = member_table_get(r, row->id);
+
+		if (known == NULL || known->removed != row->removed || known->signer != row->signer)
+			return true;
+	}
+	return false;
+}
+
+/* An introduction lacks the removed members, so a table with the same index can still be news. */
+void learned_members_take(struct replica *r, const Pb__MembersAnswer *table, const char *source)
+{
+	bool is_news = changes_trust(r, table);
+
+	if (table->index < r->members->index || (table->index == r->members->index && !is_news))
+		return;
+	if (is_news)
+		log_info("Learned of membership changes that this node has missed", KV("subsystem_name", "raft"),
+			 KV("source", source));
+	encode(table->members, table->n_members, table->index, &r->learned->encoded);
+	member_table_reload(r);
 }
 
 static void answered(struct replica *r, const struct peer_call *call, const struct link_answer *answer)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const Pb__MembersAnswer *table = peer_rpc_decode(answer, &pb__members_answer__descriptor, arena);
+	Pb__MembersAnswer *table = peer_rpc_decode(answer, &pb__members_answer__descriptor, arena);
 
-	/* Rows are never deleted, so only a longer table has a new member. */
-	if (table == NULL || table->n_members <= r->members->n)
+	if (table == NULL || peer_policy_level(r, call->member) != PEER_TRUSTED)
 		return;
-	log_info("Learned of members that joined in this node's absence", KV("subsystem_name", "raft"),
-		 KV("source", member_table_name(r, call->member)));
-	r->learned->encoded.len = 0;
-	buf_append(&r->learned->encoded, answer->body.data, answer->body.len);
-	member_table_reload(r);
-}
-
-static bool may_know_more(struct replica *r, const Pb__AboutAnswer *report)
-{
-	struct replica_view view;
-
-	if (report->leader != 0)
-		return report->leader != r->id && member_table_get(r, report->leader) == NULL;
-	replica_view(r, &view);
-	return report->applied > view.applied;
+	if (table->index == 0) /* an earlier release */
+		table->index = call->sequence;
+	learned_members_take(r, table, member_table_name(r, call->member));
 }
 
 void learned_members_request(struct replica *r, uint64_t member, const Pb__AboutAnswer *report)
 {
-	if (r->members->n == 0 || !may_know_more(r, report))
+	struct replica_view view;
+
+	if (r->members->n == 0 || (report->leader != 0 && report->leader == r->role.leader))
 		return;
-	peer_rpc_start(r, member, METHOD_MEMBERS, (struct span){ 0 }, clock_mono_ms() + ASK_MS,
-		       (struct peer_call){ answered });
+	replica_view(r, &view);
+	if (report->applied > view.applied)
+		peer_rpc_start(r, member, METHOD_MEMBERS, (struct span){ 0 }, clock_mono_ms() + ASK_MS,
+			       (struct peer_call){ answered, .sequence = report->applied });
 }
 
-void learned_members_merge(struct replica *r, struct arena *arena, Pb__Member ***members, size_t *n)
+static Pb__Member **find_row(const Pb__MembersAnswer *table, uint64_t id)
 {
-	const Pb__MembersAnswer *heard =
+	for (size_t i = 0; i < table->n_members; i++)
+		if (table->members[i]->id == id)
+			return &table->members[i];
+	return NULL;
+}
+
+void learned_members_merge(struct replica *r, struct arena *arena, Pb__MembersAnswer *table)
+{
+	const Pb__MembersAnswer *learned =
 		message_unpack(&pb__members_answer__descriptor, buf_span(&r->learned->encoded), arena);
-	size_t known = *n;
+	size_t known = table->n_members;
 	Pb__Member **all;
 
-	if (heard == NULL || heard->n_members == 0)
+	if (learned == NULL || learned->n_members == 0)
 		return;
-	all = arena_alloc(arena, (known + heard->n_members) * sizeof *all);
+	all = arena_alloc(arena, (known + learned->n_members) * sizeof *all);
 	for (size_t i = 0; i < known; i++)
-		all[i] = (*members)[i];
-	for (size_t i = 0; i < heard->n_members; i++) {
-		bool missing = heard->members[i]->id != 0;
+		all[i] = table->members[i];
+	table->members = all;
+	for (size_t i = 0; i < learned->n_members; i++) {
+		Pb__Member *row = learned->members[i], **own = find_row(table, row->id);
 
-		for (size_t k = 0; k < *n; k++)
-			missing = missing && all[k]->id != heard->members[i]->id;
-		if (missing)
-			all[(*n)++] = heard->members[i];
+		if (own == NULL && row->id != 0)
+			all[table->n_members++] = row;
+		else if (own != NULL && !(*own)->removed && learned->index > table->index)
+			*own = row;
 	}
-	*members = all;
-	if (*n == known) {
+	if (learned->index > table->index) {
+		table->index = learned->index;
+	} else if (table->n_members == known) {
 		r->learned->encoded.len = 0;
 		file_remove_later(r->learned->path);
 	}

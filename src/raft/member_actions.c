@@ -5,6 +5,7 @@
 #include "kube/pod_remedy.h"
 #include "raft/autopilot.h"
 #include "raft/health_text.h"
+#include "raft/introduction.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
@@ -55,6 +56,18 @@ static enum code change_seat(struct replica *r, enum core_change_kind kind, cons
 	if (kind == CORE_PROMOTE && member->replaces != 0)
 		metric_count(&swaps, NAME "_autopilot_swaps_total", NULL);
 	return CODE_OK;
+}
+
+/* The endorsement comes first, because the next election may need a member that has missed all of this. */
+static enum code give_vote(struct replica *r, const struct member_state *member, struct err *err)
+{
+	uint64_t term = r->role.term;
+
+	TRY(introduction_endorse(r, member->id, err));
+	if (r->core == NULL || r->role.term != term)
+		return err_set(err, CODE_UNAVAILABLE, "leadership was lost");
+	raft_loop_tick(r);
+	return change_seat(r, CORE_PROMOTE, member, err);
 }
 
 static enum code transfer(struct replica *r, const struct member_state *to, struct err *err)
@@ -145,7 +158,7 @@ enum code member_actions_perform(struct replica *r, const struct membership_stat
 	case STEP_ADD:
 		return change_seat(r, CORE_ADD, step.member, err);
 	case STEP_GIVE_VOTE:
-		return change_seat(r, CORE_PROMOTE, step.member, err);
+		return give_vote(r, step.member, err);
 	case STEP_TAKE_VOTE:
 		TRY(change_seat(r, CORE_DEMOTE, step.member, err));
 		fault_at("member.vote_taken");

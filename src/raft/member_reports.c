@@ -255,6 +255,7 @@ static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, co
 	report->applied = body->applied;
 	report->commit = body->commit;
 	report->term = body->term;
+	report->leader = body->leader;
 	report->guards_quorum = body->guards_quorum;
 	report->features = body->features;
 	report->disk_free_mb = body->disk_free_mb;

@@ -17,7 +17,7 @@ struct member_report {
 	bool connected;   /* it has reported on the current connection */
 	bool guards_quorum; /* AboutAnswer */
 	uint64_t sequence;  /* of the latest member_reports_request that it has answered */
-	uint64_t applied, commit, term, features, disk_free_mb;
+	uint64_t applied, commit, term, leader, features, disk_free_mb;
 	int64_t clock_ahead_ms, uncertain_ms;
 	int64_t wall_base_ms; /* its wall clock when this node's clock_boot_ms was 0 */
 	bool holds_ports, journal_pending;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The in-memory copy of the member table: the rows of the replicated state, plus the learned members that the state
- * does not have yet. The Raft configuration follows this table (member_task.c). */
+/* The in-memory copy of the member table: the rows of the replicated state, and newer rows that this node has
+ * learned from other members. The Raft configuration follows this table (member_task.c). */
 #include "raft/member_table.h"
 
 #include "raft/admission.h"
@@ -57,36 +57,38 @@ void member_table_set(struct replica *r, struct arena *arena, Pb__Member **rows,
 	arena_free(previous);
 }
 
-static enum code read_rows(struct replica *r, struct arena *arena, Pb__Member ***rows, size_t *n, struct err *err)
+static enum code read_rows(struct replica *r, struct arena *arena, Pb__MembersAnswer *out, struct err *err)
 {
 	OWN_STRUCT(view) view = NULL;
 
 	if (r->reader == NULL)
 		TRY(reader_follow(r->seat, &r->reader, err));
 	TRY(view_open(r->reader, &view, err));
-	return view_members(view, arena, rows, n, err);
+	out->index = view_revision(view);
+	return view_members(view, arena, &out->members, &out->n_members, err);
 }
 
 void member_table_reload(struct replica *r)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct err err = { 0 };
-	Pb__Member **rows;
-	size_t n, n_removed = 0;
+	Pb__MembersAnswer table = PB__MEMBERS_ANSWER__INIT;
+	size_t n_removed = 0;
 	uint64_t *removed;
 
 	if (r->links == NULL)
 		return;
-	if (read_rows(r, arena, &rows, &n, &err) != CODE_OK)
+	if (read_rows(r, arena, &table, &err) != CODE_OK)
 		replica_fail("Cannot read the state database; exiting", &err);
-	learned_members_merge(r, arena, &rows, &n);
-	if (n == 0) /* the first member has not written its row yet */
+	learned_members_merge(r, arena, &table);
+	if (table.n_members == 0) /* the first member has not written its row yet */
 		return;
-	removed = arena_alloc(arena, n * sizeof *removed);
-	for (size_t i = 0; i < n; i++)
-		if (rows[i]->removed)
-			removed[n_removed++] = rows[i]->id;
-	member_table_set(r, TAKE(arena), rows, n);
+	removed = arena_alloc(arena, table.n_members * sizeof *removed);
+	for (size_t i = 0; i < table.n_members; i++)
+		if (table.members[i]->removed)
+			removed[n_removed++] = table.members[i]->id;
+	member_table_set(r, TAKE(arena), table.members, table.n_members);
+	r->members->index = table.index;
 	if (r->core != NULL)
 		core_set_removed(r->core, removed, n_removed);
 	admission_check_version(r);

@@ -10,6 +10,7 @@
 struct member_table {
 	Pb__Member **rows; /* including removed members */
 	size_t n;
+	uint64_t index; /* Raft loop: the rows have all changes up to this index */
 
 	struct arena *arena; /* holds the rows */
 	struct raft_signal reload;

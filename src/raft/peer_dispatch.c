@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Routes each incoming peer RPC to its handler. Every request is answered exactly once. A node that is not a member can
- * call only the methods that are marked `open`.
+/* Routes each incoming peer RPC to its handler. Every request is answered exactly once. peer_policy.c has already
+ * authorized its sender.
  *
  * The methods of enum replica_rpc belong to higher layers. This file carries their bodies without decoding them. */
 #include "raft/peer_dispatch.h"
@@ -8,6 +8,7 @@
 #include "raft/await_members.h"
 #include "raft/confirmed_reads.h"
 #include "raft/forwarding.h"
+#include "raft/introduction.h"
 #include "raft/join.h"
 #include "raft/leader_requests.h"
 #include "raft/learned_members.h"
@@ -16,6 +17,8 @@
 #include "raft/rebuild.h"
 #include "raft/restore.h"
 #include "raft/second_voter.h"
+
+#include <assert.h>
 
 enum { JOINS_MAX = 16 };
 
@@ -89,7 +92,6 @@ static const struct method {
 	const ProtobufCMessageDescriptor *type; /* of the request; NULL: `handle` gets it undecoded */
 	const char *task, *busy; /* for a `handle` that waits: its task's name, and the error at the task limit */
 	void (*take)(struct replica *r, struct link_request *request); /* instead of `handle`; it calls link_answer */
-	bool open;
 } methods[] = {
 	[METHOD_BATCH] = { .take = forwarding_receive },
 	[METHOD_READ] = { .take = confirmed_reads_receive },
@@ -100,7 +102,7 @@ static const struct method {
 	[METHOD_STATE] = { restore_handle, &pb__holds_request__descriptor },
 	[METHOD_HOLDS] = { await_members_handle, &pb__holds_request__descriptor, .task = "wait for a revision",
 			   .busy = "too many requests are in progress" },
-	[METHOD_JOIN] = { limit_joins, LEADER_TASK, .open = true },
+	[METHOD_JOIN] = { limit_joins, LEADER_TASK },
 	[METHOD_REMOVE] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
 	[METHOD_PROMOTE] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
 	[METHOD_DEMOTE] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
@@ -109,6 +111,9 @@ static const struct method {
 	[METHOD_STEP_DOWN] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
 	[METHOD_MAY_STOP] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
 	[METHOD_WITHDRAW] = { leader_requests_withdraw, &pb__name_request__descriptor, LEADER_TASK },
+	[METHOD_ENDORSE] = { introduction_store, &pb__endorsements__descriptor, .task = "store an endorsement",
+			     .busy = "too many requests are in progress" },
+	[METHOD_INTRODUCE] = { introduction_handle, &pb__introduction__descriptor },
 	[REPLICA_SIGN] = { .take = call_service },
 	[REPLICA_AUTHORITY] = { .take = call_service },
 	[REPLICA_FEDERATION] = { .take = call_service },
@@ -118,7 +123,7 @@ static const struct method {
 	[REPLICA_RESTART] = { .take = call_service },
 	[REPLICA_SETTINGS] = { .take = call_service },
 	[REPLICA_HOLDERS] = { .take = call_service },
-	[REPLICA_ADMIT] = { .take = call_service, .open = true },
+	[REPLICA_ADMIT] = { .take = call_service },
 };
 
 static void run_handler(void *arg)
@@ -138,18 +143,20 @@ static void run_handler(void *arg)
 	buf_done(&rpc.response);
 }
 
+bool peer_dispatch_handles(uint8_t method)
+{
+	return method < sizeof methods / sizeof *methods &&
+	       (methods[method].handle != NULL || methods[method].take != NULL);
+}
+
 void peer_dispatch_request(void *replica, struct link_request *request)
 {
-	const struct method *method =
-		&methods[request->method < sizeof methods / sizeof *methods ? request->method : 0];
-	struct err err;
+	const struct method *method;
 
+	assert(peer_dispatch_handles(request->method)); /* other methods have no rule */
+	method = &methods[request->method];
 	raft_loop_tick(replica);
-	if ((method->handle == NULL && method->take == NULL) || (request->from == 0 && !method->open)) {
-		err_set(&err, CODE_UNIMPLEMENTED, "this version does not support peer request type %d",
-			request->method);
-		link_answer(request, CODE_UNIMPLEMENTED, (struct span){ 0 }, &err);
-	} else if (method->take != NULL) {
+	if (method->take != NULL) {
 		method->take(replica, request);
 	} else {
 		request->owner = replica;

@@ -23,6 +23,8 @@ enum peer_method {
 	METHOD_REPLACE = 30,
 	METHOD_MAY_STOP,
 	METHOD_WITHDRAW,
+	METHOD_ENDORSE,
+	METHOD_INTRODUCE,
 };
 
 /* An incoming RPC. peer_dispatch.c sends `response`, or the error, when the handler returns. */

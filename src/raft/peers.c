@@ -15,6 +15,7 @@
 #include "raft/member_table.h"
 #include "raft/node.h"
 #include "raft/peer_dispatch.h"
+#include "raft/peer_policy.h"
 #include "raft/snapshot_install.h"
 #include "raft/status.h"
 
@@ -30,7 +31,7 @@ struct peers {
 	uint64_t starts; /* with `boot`, this incarnation */
 	uint8_t boot[LINK_BOOT_LEN];
 	struct seen *seen; /* the other members' last incarnations */
-	int64_t unreached_warning_ms;
+	int64_t unreached_warning_ms, denied_warning_ms;
 
 	/* From the peers' handshakes. The core cannot keep them, because a link can be older than the core. */
 	struct peer_features {
@@ -207,17 +208,35 @@ static void on_refused(void *ctx, uint64_t member, bool by_us, enum link_refusal
 	member_table_notify(r);
 }
 
+/* The connection stays open, because the sender may have been promoted without this node's knowledge. Every member
+ * sends watermarks. */
+static void drop_message(struct replica *r, uint64_t from, enum peer_kind kind)
+{
+	if (kind != PEER_WATERMARKS && replica_warning_is_due(&r->peers->denied_warning_ms, 0))
+		log_warn("Ignored a Raft message that a signer may not send; unless that node's role has just "
+			 "changed, check who has access to it",
+			 KV("subsystem_name", "raft"), KV("member", member_table_name(r, from)));
+}
+
 static enum code on_raft_message(void *ctx, uint64_t from, const uint8_t *data, size_t len, struct err *err)
 {
 	struct replica *r = ctx;
 	struct peer_message message;
-	enum code rc;
+	enum code rc = CODE_OK;
 
 	if (r->core == NULL)
 		return CODE_OK; /* Raft tolerates a lost message */
 	TRY(peer_decode(data, len, from, r->id, &message, err));
+	for (unsigned i = 0; message.kind == PEER_APPEND && i < message.append.n; i++)
+		if (message.append.entries[i]->type == ENTRY_CHANGE)
+			fault_at("raft.change_received");
 	raft_loop_tick(r);
-	rc = core_receive(r->core, from, &message, err);
+	if (peer_policy_check_sender(r, from, POLICY_RAFT(message.kind), NULL) != CODE_OK)
+		drop_message(r, from, message.kind);
+	else if (message.term > r->role.term && peer_policy_level(r, from) != PEER_TRUSTED)
+		core_overtake_term(r->core, message.term); /* a former voter can have a later term */
+	else
+		rc = core_receive(r->core, from, &message, err);
 	peer_message_done(&message);
 	return rc;
 }
@@ -234,6 +253,7 @@ static const struct link_events events = {
 	.refused = on_refused,
 	.writable = on_writable,
 	.raft = on_raft_message,
+	.authorize = peer_policy_check_rpc,
 	.request = peer_dispatch_request,
 	.started = on_new_incarnation,
 	.copy_begin = snapshot_install_receive_begin,
@@ -287,6 +307,11 @@ struct link_self peers_hello(const struct replica *r)
 
 	memcpy(self.boot, r->peers->boot, sizeof self.boot);
 	return self;
+}
+
+const struct peer_key *peers_key(const struct replica *r)
+{
+	return r->peers->key;
 }
 
 const struct pin *peers_pin(const struct replica *r)

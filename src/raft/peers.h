@@ -29,6 +29,7 @@ void peers_warn_if_unreached(struct replica *replica);
 struct link_self peers_hello(const struct replica *replica);
 /* This node's row for the member table. It points to `pin` and to the current peer key. */
 void peers_describe_self(struct replica *replica, Pb__Member *out, ProtobufCBinaryData *pin);
+const struct peer_key *peers_key(const struct replica *replica);
 const struct pin *peers_pin(const struct replica *replica);
 /* In a task: stores a new peer key, and uses it for new connections. */
 enum code peers_rotate_key(struct replica *replica, struct err *err);

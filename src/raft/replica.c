@@ -13,6 +13,7 @@
 #include "raft/disk_writes.h"
 #include "raft/forwarding.h"
 #include "raft/health_monitor.h"
+#include "raft/introduction.h"
 #include "raft/learned_members.h"
 #include "raft/log_reads.h"
 #include "raft/member_reports.h"
@@ -200,6 +201,7 @@ struct replica *replica_new(const struct replica_options *options)
 	clocks_init(r);
 	forwarding_init(r);
 	health_monitor_init(r);
+	introduction_init(r);
 	learned_members_init(r);
 	member_reports_init(r);
 	member_table_init(r);
@@ -232,6 +234,7 @@ void replica_free(struct replica *r)
 	generations_close(r->generations);
 	member_table_close(r);
 	learned_members_close(r);
+	introduction_close(r);
 	seat_unref(r->seat);
 	pthread_mutex_destroy(&r->lock);
 	pthread_cond_destroy(&r->changed);

@@ -173,6 +173,7 @@ struct replica_member {
 struct replica_cluster {
 	const char *cluster_id, *name; /* name: this node's */
 	const char *leader_name;       /* "" without a leader */
+	const char *unknown_peer;      /* link_unknown_peer */
 	uint64_t epoch, term, leader, applied, commit;
 	bool quorum;                    /* there is a leader, and no stalled disk keeps it from committing */
 	unsigned voters, survives;      /* membership_survives, or 0 without a quorum */

@@ -85,6 +85,7 @@ struct replica {
 	struct clocks *clocks;
 	struct forwarding *forwarding;
 	struct health_monitor *monitor;
+	struct introduction *introduction;
 	struct learned_members *learned;
 	struct member_reports *reports;
 	struct member_table *members;

@@ -3,12 +3,51 @@
 
 #include "base/arena.h"
 #include "proto/pb.h"
+#include "raft/link/link.h"
 #include "store/codec.h"
 #include "store/store.h"
 
 #include "batch.pb-c.h"
 
 #include <string.h>
+
+/* An origin: 47 random bits, the low 15 bits of the member's ID, and a 0. Up to release 0.5.0, origins are odd. */
+enum { ORIGIN_TAG = 0xffff };
+
+uint64_t signer_origin(uint64_t member, uint64_t random)
+{
+	return (random >> 1 & ~(uint64_t)ORIGIN_TAG) | (member << 1 & ORIGIN_TAG);
+}
+
+static bool may_use_origin(const struct signer *signer, uint64_t origin)
+{
+	return origin % 2 == 1 || (origin & ORIGIN_TAG) == signer_origin(signer->id, 0);
+}
+
+static bool is_anothers_pin(const struct signer *signer, ProtobufCBinaryData pin)
+{
+	for (size_t i = 0; i < signer->n_members; i++) {
+		const Pb__Member *other = signer->members[i];
+
+		for (size_t k = 0; other->id != signer->id && k < other->n_pins; k++)
+			if (other->pins[k].len == PIN_LEN && memcmp(other->pins[k].data, pin.data, PIN_LEN) == 0)
+				return true;
+	}
+	return false;
+}
+
+/* The node ID selects a CA journal, and a pin identifies a connection. An invalid name would prevent the removal. */
+static bool is_own_row(const struct signer *signer, const Pb__Member *row)
+{
+	if (row == NULL || row->id != signer->id || strcmp(row->node_id, signer->node_id) != 0 || row->removed ||
+	    row->lost || row->n_pins > 2 ||
+	    !link_texts_are_valid(row->name, row->address, row->api_address, row->software))
+		return false;
+	for (size_t i = 0; i < row->n_pins; i++)
+		if (row->pins[i].len != PIN_LEN || is_anothers_pin(signer, row->pins[i]))
+			return false;
+	return true;
+}
 
 static bool has_authority(const Pb__Journal *journal, const char *x509, const char *jwt)
 {
@@ -64,8 +103,7 @@ unsigned signer_needs(const struct signer *signer, const Pb__Command *command)
 					    command->authority_revoke->jwt_key_id),
 			      CONFIG_SIGNER_AUTHORITIES);
 	case PB__COMMAND__KIND_MEMBER_PUT:
-		return unless(command->member_put->member != NULL && command->member_put->member->id == signer->id,
-			      SIGNER_NEVER);
+		return unless(is_own_row(signer, command->member_put->member), SIGNER_NEVER);
 	case PB__COMMAND__KIND_ENTRY_CREATE:
 	case PB__COMMAND__KIND_ENTRY_UPDATE:
 	case PB__COMMAND__KIND_ENTRY_DELETE:
@@ -114,7 +152,7 @@ enum code signer_sift(const struct signer *signer, struct span parcel, struct bu
 	Pb__Parcel *in = message_unpack(&pb__parcel__descriptor, parcel, arena);
 
 	*refused = 0;
-	if (in == NULL)
+	if (in == NULL || !may_use_origin(signer, in->boot))
 		return err_set(err, CODE_FAILED_PRECONDITION, "malformed batch of changes");
 	for (size_t i = 0; i < in->n_commands; i++) {
 		ProtobufCBinaryData *bytes = &in->commands[i];

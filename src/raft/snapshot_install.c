@@ -17,6 +17,7 @@
 #include "raft/disk_writes.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
+#include "raft/peer_policy.h"
 #include "raft/peers.h"
 #include "raft/pipeline.h"
 #include "raft/restore.h"
@@ -88,6 +89,7 @@ enum code snapshot_install_receive_begin(void *replica, struct link_copy_in *cop
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__CopyAbout *about = message_unpack(&pb__copy_about__descriptor, copy->about, arena);
 
+	TRY(peer_policy_check_sender(r, copy->from, POLICY_SNAPSHOT_CONNECTION, err));
 	if (about != NULL && about->snapshot.len > 0)
 		return restore_receive_begin(r, copy->from, about->snapshot, path, err);
 	if (snapshot_install_is_busy(r))

@@ -14,6 +14,7 @@
 #include "raft/capacity.h"
 #include "raft/clocks.h"
 #include "raft/disk_writes.h"
+#include "raft/introduction.h"
 #include "raft/join.h"
 #include "raft/join_status.h"
 #include "raft/learned_members.h"
@@ -271,6 +272,7 @@ static enum code start_core(struct startup *s, struct err *err)
 	own_row_register(r);
 	bootstrap_check_start_discovery(r);
 	member_reports_start(r);
+	introduction_start(r);
 	return CODE_OK;
 }
 

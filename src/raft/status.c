@@ -6,6 +6,8 @@
 #include "raft/peers.h"
 #include "raft/snapshot_install.h"
 
+#include <stdio.h>
+
 enum { PUBLISH_MS = 20 };
 
 struct status {
@@ -14,6 +16,7 @@ struct status {
 	struct core_status core;
 	struct link_status links[CONF_MAX];
 	unsigned n_links;
+	char unknown_peer[LINK_NAME_MAX + 1];
 
 	int64_t next_ms; /* Raft loop: when the copy becomes old */
 	atomic_bool removed;
@@ -55,6 +58,7 @@ void status_publish(struct replica *r)
 	pthread_mutex_lock(&r->lock);
 	s->core = core;
 	s->view = view;
+	snprintf(s->unknown_peer, sizeof s->unknown_peer, "%s", r->links != NULL ? link_unknown_peer(r->links) : "");
 	s->n_links = 0;
 	for (size_t i = 0; i < r->members->n && s->n_links < CONF_MAX; i++)
 		if (!r->members->rows[i]->removed && r->members->rows[i]->id != r->id)
@@ -73,6 +77,11 @@ struct link_status status_link(const struct replica *r, uint64_t member)
 		if (r->published->links[i].member == member)
 			return r->published->links[i];
 	return (struct link_status){ 0 };
+}
+
+const char *status_unknown_peer(const struct replica *r)
+{
+	return r->published->unknown_peer;
 }
 
 bool status_mark_removed(struct replica *r)

@@ -10,7 +10,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 # The targets for unauthenticated input, with the files in src that tests/fuzz/campaign reports the coverage of.
 TARGETS = {
     "peer_port": "raft/link/link_frame raft/link/link_wire raft/link/link_shake raft/link/link_call raft/peer_dispatch "
-                 "raft/join kube_bootstrap/admit",
+                 "raft/peer_policy raft/join kube_bootstrap/admit",
+    "endorsements": "raft/endorsement",
     "api": "api/dispatch api/handlers/svc_attest api/attest/attest_token api/attest/attest_x509pop "
            "api/attest/attest_k8s_psat api/attest/psat_keys api/attest/istio api/handlers/svc_istio "
            "api/attest/attest_oidc api/cluster/svc_login",
@@ -43,7 +44,7 @@ LISTENERS = [
     ("net/http http_serve", "http"),
     ("api/serve listener_accept", "proxy handshake spki certs id h2 frame message api json jws csr x509pop"),
     ("api/serve listener_accept", None),  # whoever can open the UNIX socket is an administrator
-    ("raft/link/link listener_accept", "handshake spki peer_port message"),
+    ("raft/link/link listener_accept", "handshake spki peer_port message endorsements"),
     ("federation/endpoint http_serve", "handshake http web exchange json jws csr"),
     ("cmd/console/console http_serve", "http web"),
     # The handlers for health and metrics only compare the path.
@@ -99,7 +100,7 @@ def open_methods(source):
     headers = (ROOT / "src/raft/peer_rpc.h").read_text() + (ROOT / "src/raft/replica.h").read_text()
     for name, value in find(r"\n\t((?:METHOD|REPLICA)_\w+)(?: = (\d+))?,", headers):
         number = numbers[name] = int(value or number + 1)
-    for name in find(r"\[(\w+)\] = \{[^}]*\.open = true", source["raft/peer_dispatch"]):
+    for name in find(r"\[POLICY_RPC\((\w+)\)\] = \{ PEER_OUTSIDER", source["raft/peer_policy"]):
         yield "peer_port", "peer method " + name, rb"\x80\x05.{8}\x%02x" % numbers[name]
 
     agent = [text for name, text in source.items() if name.startswith("agent/")]

@@ -262,6 +262,26 @@ TEST(a_stranger_is_told_so)
 	stop_all();
 }
 
+TEST(an_old_row_does_not_close_a_working_connection)
+{
+	struct node *a, *b;
+	struct link_member rows[2];
+
+	two_up(&a, &b);
+	rows[0] = row_of(a);
+	rows[1] = row_of(b);
+	rows[1].address = "127.0.0.1:1";
+	link_set_members(a->links, rows, 2);
+	CHECK(is_up(a, b));
+	stop(b);
+	UNTIL(a->downs == 1);
+	b->starts++;
+	start(b); /* it knows nobody, so it dials nobody */
+	link_set_members(b->links, &rows[1], 1);
+	expect_refusal(a, false, LINK_REFUSED_UNKNOWN_KEY, "the member list of 'n2' is outdated");
+	stop_all();
+}
+
 TEST(a_removed_member_is_told_so_at_once_and_later)
 {
 	struct node *a, *b;
@@ -335,7 +355,8 @@ TEST(other_clusters_and_epochs_are_refused)
 	wrong(other_cluster, LINK_REFUSED_CLUSTER, "belongs to cluster ");
 	wrong(other_trust_domain, LINK_REFUSED_TRUST_DOMAIN, "is configured for trust domain \"");
 	wrong(other_epoch, LINK_REFUSED_EPOCH,
-	      ": the cluster was restored or recovered without 'n1'; rejoin that node with an empty data directory");
+	      ": the cluster was restored or recovered without 'n1'; unless 'n1' still has a quorum, rejoin that "
+	      "node with an empty data directory");
 	wrong(same_name, LINK_REFUSED_NAME, "two nodes are named 'n1'");
 }
 

@@ -80,6 +80,8 @@ TEST(what_is_its_own_it_may_change)
 	command.member_put = &put;
 	CHECK_NUM(signer_needs(&signer, &command), SIGNER_NEVER);
 	put.member = &member;
+	member.name = "n3";
+	member.node_id = "node-3";
 	member.id = 1;
 	CHECK_NUM(signer_needs(&signer, &command), SIGNER_NEVER);
 	member.id = 3;
@@ -102,6 +104,60 @@ TEST(what_is_its_own_it_may_change)
 	CHECK_NUM(signer_needs(&signer, &command), CONFIG_SIGNER_AUTHORITIES);
 	revoke.x509_subject_key_id = "own";
 	CHECK_NUM(signer_needs(&signer, &command), 0);
+}
+
+TEST(its_row_takes_nothing_from_another_member)
+{
+	ProtobufCBinaryData pins[] = { { 32, (uint8_t[32]){ 1 } },
+				       { 32, (uint8_t[32]){ 3 } },
+				       { 1, (uint8_t[]){ 3 } } };
+	Pb__Member voter = PB__MEMBER__INIT, own = PB__MEMBER__INIT, *members[] = { &voter, &own }, wrong[6];
+	Pb__Command command = of(PB__COMMAND__KIND_MEMBER_PUT);
+	Pb__MemberPut put = PB__MEMBER_PUT__INIT;
+	struct signer signer = edge(0);
+
+	signer.members = members;
+	signer.n_members = 2;
+	voter.id = 1;
+	voter.pins = &pins[0];
+	voter.n_pins = own.n_pins = 1;
+	own.id = 3;
+	own.name = "renamed";
+	own.node_id = "node-3";
+	own.pins = &pins[1];
+	command.member_put = &put;
+	put.member = &own;
+	CHECK_NUM(signer_needs(&signer, &command), 0);
+	for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
+		wrong[i] = own;
+	wrong[0].node_id = "node-1";
+	wrong[1].pins = voter.pins;
+	wrong[2].pins = &pins[2];
+	wrong[3].name = "an invalid name \033";
+	wrong[4].removed = true;
+	wrong[5].lost = true;
+	for (put.member = wrong; put.member < wrong + sizeof wrong / sizeof *wrong; put.member++)
+		CHECK_NUM(signer_needs(&signer, &command), SIGNER_NEVER);
+}
+
+static enum code sift_with_origin(uint64_t origin)
+{
+	OWN_STRUCT(arena) scratch = arena_new();
+	Pb__Parcel parcel = PB__PARCEL__INIT;
+	struct signer signer = edge(0);
+	OWN_BUF out = { 0 };
+	unsigned refused;
+
+	parcel.boot = origin;
+	return signer_sift(&signer, message_pack_arena(&parcel, scratch), &out, &refused, &err);
+}
+
+TEST(its_batches_cannot_pass_for_another_members)
+{
+	CHECK_CODE(sift_with_origin(signer_origin(3, UINT64_MAX)), CODE_OK);
+	CHECK_CODE(sift_with_origin(signer_origin(1, UINT64_MAX)), CODE_FAILED_PRECONDITION);
+	CHECK_CODE(sift_with_origin(12345), CODE_OK); /* release 0.5.0 */
+	CHECK(signer_origin(1, UINT64_MAX) <= INT64_MAX);
 }
 
 static struct span parcel_of(const Pb__Command *const *commands, size_t n)

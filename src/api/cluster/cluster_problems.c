@@ -253,7 +253,7 @@ static bool has_mixed_versions(const Pb__ClusterStatus *status)
 
 /* A recovery cannot be undone, and beside a working majority it creates a second cluster. No node can rule out such a
  * majority among the members that it cannot reach. */
-static const char *no_quorum_remedy(const Pb__ClusterStatus *status)
+static const char *no_quorum_remedy(struct arena *arena, const Pb__ClusterStatus *status)
 {
 	unsigned answering = 0;
 
@@ -264,13 +264,19 @@ static const char *no_quorum_remedy(const Pb__ClusterStatus *status)
 			REMEDY_CUT_OFF,
 			"This node is cut off from a cluster that has a leader. Check its network, its advertise "
 			"address and the MTU. Do not recover it: that would create a second cluster.");
+	if (status->unknown_peer[0] != '\0')
+		return arena_printf(arena,
+				    "This node has probably missed the join of '%s', and is trying to catch up. Run "
+				    "`" NAME " status` on that node. Do not recover this node while the cluster runs "
+				    "there: that would create a second cluster.",
+				    status->unknown_peer);
 	if (answering > status->voters / 2)
 		return "A majority of the voters answers, so no recovery is needed. Repair their problems and the "
 		       "network between them, or wait for the election to end.";
 	return pod_remedy(
 		REMEDY_NO_QUORUM,
 		"Start the voters that are down. If they are running, repair the network between them and this node. "
-		"Only if they are permanently lost, run `" NAME
+		"Only if they are permanently lost, and no other nodes have replaced them, run `" NAME
 		" cluster recover` (docs/incidents/disaster-recovery.md).");
 }
 
@@ -283,7 +289,7 @@ static void add_no_quorum(const struct findings *findings)
 		.text = arena_printf(findings->arena,
 				     "no quorum: writes are unavailable; this node can sign for another %" PRId64 " s",
 				     status->signing_budget_s),
-		.remedy = no_quorum_remedy(status),
+		.remedy = no_quorum_remedy(findings->arena, status),
 		.degrades = true,
 	};
 

@@ -254,6 +254,7 @@ static enum code describe_cluster(struct call *call, struct replica_cluster clus
 	out->signing_budget_s = budget_s(call);
 	out->differs = differs(call);
 	out->cut_off = cluster.leader == 0 && availability_others_are_led(call->server->availability);
+	out->unknown_peer = cluster.unknown_peer;
 	out->members = arena_alloc(call->arena, (cluster.n + 1) * sizeof *out->members);
 	TRY(call_view(call, &view));
 	for (size_t i = 0; i < cluster.n; i++)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Members do not answer a signer. A signer runs at a less trusted site. It has the replicated state, but not the other
- * members' logs and configurations, and it must not learn which of them is weakly protected. */
+/* Runs the other members' requests for this node's reports on an API loop. raft/peer_policy.c keeps signers out. */
 #include "api/cluster/member_calls.h"
 
 #include "base/task.h"
@@ -40,12 +39,9 @@ static void finish(struct link_request *request, enum code rc, struct span body,
 
 static enum code answer(struct call *call, const struct link_request *request, struct buf *out)
 {
-	const struct replica_member *from = replica_member(call->server->replica, request->from, call->arena);
 	const struct method *method = &methods[request->method];
 	void *in;
 
-	if (from == NULL || from->signer)
-		return err_set(call->err, CODE_PERMISSION_DENIED, "members do not report to a signer");
 	TRY(pb_parse(method->request, request->body, call->arena, &in, call->err));
 	return method->answer(call, in, out);
 }

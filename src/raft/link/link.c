@@ -17,7 +17,7 @@
 
 #define PROTOCOL "cluster-peer/1"
 
-enum { HANDSHAKE_MS = 5000, REDIAL_MAX_MS = 1000 };
+enum { HANDSHAKE_MS = 5000, REDIAL_MAX_MS = 1000, UNKNOWN_PEER_MS = 10 * 1000 };
 
 struct links *links_ref(struct links *links)
 {
@@ -82,19 +82,29 @@ void links_heard(struct peer *peer)
 	peer->last_heard_ms = clock_mono_ms();
 }
 
+/* Several rejected nodes take turns, and each of them tries again every second. */
+static bool was_reported(const struct links *links, const char *text)
+{
+	for (size_t i = 0; i < REPORTED_MAX; i++)
+		if (strncmp(links->reported[i], text, LINK_WHY_MAX - 1) == 0)
+			return true;
+	return false;
+}
+
 void links_refused(struct links *links, struct peer *peer, bool by_us, enum link_refusal reason, const char *text)
 {
 	uint32_t bit = (unsigned)reason < 32 ? UINT32_C(1) << reason : 1;
 
 	if (!by_us && reason == LINK_REFUSED_DUPLICATE)
 		links->is_duplicate = true;
-	if (links->closed || (peer != NULL && (peer->told & bit) != 0) ||
-	    (peer == NULL && strncmp(links->told_stranger, text, sizeof links->told_stranger - 1) == 0))
+	if (!by_us && peer != NULL)
+		peer->rejects_key = reason == LINK_REFUSED_UNKNOWN_KEY;
+	if (links->closed || (peer != NULL ? (peer->told & bit) != 0 : was_reported(links, text)))
 		return;
 	if (peer != NULL) /* a duplicate exits, so the next one is news */
 		peer->told |= by_us && reason == LINK_REFUSED_DUPLICATE ? 0 : bit;
 	else
-		snprintf(links->told_stranger, sizeof links->told_stranger, "%s", text);
+		snprintf(links->reported[links->n_reported++ % REPORTED_MAX], LINK_WHY_MAX, "%s", text);
 	links->events->refused(links->ctx, peer != NULL ? peer->id : 0, by_us, reason, text);
 }
 
@@ -155,18 +165,25 @@ void link_moved(struct links *links, const char *node_id, const char *address)
 	}
 }
 
+/* A node that catches up applies old rows. A connection proves where the member is now. */
+static void take_address(struct peer *peer, const char *address)
+{
+	bool is_connected = peer->in != NULL || (peer->out != NULL && peer->out->state == WIRE_UP);
+
+	if (strcmp(peer->row_address, address) == 0)
+		return;
+	snprintf(peer->row_address, sizeof peer->row_address, "%s", address);
+	if (!is_connected)
+		links_moved(peer, address);
+}
+
 static void update_peer(struct peer *peer, const struct link_member *row)
 {
-	const char *address = row->address != NULL ? row->address : "";
-	bool fresh = strcmp(peer->row_address, address) != 0, moved = fresh && strcmp(peer->address, address) != 0, ignored;
 	struct wire *out = peer->out, *in = peer->in;
+	bool ignored;
 
 	snprintf(peer->name, sizeof peer->name, "%s", row->name != NULL ? row->name : "");
 	snprintf(peer->node_id, sizeof peer->node_id, "%s", row->node_id != NULL ? row->node_id : "");
-	if (fresh) {
-		snprintf(peer->row_address, sizeof peer->row_address, "%s", address);
-		snprintf(peer->address, sizeof peer->address, "%s", address);
-	}
 	memcpy(peer->pins, row->pins, sizeof peer->pins);
 	peer->n_pins = row->n_pins;
 	peer->keep = true;
@@ -182,8 +199,7 @@ static void update_peer(struct peer *peer, const struct link_member *row)
 	}
 	peer->removed = row->removed;
 	peer->signer = row->signer;
-	if (moved)
-		cut(peer, false, "its address has changed");
+	take_address(peer, row->address != NULL ? row->address : "");
 	/* a pin that is gone does not speak for it any more */
 	if (out != NULL && out->state == WIRE_UP && !links_peer_has_pin(peer, out->pins, out->n_pins, &ignored))
 		wire_end(out, LINK_DOWN_CLOSED, true, "its key has changed");
@@ -452,6 +468,11 @@ struct tcp_packets link_packets(const struct links *links, uint64_t member)
 	return sum;
 }
 
+const char *link_unknown_peer(const struct links *links)
+{
+	return clock_mono_ms() - links->unknown_peer_ms < UNKNOWN_PEER_MS ? links->unknown_peer : "";
+}
+
 bool link_status(const struct links *links, uint64_t member, struct link_status *out)
 {
 	const struct peer *peer = links_peer(links, member);
@@ -470,6 +491,7 @@ bool link_status(const struct links *links, uint64_t member, struct link_status 
 		.replaced = peer->replaced,
 		.queued = link_queued(links, member),
 		.refused = peer->refused,
+		.rejects_key = peer->rejects_key,
 	};
 	snprintf(out->why, sizeof out->why, "%s",
 		 out->up                ? ""

@@ -90,6 +90,12 @@ enum link_down {
 	LINK_DOWN_CLOSED /* this side closed it: member removed, address changed, what came made no sense */
 };
 
+/* Requests that the links answer themselves. */
+enum {
+	LINK_METHOD_WITNESS = 254, /* member (8) -> the incarnation that answers a ping, and the committed one */
+	LINK_METHOD_PING = 255,
+};
+
 /* A request that has come from a member (or a joiner). Answered once, from any thread, with link_answer. */
 struct link_request {
 	uint64_t from;  /* member; 0: a joiner */
@@ -127,6 +133,9 @@ struct link_events {
 	enum code (*raft)(void *ctx, uint64_t from, const uint8_t *data, size_t len, struct err *err);
 	/* The member's own connection to this node has ended, and there is no other of it. NULL is fine. */
 	void (*silent)(void *ctx, uint64_t member);
+	/* Decides whether a request from `member` (0: a joiner) is served, or whether one is sent to that member. It is
+	 * called from within link_call, too. NULL allows all requests. */
+	enum code (*authorize)(void *ctx, uint64_t member, uint8_t method, bool is_outgoing, struct err *err);
 	/* To be answered with link_answer, now or later. */
 	void (*request)(void *ctx, struct link_request *request);
 	/* Another process of a member has been admitted: to be recorded (member_starts.h). */
@@ -275,11 +284,17 @@ struct link_status {
 	uint64_t replaced;     /* stuck connections that were replaced since this process started */
 	size_t queued;
 	bool refused;  /* not up: its host says that nobody listens there */
+	bool rejects_key;       /* not up: the member has said that it does not know this node's key */
 	char why[LINK_WHY_MAX]; /* not up: the last reason, "connection refused" */
 };
 /* Somebody says that the member with this node id is to be dialled there: whoever answers has to show its key. */
 void link_moved(struct links *links, const char *node_id, const char *address);
 bool link_status(const struct links *links, uint64_t member, struct link_status *out);
+/* The name of a node that has just claimed to be a member of this cluster, with a key that is not in the table; or "".
+ * The claim is not verified. */
+const char *link_unknown_peer(const struct links *links);
+/* Whether a handshake may have these texts. */
+bool link_texts_are_valid(const char *name, const char *address, const char *api_address, const char *software);
 /* What this node has sent to the member on the two current connections. */
 struct tcp_packets link_packets(const struct links *links, uint64_t member);
 

@@ -27,8 +27,8 @@ enum {
 	PARCEL_BYTES_MAX = 64 << 20,  /* that wait to leave: a peer that does not read is cut off */
 	REQUEST_HEAD = 17,
 	REPLY_HEAD = 13,
-	JOINERS_MAX = 16,	      /* at a time: whoever reaches the port may be one */
-	JOIN_REQUEST_MAX = 16 << 10,  /* a secret and the words of a node about itself */
+	JOINERS_MAX = 16,            /* at a time: whoever reaches the port may be one */
+	JOIN_REQUEST_MAX = 64 << 10, /* room for a full chain of endorsements */
 };
 
 /* In a request's ID, which all releases echo unread. Without it, only REASON_IN_DOUBT may add to an error's text. */
@@ -171,16 +171,25 @@ static void refuse_call(struct links *links, struct link_call *call, enum code c
 	fail(links, asking, code, reason, why);
 }
 
+static bool is_authorized(struct links *links, uint64_t member, uint8_t method, bool is_outgoing, struct err *err)
+{
+	return links->events->authorize == NULL ||
+	       links->events->authorize(links->ctx, member, method, is_outgoing, err) == CODE_OK;
+}
+
 void link_call(struct links *links, uint64_t member, uint8_t method, struct span body, int64_t deadline_ms,
 	       struct link_call *call)
 {
 	struct peer *peer = links->closed ? NULL : links_peer(links, member);
 	char why[LINK_WHY_MAX + LINK_NAME_MAX + 32];
+	struct err denial;
 
 	if (links->closed)
 		refuse_call(links, call, CODE_UNAVAILABLE, 0, "this node is stopping");
 	else if (peer == NULL || peer->removed)
 		refuse_call(links, call, CODE_UNAVAILABLE, 0, "the peer is not a member");
+	else if (!is_authorized(links, member, method, true, &denial))
+		refuse_call(links, call, denial.code, 0, denial.text);
 	else if (peer->out == NULL || peer->out->state != WIRE_UP) {
 		snprintf(why, sizeof why, "'%s' is unreachable: %s", peer->name,
 			 peer->why[0] != '\0' ? peer->why : "not connected yet");
@@ -301,6 +310,7 @@ static void deliver_request(struct wire *wire)
 	struct links *links = wire->links;
 	uint32_t left_ms = wire->whole.time_left_ms;
 	struct incoming *incoming = xcalloc(1, sizeof *incoming);
+	struct err denial;
 
 	incoming->links = links_ref(links);
 	incoming->wire = wire;
@@ -320,7 +330,9 @@ static void deliver_request(struct wire *wire)
 		incoming->joining = wire_words(&wire->joiner, incoming->arena);
 		incoming->pub.joining = &incoming->joining;
 	}
-	if (wire->kind == LINK_KIND_MEMBER && incoming->pub.method == LINK_METHOD_PING)
+	if (!is_authorized(links, incoming->pub.from, incoming->pub.method, false, &denial))
+		link_answer(&incoming->pub, denial.code, (struct span){ 0 }, &denial);
+	else if (wire->kind == LINK_KIND_MEMBER && incoming->pub.method == LINK_METHOD_PING)
 		link_answer(&incoming->pub, CODE_OK, (struct span){ 0 }, NULL);
 	else if (wire->kind == LINK_KIND_MEMBER && incoming->pub.method == LINK_METHOD_WITNESS)
 		clones_witness(links, &incoming->pub);

@@ -24,13 +24,7 @@ enum link_kind {
 	LINK_KIND_COPY = 4,   /* a copy of the state */
 };
 
-enum { WIRE_BUCKETS = 32, TICK_MS = 50 };
-
-/* Requests that the links answer themselves. */
-enum {
-	LINK_METHOD_WITNESS = 254, /* member (8) -> the incarnation that answers a ping, and the committed one */
-	LINK_METHOD_PING = 255,
-};
+enum { WIRE_BUCKETS = 32, TICK_MS = 50, REPORTED_MAX = 16 };
 
 struct incarnation { /* one run of a member's process */
 	uint64_t starts;
@@ -64,6 +58,7 @@ struct peer {
 	uint64_t epoch;        /* of the last `up` */
 	int64_t next_dial_ms, backoff_ms, last_heard_ms, down_since_ms;
 	bool refused; /* the last dial of it was: nobody listens there */
+	bool rejects_key; /* see struct link_status */
 	bool bereft; /* a stream of it has ended since the last `up`, and `dead` has not been told */
 	struct pin told_pin;
 	uint32_t told; /* refusals since the last `up`, a bit each */
@@ -182,7 +177,10 @@ struct links {
 	uint64_t next_id, next_epoch;
 	size_t n_strangers; /* accepted wires that are not up */
 	struct buf scratch;
-	char told_stranger[LINK_WHY_MAX];
+	char reported[REPORTED_MAX][LINK_WHY_MAX]; /* the latest refusals of nodes that are no members; a ring */
+	unsigned n_reported;
+	char unknown_peer[LINK_NAME_MAX + 1]; /* see link_unknown_peer */
+	int64_t unknown_peer_ms;
 	bool checked_self; /* link_clones.c */
 	bool is_duplicate; /* this process has been refused as a clone, and talks to nobody any more */
 	struct incarnation committed_at_start;

@@ -137,14 +137,20 @@ static bool is_id(const char *text)
 	return strlen(text) == LINK_ID_LEN && strspn(text, "0123456789abcdef-") == LINK_ID_LEN;
 }
 
+bool link_texts_are_valid(const char *name, const char *address, const char *api_address, const char *software)
+{
+	return is_name(name) && plain(address, 0, LINK_ADDRESS_MAX) && plain(api_address, 0, LINK_ADDRESS_MAX) &&
+	       plain(software, 0, 63);
+}
+
 static bool well_formed(const struct wire *wire, const Pb__NodeHello *words)
 {
 	bool stranger = wire->kind == LINK_KIND_JOIN || wire->kind == LINK_KIND_ASK;
 
-	return is_name(words->name) && is_id(words->node_id) && plain(words->trust_domain, 1, 255) &&
+	return link_texts_are_valid(words->name, words->address, words->api_address, words->software) &&
+	       is_id(words->node_id) && plain(words->trust_domain, 1, 255) &&
 	       (is_id(words->cluster_id) || (stranger && words->cluster_id[0] == '\0')) &&
-	       plain(words->address, 0, LINK_ADDRESS_MAX) && plain(words->api_address, 0, LINK_ADDRESS_MAX) &&
-	       plain(words->software, 0, 63) && words->boot.len == LINK_BOOT_LEN;
+	       words->boot.len == LINK_BOOT_LEN;
 }
 
 struct verdict {
@@ -175,16 +181,28 @@ static void judge_cluster(const struct own *own, const Pb__NodeHello *words, boo
 	else if (!stranger && words->epoch != own->epoch)
 		REFUSE(v, LINK_REFUSED_EPOCH,
 		       "'%s' is at epoch %llu, but '%s' is at epoch %llu: the cluster was restored or recovered "
-		       "without '%s'; %s",
+		       "without '%s'; unless '%s' still has a quorum, %s",
 		       words->name, (unsigned long long)words->epoch, own->name, (unsigned long long)own->epoch, old,
-		       pod_remedy(REMEDY_REJOIN, "rejoin that node with an empty data directory"));
+		       old, pod_remedy(REMEDY_REJOIN, "rejoin that node with an empty data directory"));
+}
+
+/* Only a node that has joined knows the cluster's ID, so the rejecting node is usually the one that is wrong. */
+static void explain_unknown_key(const char *name, const struct pin *pin, const char *rejecting, struct err *why)
+{
+	char hex[PIN_HEX];
+
+	err_set(why, CODE_PERMISSION_DENIED,
+		"'%s' presented a key (sha256 %.16s...) that '%s' does not recognize as a member's key: either the "
+		"member list of '%s' is outdated, and that node will try to catch up, or the key file of '%s' was "
+		"replaced",
+		name, pin_hex(pin, hex), rejecting, rejecting, name);
 }
 
 /* The member that its key says, and no other? */
 static void judge_member(struct wire *wire, const struct own *own, const Pb__NodeHello *words, struct verdict *v)
 {
+	struct links *links = wire->links;
 	struct peer *peer = wire->peer;
-	char hex[PIN_HEX];
 
 	if (strcmp(words->node_id, own->node_id) == 0) {
 		REFUSE(v, LINK_REFUSED_SELF,
@@ -194,11 +212,11 @@ static void judge_member(struct wire *wire, const struct own *own, const Pb__Nod
 		return;
 	}
 	if (peer == NULL) {
-		REFUSE(v, LINK_REFUSED_UNKNOWN_KEY,
-		       "'%s' presented a key (sha256 %.16s...) that '%s' does not recognize as a member's key: if the "
-		       "node has just joined, this resolves itself; if it never joined or was removed, %s",
-		       words->name, pin_hex(&wire->pins[0], hex), own->name,
-		       pod_remedy(REMEDY_UNKNOWN_KEY, "join it with a cluster token and an empty data directory"));
+		v->refused = true;
+		v->reason = LINK_REFUSED_UNKNOWN_KEY;
+		explain_unknown_key(words->name, &wire->pins[0], own->name, &v->why);
+		snprintf(links->unknown_peer, sizeof links->unknown_peer, "%s", words->name);
+		links->unknown_peer_ms = clock_mono_ms();
 		return;
 	}
 	if (peer->removed) {
@@ -352,9 +370,15 @@ static void take_refusal(struct wire *wire, const struct link_frame *frame, stru
 	const Pb__NodeRefusal *refusal = message_unpack(&pb__node_refusal__descriptor, frame->body, arena);
 	const char *text = refusal != NULL && plain(refusal->text, 1, 1024) ? refusal->text : "the peer gave no reason";
 	enum link_refusal reason = refusal != NULL ? (enum link_refusal)refusal->reason : LINK_REFUSED_OTHER;
+	struct err why;
 
 	if (reason == LINK_REFUSED_ROLLED_BACK && refusal->duplicate)
 		reason = LINK_REFUSED_DUPLICATE;
+	/* The text of release 0.5.0 and earlier suggests emptying this node's data directory. */
+	if (reason == LINK_REFUSED_UNKNOWN_KEY && wire->peer != NULL) {
+		explain_unknown_key(wire->links->self.name, peer_key_pin(wire->links->key), wire->peer->name, &why);
+		text = why.text;
+	}
 	/* These reasons retire this node for good, and a signer may not change the members. The voters will judge. */
 	if (wire->peer != NULL && wire->peer->signer &&
 	    (reason == LINK_REFUSED_REMOVED || reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE))
@@ -405,7 +429,7 @@ static void member_up(struct wire *wire, const struct link_peer *words)
 	}
 	peer->epoch = ++links->next_epoch;
 	peer->backoff_ms = 0;
-	peer->bereft = peer->refused = false;
+	peer->bereft = peer->refused = peer->rejects_key = false;
 	peer->down_since_ms = 0;
 	peer->why[0] = '\0';
 	peer->told = 0;

@@ -43,6 +43,7 @@ struct peer_key {
 	EVP_PKEY *key;
 	struct pin pin;
 	struct identity *identity;
+	struct buf certificate;                     /* DER */
 	struct buf statements[PEER_KEY_STATEMENTS]; /* the newest first */
 	size_t n_statements;
 };
@@ -73,6 +74,30 @@ static bool is_p256(EVP_PKEY *key)
 	       EVP_PKEY_get_group_name(key, group, sizeof group, &len) == 1 && strcmp(group, SN_X9_62_prime256v1) == 0;
 }
 
+enum code peer_key_sign(const struct peer_key *key, struct span message, struct buf *out, struct err *err)
+{
+	OWN(EVP_MD_CTX) context = EVP_MD_CTX_new();
+	uint8_t signature[STATEMENT_MAX];
+	size_t len = sizeof signature;
+
+	if (context == NULL || EVP_DigestSignInit(context, NULL, EVP_sha256(), NULL, key->key) != 1 ||
+	    EVP_DigestSign(context, signature, &len, message.data, message.len) != 1)
+		return tls_err(err, CODE_INTERNAL, "cannot sign with the peer key");
+	buf_append(out, signature, len);
+	return CODE_OK;
+}
+
+bool peer_signature_holds(EVP_PKEY *key, struct span message, struct span signature)
+{
+	OWN(EVP_MD_CTX) context = EVP_MD_CTX_new();
+	bool holds = context != NULL && signature.len > 0 &&
+		     EVP_DigestVerifyInit(context, NULL, EVP_sha256(), NULL, key) == 1 &&
+		     EVP_DigestVerify(context, signature.data, signature.len, message.data, message.len) == 1;
+
+	ERR_clear_error();
+	return holds;
+}
+
 /* --- statements --- */
 
 static void signed_words(const struct pin *old, const struct pin *now, struct buf *out)
@@ -84,34 +109,25 @@ static void signed_words(const struct pin *old, const struct pin *now, struct bu
 
 static enum code make_statement(const struct peer_key *old, const struct pin *now, struct buf *out, struct err *err)
 {
-	OWN(EVP_MD_CTX) context = EVP_MD_CTX_new();
 	OWN_BUF words = { 0 }, spki = { 0 };
-	uint8_t signature[STATEMENT_MAX];
-	size_t len = sizeof signature;
 
 	TRY(key_public_der(old->key, &spki, err));
 	signed_words(&old->pin, now, &words);
-	if (context == NULL || EVP_DigestSignInit(context, NULL, EVP_sha256(), NULL, old->key) != 1 ||
-	    EVP_DigestSign(context, signature, &len, words.data, words.len) != 1)
-		return tls_err(err, CODE_INTERNAL, "cannot sign the new peer key with the old one");
 	buf_put(out, STATEMENT_VERSION);
 	buf_put(out, (uint8_t)(spki.len >> 8));
 	buf_put(out, (uint8_t)spki.len);
 	buf_append(out, spki.data, spki.len);
 	buf_append(out, now->bytes, PIN_LEN);
-	buf_append(out, signature, len);
-	return CODE_OK;
+	return peer_key_sign(old, buf_span(&words), out, err);
 }
 
 /* Does the owner of an older key say that `now` is his? Then *old is the older key's pin. */
 static bool statement_holds(struct span statement, const struct pin *now, struct pin *old)
 {
-	OWN(EVP_MD_CTX) context = EVP_MD_CTX_new();
 	OWN(EVP_PKEY) key = NULL;
 	OWN_BUF words = { 0 };
 	size_t spki_len = statement.len < 3 ? 0 : (size_t)(statement.data[1] << 8 | statement.data[2]);
 	const uint8_t *spki = statement.data + 3, *at = spki, *signature = spki + spki_len + PIN_LEN;
-	bool holds;
 
 	if (spki_len == 0 || spki_len > SPKI_MAX || statement.data[0] != STATEMENT_VERSION ||
 	    statement.len <= 3 + spki_len + PIN_LEN || memcmp(spki + spki_len, now->bytes, PIN_LEN) != 0)
@@ -123,11 +139,8 @@ static bool statement_holds(struct span statement, const struct pin *now, struct
 	}
 	pin_of(spki, spki_len, old);
 	signed_words(old, now, &words);
-	holds = context != NULL && EVP_DigestVerifyInit(context, NULL, EVP_sha256(), NULL, key) == 1 &&
-		EVP_DigestVerify(context, signature, statement.len - 3 - spki_len - PIN_LEN, words.data, words.len) ==
-			1;
-	ERR_clear_error();
-	return holds;
+	return peer_signature_holds(key, buf_span(&words),
+				    (struct span){ signature, statement.len - 3 - spki_len - PIN_LEN });
 }
 
 /* In the extension each statement stands behind its length (2 bytes). */
@@ -226,7 +239,6 @@ static enum code complete(struct peer_key *key, struct err *err)
 	OWN_BUF spki = { 0 };
 	struct span chain;
 	uint8_t *der = NULL;
-	enum code rc;
 	int len;
 
 	TRY(key_public_der(key->key, &spki, err));
@@ -236,10 +248,10 @@ static enum code complete(struct peer_key *key, struct err *err)
 	len = i2d_X509(cert, &der);
 	if (len <= 0)
 		return tls_err(err, CODE_INTERNAL, "cannot create the certificate for the peer key");
-	chain = (struct span){ der, (size_t)len };
-	rc = identity_new(key->key, &chain, 1, &key->identity, err);
+	buf_append(&key->certificate, der, (size_t)len);
 	OPENSSL_free(der);
-	return rc;
+	chain = peer_key_certificate(key);
+	return identity_new(key->key, &chain, 1, &key->identity, err);
 }
 
 /* --- the file --- */
@@ -417,6 +429,7 @@ void peer_key_unref(struct peer_key *key)
 		return;
 	identity_unref(key->identity);
 	EVP_PKEY_free(key->key);
+	buf_done(&key->certificate);
 	for (size_t i = 0; i < key->n_statements; i++)
 		buf_done(&key->statements[i]);
 	free(key);
@@ -430,4 +443,9 @@ const struct pin *peer_key_pin(const struct peer_key *key)
 struct identity *peer_key_identity(const struct peer_key *key)
 {
 	return key->identity;
+}
+
+struct span peer_key_certificate(const struct peer_key *key)
+{
+	return buf_span(&key->certificate);
 }

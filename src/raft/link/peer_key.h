@@ -44,6 +44,11 @@ OWNABLE_STRUCT(peer_key, peer_key_unref)
 
 const struct pin *peer_key_pin(const struct peer_key *key);
 struct identity *peer_key_identity(const struct peer_key *key); /* for TLS; borrowed */
+struct span peer_key_certificate(const struct peer_key *key);   /* DER; borrowed */
+
+/* Appends an ECDSA signature to `out`. Each kind of message must begin with a label of its own. */
+enum code peer_key_sign(const struct peer_key *key, struct span message, struct buf *out, struct err *err);
+bool peer_signature_holds(EVP_PKEY *key, struct span message, struct span signature);
 
 /* rotate-key: a new pair with the statement "old signs new" replaces the file at `path` (durable on return); the old
  * private key is gone with it. `key` itself does not change. The last PEER_KEY_STATEMENTS statements are kept, so that
