@@ -65,6 +65,17 @@ class Node(Server):
               (lambda: not self.alive(), lambda: "it ended with %s\n%s" % (self.child.returncode, self.log(before)[-3000:])))
         return self
 
+    def advertised(self):
+        return "127.0.0.1:%d" % self.peer_port
+
+    def move(self):
+        """Gives a node without a gate another peer port. The node must be down."""
+        with open(self.conf) as f:
+            config = f.read()
+        old, self.peer_port = self.peer_port, free_port()
+        with open(self.conf, "w") as f:
+            f.write(re.sub(r"(bind_port = |127.0.0.1:)%d\b" % old, r"\g<1>%d" % self.peer_port, config))
+
     def status(self):
         return json.loads(self.cli("cluster", "status", "-output", "json"))
 

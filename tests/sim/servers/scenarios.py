@@ -6,6 +6,8 @@ import re
 import shutil
 
 from sim import *
+import changes
+import rogue_signer
 
 SCENARIOS = {}
 SOON = {"TREFOIL_SET": "log.trailing=20,state.checkpoint=8,log.segment=65536"}  # the log is cut after some twenty entries
@@ -280,38 +282,181 @@ def ban_in_a_partition(sim):
     sim.judge()
 
 
+def random_fault(sim):
+    node, other = sim.dice.sample(sim.cluster.nodes, 2)
+    fault = sim.dice.choice(["kill", "kill all", "power cut", "pause", "cut", "one way", "cut off", "clock"])
+    if fault == "kill all":
+        sim.kill(*sim.cluster.up())
+    elif fault == "kill" and node.alive():
+        sim.kill(node)
+    elif fault == "power cut" and node.alive():
+        sim.power_cut(node)
+    elif fault == "pause" and node.alive():
+        sim.pause(node)
+    elif fault in ("cut", "one way"):
+        sim.cut(node, other, one_way=fault == "one way")
+    elif fault == "cut off":
+        sim.cut_off(node)
+    elif fault == "clock":
+        sim.clock(node, sim.dice.choice([-3600, -5, 0.5, 5, 30, 3600]))
+
+
+def lose_a_minority(sim, operator, load):
+    """The leader is lost for good in the middle of a change. The others must commit, and catch up."""
+    nodes, leader = sim.cluster.nodes, sim.leader()
+    others = [n for n in operator.with_role("voter") if n is not leader]
+    choices = [changes.Promote(operator, n) for n in operator.non_voters()]
+    choices += [changes.Demote(operator, sim.dice.choice(others))] * (len(others) > 2)
+    operator.begin(sim.dice.choice(choices or [changes.RotateKey(operator, sim.dice.choice(others))]))
+    sim.run(sim.dice.choice([0.01, 0.1, 0.5]) * sim.dice.random())
+    sim.cut(leader, operator.change.node)
+    sim.run(sim.dice.uniform(0, 0.05))
+    sim.power_cut(leader)
+    nodes.remove(leader)
+    sim.heal()
+    load.targets = [n for n in load.targets if n is not leader]
+    sim.run(1)
+    load.goes_on(5, 60)
+
+
 @scenario
 def course(sim):
-    """Faults of all kinds, one upon the other, under writers; then all are healed."""
+    """Membership changes and faults of all kinds, one upon the other, under writers. One member misses all of them."""
     world.sim_restless(sim.dice.choice([0, 200, 2000]))
     world.sim_network(*sim.dice.choice([(MS // 5, MS // 5), (2 * MS, MS), (20 * MS, 20 * MS)]))
-    c = sim.form(env=sim.dice.choice([SOON, {}]))
-    load = Load(c.nodes, threads=3, pause=0.3, patience=600)
-    for _ in range(16):
-        node, other = sim.dice.sample(c.nodes, 2)
-        fault = sim.dice.choice(["kill", "kill all", "power cut", "pause", "cut", "one way", "cut off", "clock", "heal", "heal"])
-        if fault == "kill all":
-            sim.kill(*c.up())
-        elif fault == "kill" and node.alive():
-            sim.kill(node)
-        elif fault == "power cut" and node.alive():
-            sim.power_cut(node)
-        elif fault == "pause" and node.alive():
-            sim.pause(node)
-        elif fault in ("cut", "one way"):
-            sim.cut(node, other, one_way=fault == "one way")
-        elif fault == "cut off":
-            sim.cut_off(node)
-        elif fault == "clock":
-            sim.clock(node, sim.dice.choice([-3600, -5, 0.5, 5, 30, 3600]))
-        sim.run(sim.dice.choice([0.05, 0.5, 3, 12]) * sim.dice.random())
-        if fault == "heal":
-            sim.recover()
-            load.goes_on(5, 60)
-    sim.recover()
-    load.goes_on(5, 60)
+    env = sim.dice.choice([SOON, {}, {}])
+    c, operator = sim.form(env=env), changes.Operator(sim, env)
+    absent = operator.new_node(sim.dice.choice(["signer", "voter"]))
+    operator.perform(changes.Join(operator, absent))
+    sim.until("it serves", absent.listens, 30)
+    sim.kill(absent)
+    c.nodes.remove(absent)
+    known = list(c.nodes)
+    load = operator.load = Load(c.nodes, threads=3, pause=0.3, patience=600)
+    for _ in range(6):
+        operator.begin()
+        sim.run(sim.dice.choice([0.01, 0.1, 1]) * sim.dice.random())
+        for _ in range(sim.dice.randint(1, 4)):
+            random_fault(sim)
+            sim.run(sim.dice.choice([0.05, 0.5, 3, 12]) * sim.dice.random())
+        operator.recover()
+        load.goes_on(5, 60)
+    if sim.dice.random() < 0.3:  # the absent member will know no voter
+        for old in [n for n in operator.with_role("voter") if n in known]:
+            operator.replace(old)
+    c.nodes.append(absent)
+    operator.recover()
+    lose_a_minority(sim, operator, load)
     sim.judge(load.stop())
     sim.note = "%d writes" % load.acknowledged
+
+
+@scenario
+def away_while_signers_take_over(sim):
+    """The returning member knows the only running members as signers, and they need its vote."""
+    c, operator = sim.form(), changes.Operator(sim, {})
+    away, *old = sim.dice.sample(c.nodes, 3)
+    signers = [operator.new_node("signer") for _ in range(2)]
+    for signer in signers:
+        operator.perform(changes.Join(operator, signer))
+    operator.perform(changes.Join(operator, operator.new_node("voter")))
+    old.append(c.nodes[-1])
+    c.settle()
+    sim.kill(away)
+    c.nodes.remove(away)
+    for signer in signers:
+        operator.perform(changes.Promote(operator, signer))
+    for node in old:
+        operator.perform(changes.Remove(operator, node))
+    sim.power_cut(*signers)
+    c.nodes[:] = signers[0], away
+    sim.recover()
+    same("a write", Call(away, "Entry.BatchCreateEntry", new_entry("/w/1")).wait(20), OK)
+    sim.judge()
+
+
+@scenario
+def away_while_the_leader_moves(sim):
+    """The returning member replays an address that the leader has left again."""
+    world.sim_network(20 * MS, 20 * MS)
+    c, operator = sim.form(), changes.Operator(sim, {})
+    away, mover = operator.new_node("signer"), sim.dice.choice(c.nodes)
+    operator.perform(changes.Join(operator, away))
+    sim.kill(away)
+    c.nodes.remove(away)
+    load = Load(c.nodes, threads=3, pause=0.05, patience=120)
+    for _ in range(2):
+        operator.perform(changes.Move(operator, mover))
+        load.goes_on(200, 60)
+    if sim.leader() is not mover:
+        mover.call("Cluster.Transfer", {"name": mover.name})
+    c.nodes.append(away)
+    sim.judge(load.stop())
+
+
+@scenario
+def snapshot_under_writes(sim):
+    """The log is compacted many times during the transfer of a snapshot. One snapshot is enough even so."""
+    c = sim.form(env={"TREFOIL_SET": "log.trailing=2,state.checkpoint=8"})
+    away = sim.dice.choice(sim.followers())
+    sim.kill(away)
+    load = Load(c.up(), threads=8, pause=0.01, patience=120)
+    load.goes_on(200, 60)
+    world.sim_network(20 * MS, 5 * MS)
+    mark = away.mark()
+    sim.start(away)
+    sim.until("it serves", away.listens, 30)
+    load.goes_on(100, 60)
+    same("snapshots", away.log(mark).count("Installed a Raft snapshot"), 1)
+    sim.judge(load.stop())
+
+
+def members_at(node):
+    return [[m[key] for key in ("id", "name", "voter", "peer_key", "peer_address")] +
+            [m["role"] in ("signer", "removed") and m["role"]] for m in node.status()["members"]]
+
+
+@scenario
+def lying_signer(sim):
+    """A thief has a signer's disk, and sends each kind of message with false contents. The voters keep their leader,
+    their state and their members, and can remove the signer."""
+    c = sim.form()
+    signer = c.add("-join", sim.leader().token("-signer"))
+    load = Load(c.nodes[:3], threads=2, pause=0.3, patience=60)
+    load.goes_on(30, 30)
+    sim.kill(signer)
+    c.nodes.remove(signer)
+    leader, members, rogue = sim.leader(), members_at(c.nodes[0]), rogue_signer.RogueSigner(signer)
+    first_term = leader.status()["term"]
+
+    def lie(nodes):
+        for node in nodes:
+            status = node.status()
+            rogue.lie_to(node, sim.dice.choice(c.nodes), status["term"], status["revision"])
+            same("the members at %s" % node.name, members_at(node), members)
+    for _ in range(3):  # for longer than the leader ignores a later term
+        lie(sim.dice.sample(c.nodes, 3))
+        load.goes_on(20, 30)
+        same("the leader", sim.leader(), leader)
+        sim.run(8)
+    same("the nodes that have led", {name for term, name in sim.leaders.items() if term >= first_term}, {leader.name})
+    check(first_term < leader.status()["term"] < first_term + 5000, "the term is %d" % leader.status()["term"])
+
+    survivor, *others = sim.dice.sample(c.nodes, 3)  # a node without a leader is the most willing to listen
+    sim.kill(*others)
+    sim.run(5)
+    lie([survivor])
+    same("the leader without a quorum", survivor.status()["leader"], "")
+    sim.recover()
+    trusting = {rogue_signer.BATCH, rogue_signer.READ, rogue_signer.MEMBERS, rogue_signer.WITNESS}
+    same("what the signer was asked", rogue.asked & trusting, set())
+    check(rogue_signer.ABOUT in rogue.asked, "no member has connected to the signer")
+
+    same("the removal", Call(survivor, "Cluster.Remove", {"name": signer.name}).wait(30), OK)
+    sim.judge(load.stop())
+    node_ids = [{name: row[rogue_signer.NODE_ID] for name, row in rows.items()}
+                for rows in (rogue_signer.member_rows(survivor), rogue.rows)]
+    same("the node IDs", *node_ids)
 
 
 @scenario

@@ -54,7 +54,10 @@ def read_schema():
             kind = "cluster." + kind if kind[0].isupper() else kind
             message.append((int(words[-1]), words[-3], "[]" + kind if words[0] == "repeated" else kind))
     for method, request, response in (("Status", "StatusRequest", "Status"), ("Token", "TokenRequest", "TokenAnswer"),
-                                      ("Transfer", "TransferRequest", "Transferred")):
+                                      ("Transfer", "TransferRequest", "Transferred"),
+                                      ("Remove", "RemoveRequest", "Removed"), ("Promote", "PromoteRequest", "Member"),
+                                      ("Demote", "DemoteRequest", "Member"),
+                                      ("RotateKey", "RotateKeyRequest", "KeyRotated")):
         path = "%s.cluster.v1.Cluster/%s" % (NAME, method)
         wire.METHODS["Cluster." + method] = (path, "cluster.Cluster" + request, "cluster.Cluster" + response)
 
@@ -73,6 +76,8 @@ def whole(message, value):
 class Node(cluster.Node):
     """Asked over its socket: a process of the CLI for each question takes longer than all the servers do."""
     number = 0
+    role, flags = "voter", ()  # for changes.py, and the flags of each start
+    may_exit = False  # it is joining or leaving
 
     def __init__(self, sim, name, env=None, **more):
         self.number, self.meant_to_run = len(sim.servers) + 1, False
@@ -84,7 +89,7 @@ class Node(cluster.Node):
 
     def spawn(self, *flags):
         self.meant_to_run = True
-        return super().spawn(*flags)
+        return super().spawn(*flags or self.flags)
 
     def kill(self):
         self.meant_to_run = False
@@ -185,8 +190,9 @@ class Sim(lib.World):
         cluster.Node = Node
 
     def say(self, text, *more):
+        now = time.monotonic()  # reading the clock advances it, and -v must not change the run
         if self.verbose:
-            print("%12.6f %s" % (time.monotonic() - 1000, text % more), flush=True)
+            print("%12.6f %s" % (now - 1000, text % more), flush=True)
 
     def form(self, n=3, **more):
         """A cluster whose members all hear one leader."""
@@ -293,8 +299,8 @@ class Sim(lib.World):
         world.sim_wall(node.number, int(seconds * SECOND))
 
     # --- the end
-    def recover(self):
-        """No fault is left, and all nodes run."""
+    def revive(self):
+        """Heals all faults, and starts the nodes that are down."""
         self.heal()
         for n in self.cluster.nodes:
             if n in self.clocks:
@@ -302,8 +308,12 @@ class Sim(lib.World):
             if n in self.paused:
                 self.go_on(n)
             if not n.alive():
-                check(not n.meant_to_run, lambda: "%s has ended by itself: %s\n%s" % (n.name, n.child.returncode, n.log()[-1500:]))
+                check(n.may_exit or not n.meant_to_run, lambda: "%s has ended by itself: %s\n%s" % (n.name, n.child.returncode, n.log()[-1500:]))
                 n.spawn()
+
+    def recover(self):
+        """No fault is left, and all nodes run."""
+        self.revive()
         for n in self.cluster.nodes:
             self.until("%s listens" % n.name, n.listens, 90)
         self.leader(60)
@@ -333,8 +343,10 @@ class Sim(lib.World):
         super().find_reports()
         for n in self.servers:
             for words in ("level=fatal", "level=panic", "claims to be the leader in this leader's term",
-                          "state diverged from the majority", "Member states have diverged"):
-                line = next((line for line in n.log().splitlines() if words in line), None)
+                          "state diverged from the majority", "Member states have diverged",
+                          "its address has changed"):  # an old row has closed a working connection
+                lines = (line for line in n.log().splitlines() if words in line)
+                line = next((line for line in lines if not (n.may_exit and "no longer a member" in line)), None)
                 check(line is None, "%s: %s" % (n.name, line))
 
 
