@@ -145,6 +145,28 @@ TEST(a_voter_receives_its_demotion_only_after_the_commit)
 	core_free(box.core);
 }
 
+/* Another voter may have an earlier leader's promotion of node 4, and need its vote. */
+TEST(a_non_voter_receives_no_entry_before_the_leaders_first_commit)
+{
+	struct conf conf = conf_of(3, 1);
+	struct entry *entry = core_founding_entry(&conf);
+	struct core_recovered found = { .term = 1, .first = 1, .entries = &entry, .n = 1 };
+
+	CHECK_CODE(start(&found, 1), CODE_OK);
+	entry_unref(entry);
+	win_election();
+	store_all();
+	acknowledge(4, 1);
+	tick(60);
+	CHECK_NUM(last_index_sent(2), 2);
+	CHECK_NUM(last_index_sent(4), 0);
+	acknowledge(2, 2);
+	tick(60);
+	acknowledge(4, 1);
+	CHECK_NUM(last_index_sent(4), 2);
+	core_free(box.core);
+}
+
 TEST(r10_r11_and_r12)
 {
 	struct core_change out;

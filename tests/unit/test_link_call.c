@@ -344,7 +344,7 @@ TEST(a_cancelled_join_ends_without_an_answer)
 TEST(what_a_stranger_sends_is_bounded)
 {
 	struct node *a = node(1), *c = node(3);
-	static const uint8_t large[(16 << 10) + 1];
+	static const uint8_t large[(64 << 10) + 1];
 	const char *address = a->address;
 	const struct span before = says;
 	struct joiner j;

@@ -104,17 +104,29 @@ void core_hurry(struct core *core, uint64_t id)
 		peer->hurry = mirror_last(core->mirror);
 }
 
-/* The last index that the peer may receive now. R11: a voter receives its own demotion only after the commit. With
- * the only copy of that entry, the voter would neither campaign nor vote for a candidate with a shorter log. */
-static uint64_t send_limit(const struct core *core, const struct core_peer *peer)
+/* R11: a non-voter does not campaign, and does not vote for a shorter log. So it must not get ahead of the voters while
+ * a candidate may count on its vote: before its demotion is committed, or while an earlier leader's promotion of it may
+ * still take effect. */
+static bool must_stay_behind(const struct core *core, uint64_t id)
 {
 	const struct mirror_conf *newest = mirror_conf_last(core->mirror), *before;
 
-	if (newest->index <= core_commit(core) || newest->index < peer->next || newest->index > peer->end ||
-	    conf_is_voter(&newest->conf, peer->id))
+	if (conf_is_voter(&newest->conf, id))
+		return false;
+	if (!core_ready(core))
+		return true;
+	before = newest->index > core_commit(core) ? mirror_conf_at(core->mirror, newest->index - 1) : NULL;
+	return before != NULL && conf_is_voter(&before->conf, id);
+}
+
+/* The last index that the peer may receive now. */
+static uint64_t send_limit(const struct core *core, const struct core_peer *peer)
+{
+	uint64_t commit = core_commit(core);
+
+	if (commit >= peer->end || !must_stay_behind(core, peer->id))
 		return peer->end;
-	before = mirror_conf_at(core->mirror, newest->index - 1);
-	return before != NULL && conf_is_voter(&before->conf, peer->id) ? newest->index - 1 : peer->end;
+	return commit >= peer->next ? commit : peer->next - 1;
 }
 
 /* One piece at peer->next. False: the stream is over, or waits. */
