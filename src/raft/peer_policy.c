@@ -84,6 +84,11 @@ enum peer_level peer_policy_level(const struct replica *r, uint64_t member)
 	return !row->signer || conf_is_voter(&status_core(r)->conf, member) ? PEER_TRUSTED : PEER_SIGNER;
 }
 
+static enum code unknown_request(int method, struct err *err)
+{
+	return err_set(err, CODE_UNIMPLEMENTED, "this version does not support peer request type %d", method);
+}
+
 enum code peer_policy_check_sender(struct replica *r, uint64_t member, unsigned kind, struct err *err)
 {
 	struct peer_rule rule = peer_policy_rule(kind);
@@ -92,8 +97,7 @@ enum code peer_policy_check_sender(struct replica *r, uint64_t member, unsigned 
 	if (rule.sender != 0 && level >= rule.sender)
 		return CODE_OK;
 	if (rule.sender == 0 || level == PEER_OUTSIDER)
-		return err_set(err, CODE_UNIMPLEMENTED, "this version does not support peer request type %d",
-			       (int)kind - POLICY_FIRST_RPC);
+		return unknown_request((int)kind - POLICY_FIRST_RPC, err);
 	return err_set(err, CODE_PERMISSION_DENIED, "'%s' is a signer and cannot %s: run the command on a voter",
 		       member_table_name(r, member), rule.action);
 }
@@ -104,7 +108,9 @@ enum code peer_policy_check_rpc(void *replica, uint64_t member, uint8_t method, 
 
 	if (!is_outgoing)
 		return peer_policy_check_sender(replica, member, POLICY_RPC(method), err);
-	if (needed != 0 && peer_policy_level(replica, member) >= needed)
+	if (needed == 0)
+		return unknown_request(method, err);
+	if (peer_policy_level(replica, member) >= needed)
 		return CODE_OK;
 	return err_set(err, CODE_UNAVAILABLE, "'%s' is a signer, and this request needs a voter or a spare",
 		       member_table_name(replica, member));

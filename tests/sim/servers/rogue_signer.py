@@ -22,7 +22,7 @@ BATCH, READ, REMOVE, ABOUT, FETCH_COPY, FETCH_STATE, MEMBERS, ENDORSE, INTRODUCE
     1, 2, 5, 7, 11, 14, 17, 33, 34, 254)
 ID, NAME, NODE_ID, ADDRESS, PINS, SIGNER, REMOVED, STARTS, FEATURES = 1, 2, 3, 4, 6, 7, 8, 9, 12  # store.Member
 MEMBER_PUT, MEMBER_REMOVE, MEMBER_ROLE = 97, 98, 101  # store.Command
-HUGE = (1 << 63) - 1
+HUGE, UNIMPLEMENTED = (1 << 63) - 1, 12
 
 
 def encode(fields):
@@ -232,6 +232,7 @@ class RogueSigner:
         for batch in self.false_batches(victim):
             connection.ask(BATCH, batch)
         check(connection.ask(ENDORSE, encode({1: self.endorsement()}))[0] != 0, "an endorsement was accepted")
+        check(connection.ask(200)[0] == UNIMPLEMENTED, "a method without a rule was not denied")
         for method in [*range(40), WITNESS, 255]:  # a NameRequest, or something malformed
             connection.ask(method, encode({1: victim.name, 2: self.node.name}))
         for reason in 6, 7:  # "removed" and "rolled-back" make a node exit
