@@ -288,12 +288,23 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, 
 	return 0;
 }
 
+/* When a Go client closes a connection, its GOAWAY names one of its own streams. nghttp2 answers with an error. */
+static int on_invalid_frame(nghttp2_session *session, const nghttp2_frame *frame, int error, void *arg)
+{
+	struct h2 *h2 = arg;
+
+	(void)session, (void)error;
+	if (frame->hd.type == NGHTTP2_GOAWAY)
+		h2->is_closed_by_client = true;
+	return 0;
+}
+
 /* nghttp2 closes a session at its own limits, and explains some of them in the frame. */
 static void log_goaway(const struct h2 *h2, const nghttp2_goaway *frame)
 {
 	char detail[128];
 
-	if (frame->error_code == NGHTTP2_NO_ERROR || h2->tokens < 0)
+	if (frame->error_code == NGHTTP2_NO_ERROR || h2->tokens < 0 || h2->is_closed_by_client)
 		return;
 	snprintf(detail, sizeof detail, "%s%s%.*s", nghttp2_http2_strerror(frame->error_code),
 		 frame->opaque_data_len > 0 ? ": " : "", (int)frame->opaque_data_len,
@@ -340,6 +351,7 @@ static void set_up(void) /* what all sessions share and nothing changes */
 	nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
 	nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
 	nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
+	nghttp2_session_callbacks_set_on_invalid_frame_recv_callback(callbacks, on_invalid_frame);
 	nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
 	nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
 	h2_set_send_callbacks(callbacks);

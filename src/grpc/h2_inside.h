@@ -41,6 +41,7 @@ struct h2 {
 	int64_t settings_by_ms, age_ms, heard_ms, ping_ms, drain_ms, finish_ms, wake_ms, ack_ms, probe_ms;
 	bool reading, pinged; /* in conn_data; by what that reads */
 	bool sent_since_ping, drains, dead;
+	bool is_closed_by_client;
 	bool is_too_old; /* its age has set finish_ms */
 };
 

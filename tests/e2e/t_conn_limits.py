@@ -12,9 +12,10 @@ from sites import Site
 
 CLOSED = "A limit has closed a connection"
 GREETING = h2.PREFACE + h2.settings()
-PING, CONTINUATION = 6, 9
+PING, GOAWAY, CONTINUATION = 6, 7, 9
 PINGS = GREETING + h2.frame(PING, 0, 0, bytes(8)) * 90  # below nghttp2's limit on unsent acknowledgments
 STRAY_FRAME = GREETING + h2.frame(CONTINUATION, 0, 1, b"")
+GO_CLIENT_CLOSES = GREETING + h2.frame(GOAWAY, 0, 0, (1).to_bytes(4, "big") + bytes(4))  # names a client's stream
 
 
 def connect(address, protocol=None):
@@ -31,13 +32,17 @@ def connect(address, protocol=None):
     return context.wrap_socket(client)
 
 
-def is_closed(process, client, data, *phrases):
-    """Sends the data, waits for the end of the connection, and checks the log's newest line about a limit."""
-    who = "process %d of" % os.getpid() if client.family == socket.AF_UNIX else "%s:%d" % client.getsockname()
+def send_until_closed(client, data):
     with client, contextlib.suppress(ConnectionError, ssl.SSLError):
         client.sendall(data)
         while client.recv(65536):
             pass
+
+
+def is_closed(process, client, data, *phrases):
+    """Sends the data, waits for the end of the connection, and checks the log's newest line about a limit."""
+    who = "process %d of" % os.getpid() if client.family == socket.AF_UNIX else "%s:%d" % client.getsockname()
+    send_until_closed(client, data)
     has("the log", process.log(), CLOSED, who, *phrases)
     line = [line for line in process.log().splitlines() if CLOSED in line][-1]
     has("the line", line, who, *phrases)
@@ -49,6 +54,8 @@ def logged(w):
     agent = host_agent(site)
     listeners = (agent, (agent.sock,), (agent.sock,)), (site, (site.endpoint, "h2"), (site.port, "h2"))
     for process, frames, rule in listeners:
+        send_until_closed(connect(*rule), GO_CLIENT_CLOSES)
+        check(CLOSED not in process.log(), "a Go client that closes its connection causes a warning")
         is_closed(process, connect(*frames), PINGS, "level=warning", "too many HTTP/2 pings")
         is_closed(process, connect(*rule), STRAY_FRAME, "a rule of HTTP/2", "PROTOCOL_ERROR")
     is_closed(site, connect(site.endpoint, "http/1.1"), b"GET / HTTP/1.1\r\nX: " + b"x" * 20000, "too large",
