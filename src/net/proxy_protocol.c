@@ -15,7 +15,8 @@
 
 enum { V1_MAX = 107, V2_HEAD = 16, V2_MAX = 4096, PAUSE_MAX_MS = 64 };
 
-static const uint8_t v1_begin[] = "PROXY ", v2_begin[12] = "\r\n\r\n\0\r\nQUIT\n";
+static const uint8_t v1_begin[] = "PROXY ";
+static const uint8_t v2_begin[] = { '\r', '\n', '\r', '\n', 0, '\r', '\n', 'Q', 'U', 'I', 'T', '\n' };
 
 struct reading {
 	int fd;

@@ -62,7 +62,7 @@ static const char *const groups[] = {
 };
 enum { GROUPS_PQ = 3 };
 
-static const unsigned char protocols[][9] = {
+static const unsigned char protocols[][10] = {
 	[TLS_ALPN_H2] = "\2h2",
 	[TLS_ALPN_HTTP11] = "\10http/1.1",
 };

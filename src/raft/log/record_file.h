@@ -14,7 +14,7 @@ struct pair;
 enum { PAIR_BODY_MAX = 256, PAIR_OWNER_MAX = 40 };
 
 struct pair_kind {
-	char magic[8];
+	const char *magic; /* 8 characters */
 	unsigned version; /* of the body */
 	size_t body_len;
 	const char *what;                     /* "vote record": for errors */
