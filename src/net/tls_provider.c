@@ -19,6 +19,7 @@
 #include <openssl/kdf.h>
 #include <openssl/objects.h>
 #include <openssl/provider.h>
+#include <openssl/rand.h>
 
 #include <pthread.h>
 #include <stdbool.h>
@@ -162,6 +163,18 @@ static void omit_legacy_names(OSSL_LIB_CTX *made)
 		OBJ_NAME_add(names[i].name, names[i].type | names[i].alias, names[i].data);
 }
 
+/* OpenSSL 4 cannot start its random generator in this provider. The provider only saves time, so TLS then uses the
+ * default one. */
+static bool has_random_generator(OSSL_LIB_CTX *made)
+{
+	bool has;
+
+	ERR_set_mark();
+	has = RAND_get0_primary(made) != NULL;
+	ERR_pop_to_mark();
+	return has;
+}
+
 static void set_up(void)
 {
 	OSSL_LIB_CTX *made;
@@ -182,6 +195,10 @@ static void set_up(void)
 		return;
 	}
 	omit_legacy_names(made);
+	if (!has_random_generator(made)) {
+		OSSL_LIB_CTX_free(made);
+		return;
+	}
 	context = made;
 }
 

@@ -188,7 +188,7 @@ TEST(v13_what_is_valid_by_the_clusters_time_gets_in)
 	atomic_store(&h->server->replica->clocks->median_base_ms, clock_wall_ms() - clock_boot_ms() - 150 * 1000);
 	CHECK_CODE(verify(h, old.cert, NULL, NULL, &err), CODE_OK);
 	CHECK_CODE(verify(h, young.cert, NULL, NULL, &err), CODE_UNAUTHENTICATED);
-	CHECK_STR(err.text, "x509: certificate is not yet valid");
+	CHECK(strstr(err.text, "x509: certificate is not yet valid") == err.text); /* OpenSSL 4 adds more */
 	atomic_store(&h->server->replica->clocks->median_base_ms, clock_wall_ms() - clock_boot_ms() + 150 * 1000);
 	CHECK_CODE(verify(h, young.cert, NULL, NULL, &err), CODE_OK);
 	done(&old);
