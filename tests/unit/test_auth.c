@@ -132,6 +132,11 @@ static enum code verify(struct harness *h, X509 *leaf, X509 *between, struct aut
 
 #define CA_USAGE "critical,keyCertSign,cRLSign"
 #define LEAF_USAGE "critical,digitalSignature"
+#if OPENSSL_VERSION_MAJOR >= 4
+#define NOT_YET_VALID "x509: certificate is not yet valid or the system clock is incorrect"
+#else
+#define NOT_YET_VALID "x509: certificate is not yet valid"
+#endif
 
 static const struct recipe root_recipe = {
 	"root", "URI:spiffe://example.org", "critical,CA:TRUE", CA_USAGE, 0, 0, NULL
@@ -188,7 +193,7 @@ TEST(v13_what_is_valid_by_the_clusters_time_gets_in)
 	atomic_store(&h->server->replica->clocks->median_base_ms, clock_wall_ms() - clock_boot_ms() - 150 * 1000);
 	CHECK_CODE(verify(h, old.cert, NULL, NULL, &err), CODE_OK);
 	CHECK_CODE(verify(h, young.cert, NULL, NULL, &err), CODE_UNAUTHENTICATED);
-	CHECK(strstr(err.text, "x509: certificate is not yet valid") == err.text); /* OpenSSL 4 adds more */
+	CHECK_STR(err.text, NOT_YET_VALID);
 	atomic_store(&h->server->replica->clocks->median_base_ms, clock_wall_ms() - clock_boot_ms() + 150 * 1000);
 	CHECK_CODE(verify(h, young.cert, NULL, NULL, &err), CODE_OK);
 	done(&old);
@@ -268,8 +273,7 @@ TEST(what_is_no_svid_stays_out)
 		  "leaf certificate with KeyCrlSign key usage" },
 		{ { "x", "URI:" TD "/a", "critical,CA:FALSE", LEAF_USAGE, -20, -10, NULL },
 		  "x509: certificate has expired" },
-		{ { "x", "URI:" TD "/a", "critical,CA:FALSE", LEAF_USAGE, 100, 200, NULL },
-		  "x509: certificate is not yet valid" },
+		{ { "x", "URI:" TD "/a", "critical,CA:FALSE", LEAF_USAGE, 100, 200, NULL }, NOT_YET_VALID },
 	};
 	struct harness *h = harness_open();
 	struct issuer root = make(&root_recipe, NULL);

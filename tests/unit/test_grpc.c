@@ -187,9 +187,9 @@ TEST(certificates_that_are_not_let_in)
 		struct client *client = NULL;
 
 		CHECK_CODE(client_open(&options, &client, &err), CODE_UNAVAILABLE);
-		/* OpenSSL 3.0 writes "sslv3 alert", and OpenSSL 3.5 writes "ssl/tls alert". */
+		/* OpenSSL writes "sslv3 alert", "ssl/tls alert" or "tls alert", by version. */
 		CHECK(fnmatch("connection error: desc = \"error reading server preface: "
-			      "TLS: ssl* alert bad certificate\"", err.text, 0) == 0);
+			      "TLS: * alert bad certificate\"", err.text, 0) == 0);
 		EVP_PKEY_free(bad[i]->key);
 	}
 }

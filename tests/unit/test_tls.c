@@ -203,7 +203,7 @@ TEST(a_refused_certificate_is_alert_42)
 	CHECK_STR(server.err.text, "we do not like 'client'");
 	CHECK_NUM(client.result, TLS_OK);
 	CHECK_NUM(tls_read(client.tls, &byte, 1, &n, &err), TLS_FAILED);
-	CHECK(fnmatch("TLS: ssl* alert bad certificate", err.text, 0) == 0); /* "sslv3" or "ssl/tls", by version */
+	CHECK(fnmatch("TLS: * alert bad certificate", err.text, 0) == 0); /* the first word differs by version */
 	done(&client);
 	done(&server);
 }

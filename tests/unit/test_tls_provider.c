@@ -32,9 +32,17 @@ static EVP_PKEY *decode(const struct buf *der, OSSL_LIB_CTX *context)
 	return key;
 }
 
+/* With OpenSSL 4, TLS uses the default provider. */
+static void require_context(void)
+{
+	if (OPENSSL_VERSION_MAJOR >= 4)
+		skip();
+	CHECK(lean_context() != NULL);
+}
+
 TEST(legacy_names_survive_the_creation_of_the_context)
 {
-	CHECK(lean_context() != NULL);
+	require_context();
 	CHECK(EVP_get_cipherbyname("aes-256-cbc") == EVP_aes_256_cbc());
 	CHECK(EVP_get_cipherbyname("aes256") == EVP_aes_256_cbc()); /* an alias */
 	CHECK(EVP_get_digestbyname("RSA-SHA256") == EVP_sha256());
@@ -91,6 +99,7 @@ TEST(the_point_at_infinity_is_refused)
 				   "\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x03\x02\x00\x00";
 	OWN_BUF der = { 0 };
 
+	require_context();
 	buf_append(&der, spki, sizeof spki - 1);
 	CHECK(decode(&der, lean_context()) == NULL);
 }
@@ -101,6 +110,7 @@ TEST(explicit_curve_parameters_are_refused)
 	OWN(EVP_PKEY) by_default = NULL;
 	OWN_BUF der = { 0 };
 
+	require_context();
 	CHECK(EVP_PKEY_set_utf8_string_param(key, OSSL_PKEY_PARAM_EC_ENCODING, OSSL_PKEY_EC_ENCODING_EXPLICIT));
 	der = encode(key);
 	by_default = decode(&der, NULL);
@@ -114,6 +124,7 @@ TEST(a_private_ec_key_is_copied_into_the_context)
 	OWN(EVP_PKEY) copy = lean_key(key);
 	OWN(EVP_PKEY_CTX) check = EVP_PKEY_CTX_new_from_pkey(lean_context(), copy, NULL);
 
+	require_context();
 	CHECK_STR(OSSL_PROVIDER_get0_name(EVP_PKEY_get0_provider(copy)), "lean");
 	CHECK_NUM(EVP_PKEY_eq(copy, key), 1);
 	CHECK_NUM(EVP_PKEY_pairwise_check(check), 1);
