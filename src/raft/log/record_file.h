@@ -14,7 +14,7 @@ struct pair;
 enum { PAIR_BODY_MAX = 256, PAIR_OWNER_MAX = 40 };
 
 struct pair_kind {
-	const char *magic; /* 8 characters */
+	char magic[8 + 1]; /* the first 8 bytes are stored */
 	unsigned version; /* of the body */
 	size_t body_len;
 	const char *what;                     /* "vote record": for errors */
