@@ -47,7 +47,8 @@ TEST(a_confirmed_read_waits_until_this_node_has_applied_it)
 	end_trio(&trio);
 }
 
-/* Sends method `n` to member 2, with a body that is not a protobuf message. */
+/* Sends method `n` to member 2, with a body that is not a protobuf message.
+ * The sender itself refuses a method without a rule, so such a request gets no answer. */
 static void send_malformed(struct errand *errand)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -59,7 +60,7 @@ static void send_malformed(struct errand *errand)
 		rc = link_ask(errand->replica->links, 2, (uint8_t)errand->n,
 			      (struct span){ (const uint8_t *)"\xff", 1 }, clock_mono_ms() + WAIT_MS, arena, &answer,
 			      &err);
-	while (answer.outcome != LINK_ANSWERED && task_sleep(20) == CODE_OK);
+	while (answer.outcome != LINK_ANSWERED && rc != CODE_UNIMPLEMENTED && task_sleep(20) == CODE_OK);
 	snprintf(errand->text, sizeof errand->text, "%s: %.100s", code_name(rc), err.text);
 	errand->code = CODE_OK;
 }
