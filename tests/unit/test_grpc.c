@@ -189,7 +189,8 @@ TEST(certificates_that_are_not_let_in)
 		CHECK_CODE(client_open(&options, &client, &err), CODE_UNAVAILABLE);
 		/* OpenSSL writes "sslv3 alert", "ssl/tls alert" or "tls alert", by version. */
 		CHECK(fnmatch("connection error: desc = \"error reading server preface: "
-			      "TLS: * alert bad certificate\"", err.text, 0) == 0);
+			      "TLS: * alert bad certificate\"",
+			      err.text, 0) == 0);
 		EVP_PKEY_free(bad[i]->key);
 	}
 }
