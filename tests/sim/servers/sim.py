@@ -308,7 +308,8 @@ class Sim(lib.World):
             if n in self.paused:
                 self.go_on(n)
             if not n.alive():
-                check(n.may_exit or not n.meant_to_run, lambda: "%s has ended by itself: %s\n%s" % (n.name, n.child.returncode, n.log()[-1500:]))
+                check(n.may_exit or not n.meant_to_run,
+                      lambda: "%s exited unexpectedly: %s\n%s" % (n.name, n.child.returncode, n.log()[-1500:]))
                 n.spawn()
 
     def recover(self):
