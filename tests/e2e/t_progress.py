@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Any running majority makes progress, and a member catches up after a long absence."""
 import os
+import re
 import shutil
 import socket
 import threading
@@ -78,10 +79,12 @@ def missed_replacement(w):
         node.cli("cluster", "rotate-key", "-force")
         node.kill()
         node.start()
+    mark = signer.mark()
     signer.spawn()
     has_caught_up(signer, cluster.leader())
-    has("its log", signer.log(), "Learned of membership changes that this node has missed")
-    check(signer.log().count("Rejected a peer connection") <= 3, "the log repeats the rejections")
+    has("its log", signer.log(mark), "Learned of membership changes that this node has missed")
+    rejected = re.findall(r"Rejected a peer connection.*?'(n\d+)' presented a key", signer.log(mark))
+    check(rejected and len(rejected) == len(set(rejected)), "not one log line for each unknown voter: %s" % rejected)
 
     for node in cluster.nodes:  # a removed node that meets only the signer does not get back in
         node.kill()
