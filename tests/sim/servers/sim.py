@@ -326,9 +326,16 @@ class Sim(lib.World):
         self.cluster.settle()
         if want is not None:
             same_entries(nodes, want)
-        self.until("all nodes stand at one revision", lambda: len({n.status()["revision"] for n in nodes}) == 1, 60, every=0.011)
-        self.kill(*nodes)
-        states = {n.name: self.state(n) for n in nodes}
+        for _ in range(3):  # a background write can be applied on only some nodes when they are killed
+            self.until("all nodes stand at one revision", lambda: len({n.status()["revision"] for n in nodes}) == 1,
+                       60, every=0.011)
+            self.kill(*nodes)
+            states = {n.name: self.state(n) for n in nodes}
+            indexes = {index for index, _ in states.values()}
+            check(len(set(states.values())) == len(indexes), "the states differ at one index: %s" % states)
+            if len(indexes) == 1:
+                break
+            self.recover()
         check(len(set(states.values())) == 1, "the states differ: %s" % states)
         self.find_reports()
 
