@@ -187,14 +187,6 @@ Pb__ClusterFederation *federation_find(const Pb__ClusterFederation *all, const c
 
 /* --- the leader's reports --- */
 
-static bool leads(const struct server *server)
-{
-	struct replica_view cluster;
-
-	replica_view(server->replica, &cluster);
-	return cluster.alone || cluster.is_leader;
-}
-
 struct reporter {
 	const struct server *server;
 	struct reader *reader;
@@ -209,7 +201,7 @@ static enum code report(void *arg, struct err *err)
 	OWN_STRUCT(view) view = NULL;
 	struct reporter *r = arg;
 
-	if (leads(r->server)) {
+	if (replica_leads(r->server->replica)) {
 		TRY(view_open(r->reader, &view, err));
 		TRY(federation_list(r->server, view, NULL, arena, &all, err));
 	}
@@ -254,7 +246,7 @@ void federation_fill_gauges(const struct server *server, struct view *view, stru
 	Pb__ClusterFederation all = PB__CLUSTER_FEDERATION__INIT;
 
 	federation_forget_gauges();
-	if (!leads(server) || federation_list(server, view, NULL, arena, &all, &(struct err){ 0 }) != CODE_OK)
+	if (!replica_leads(server->replica) || federation_list(server, view, NULL, arena, &all, &(struct err){ 0 }) != CODE_OK)
 		return;
 	for (size_t i = 0; i < all.n_domains; i++) {
 		const Pb__ClusterFederation *d = all.domains[i];

@@ -446,11 +446,8 @@ static void reconcile(struct refresher *r)
 
 static void look_who_leads(struct refresher *r)
 {
-	struct replica_view cluster;
-	bool leads;
+	bool leads = replica_leads(r->server->replica);
 
-	replica_view(r->server->replica, &cluster);
-	leads = cluster.alone || (cluster.is_leader && cluster.ready);
 	if (leads == r->leads)
 		return;
 	pthread_mutex_lock(&r->lock);

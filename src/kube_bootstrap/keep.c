@@ -215,7 +215,6 @@ static enum code look(struct pod *pod, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct replica *replica = atomic_load(&pod->replica);
 	struct replica_cluster cluster;
-	struct replica_view view;
 	struct roll roll;
 
 	if (replica == NULL && atomic_load(&pod->joining) == 0)
@@ -237,8 +236,7 @@ static enum code look(struct pod *pod, struct err *err)
 		end_as_last(pod, SCALED_TO_ONE);
 	if (!replica_is_removed(replica))
 		TRY(write_row(pod, &roll, &cluster, err));
-	replica_view(replica, &view);
-	if (!view.is_leader || !view.ready)
+	if (!replica_leads(replica))
 		return CODE_OK;
 	remove_members(pod, &cluster);
 	return delete_obsolete_rows(pod, roll, &cluster, arena, err);

@@ -79,7 +79,6 @@ struct pod_certificates {
 
 /* --- pod_certificates.c --- */
 
-bool signer_leads(const struct signer_cluster *cluster);
 /* The checks and the audit log of the API layer need a call. */
 struct call signer_call(const struct signer_cluster *cluster, struct arena *arena);
 /* Sets the newest version in which the API server has the resource, and its path. */

@@ -12,14 +12,6 @@
 
 enum { WORKERS = 8, BUNDLES_MS = 200, CHECK_MS = 1000, CALL_MS = 30 * 1000, WARN_EVERY_MS = 5 * 60 * 1000 };
 
-bool signer_leads(const struct signer_cluster *cluster)
-{
-	struct replica_view view;
-
-	replica_view(cluster->api->server->replica, &view);
-	return view.alone || view.is_leader;
-}
-
 struct call signer_call(const struct signer_cluster *cluster, struct arena *arena)
 {
 	return (struct call){ .server = cluster->api->server,

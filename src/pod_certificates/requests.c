@@ -227,7 +227,7 @@ static enum code attempt(struct signer_cluster *cluster, struct pod_request *req
 /* The pause spares a failing API server, and keeps followers from duplicating the work of a busy leader. */
 static enum code work_once(struct signer_cluster *cluster)
 {
-	bool leads = signer_leads(cluster);
+	bool leads = replica_leads(cluster->api->server->replica);
 	int64_t now_ms = clock_mono_ms();
 	struct pod_request *request =
 		take_due(&cluster->fresh, leads ? INT64_MAX : now_ms) ?: take_due(&cluster->retry, now_ms);

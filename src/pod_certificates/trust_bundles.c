@@ -146,7 +146,7 @@ static enum code run_pass(struct pass *pass)
 	TRY(kube_list(&list, call->err));
 	if (call_confirm(call, NULL) != CODE_OK) /* no pod can start without the object, so create a missing one */
 		return call_may_sign(call) == CODE_OK ? publish(pass, &block->bundles[0], false) : CODE_OK;
-	if (!signer_leads(pass->cluster))
+	if (!replica_leads(pass->cluster->api->server->replica))
 		return publish(pass, &block->bundles[0], true);
 	for (size_t i = 0; i < block->n_bundles; i++)
 		TRY(publish(pass, &block->bundles[i], true));
@@ -178,7 +178,7 @@ static uint64_t bundles_version(const struct signer_cluster *cluster)
 	OWN_STRUCT(view) view = NULL;
 	uint64_t hash = 0, version;
 
-	if (!signer_leads(cluster) || view_open(cluster->api->reader, &view, NULL) != CODE_OK)
+	if (!replica_leads(cluster->api->server->replica) || view_open(cluster->api->reader, &view, NULL) != CODE_OK)
 		return 0;
 	for (size_t i = 0; i < cluster->block->n_bundles; i++)
 		if (view_bundle_version(view, cluster->block->bundles[i].trust_domain, &version, NULL) == CODE_OK)

@@ -61,14 +61,6 @@ enum code publish_document(const Pb__Bundle *bundle, enum publish_format format,
 
 /* --- when --- */
 
-static bool leads(const struct server *server)
-{
-	struct replica_view view;
-
-	replica_view(server->replica, &view);
-	return view.alone || (view.is_leader && view.ready);
-}
-
 /* *version 0: nothing new. */
 static enum code look(struct publisher *p, uint64_t *version, struct buf *document, struct err *err)
 {
@@ -134,7 +126,7 @@ static enum code publish_if_leader(void *arg, struct err *err)
 	struct publisher *p = arg;
 	enum code rc = CODE_OK;
 
-	if (leads(p->server))
+	if (replica_leads(p->server->replica))
 		rc = publish(p, err);
 	else
 		p->version = 0;

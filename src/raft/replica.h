@@ -121,6 +121,9 @@ struct replica_view {
 	uint64_t applied, commit, term, self, leader; /* leader 0: none */
 };
 void replica_view(struct replica *replica, struct replica_view *out); /* cheap: for each call, each probe */
+/* Whether this node runs the leader's background work. A new leader does so once an entry of its term is committed.
+ * The answer can be outdated at once, so it guards no write: see `propose`. */
+bool replica_leads(struct replica *replica);
 bool replica_is_removed(const struct replica *replica); /* replica_view.removed, without taking a lock */
 
 struct replica_signing {     /* of the authorities of a kind (V8) */

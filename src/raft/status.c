@@ -110,6 +110,14 @@ void replica_view(struct replica *r, struct replica_view *out)
 	pthread_mutex_unlock(&r->lock);
 }
 
+bool replica_leads(struct replica *r)
+{
+	struct replica_view view;
+
+	replica_view(r, &view);
+	return view.alone || (view.is_leader && view.ready);
+}
+
 bool replica_is_signer(struct replica *r)
 {
 	const Pb__Member *self;

@@ -51,7 +51,6 @@ struct watch {
 /* Answers other members about pods (tell.c). */
 void registrar_take_question(void *registrar, struct link_request *request);
 
-bool registrar_leads(const struct registrar *registrar);
 void watch_tell(struct watch *watch); /* there is something to do for that task */
 void keep_entries(struct watch *watch); /* until it is cancelled */
 

@@ -330,7 +330,7 @@ static enum code propose_these(struct turns_of *t, struct err *err)
 			commands[n++] = t->items[i].command;
 	if (n == 0 || !r->leads)
 		return CODE_OK;
-	if (!registrar_leads(r))
+	if (!replica_leads(r->server->replica))
 		return err_set(err, CODE_UNAVAILABLE, "this node is no longer the leader");
 	TRY(propose_all(r->server->replica, commands, n, clock_mono_ms() + PROPOSE_MS, t->arena, outcomes, err));
 	n = 0;

@@ -20,14 +20,6 @@ enum {
 	SAY_MS = 5 * 60 * 1000,
 };
 
-bool registrar_leads(const struct registrar *r)
-{
-	struct replica_view view;
-
-	replica_view(r->server->replica, &view);
-	return view.alone || (view.is_leader && view.ready);
-}
-
 void watch_tell(struct watch *w)
 {
 	if (!w->news.done)
@@ -241,7 +233,7 @@ static enum code follow_leadership(void *arg, struct err *err __attribute__((unu
 	if (availability_now(r->server->availability) == NODE_ALONE)
 		r->provisional_until_ms = clock_mono_ms() + HANDOVER_MS;
 	r->is_provisional = clock_mono_ms() < r->provisional_until_ms;
-	r->leads = registrar_leads(r);
+	r->leads = replica_leads(r->server->replica);
 	for (size_t i = 0; i < r->rules->n_clusters; i++) {
 		if (!r->leads && !r->is_provisional) {
 			if (r->watches[i] != NULL)

@@ -153,7 +153,7 @@ static enum code evict_batch(struct watch *w, struct err *err)
 	if (scan->n == 0)
 		return CODE_OK;
 	rc = confirm(scan, &n, err);
-	if (n == 0 || !registrar_leads(w->registrar))
+	if (n == 0 || !replica_leads(w->registrar->server->replica))
 		return rc;
 	TRY(evict(scan, n, err));
 	w->look |= n == BATCH || rc != CODE_OK; /* there are more */

@@ -161,14 +161,6 @@ static bool has_expired_records(struct upkeep *u, int64_t *before_ms)
 	       (oldest_ms < *before_ms || oldest_ms > now_ms + PRUNE_EVERY_MS);
 }
 
-static bool leads(const struct server *server)
-{
-	struct replica_view view;
-
-	replica_view(server->replica, &view);
-	return view.is_leader && view.ready;
-}
-
 /* Such a node leads soon, and a proposal waits for that. */
 static bool is_only_voter(const struct server *server)
 {
@@ -187,8 +179,8 @@ static enum code maintain(void *arg, struct err *err)
 	struct upkeep *u = arg;
 	int64_t before_ms;
 
-	job_report(JOB_HISTORY, NULL, leads(u->server) ? check_reach(u, err) : CODE_OK, err->text);
-	if (!leads(u->server))
+	job_report(JOB_HISTORY, NULL, replica_leads(u->server->replica) ? check_reach(u, err) : CODE_OK, err->text);
+	if (!replica_leads(u->server->replica))
 		return CODE_OK;
 	TRY(store_settings(u, err));
 	if (!has_expired_records(u, &before_ms) || prune_history(u->server, before_ms, err) == CODE_OK)
@@ -209,7 +201,7 @@ enum code history_settings_start(struct server *server, struct err *err)
 
 	history_settings_set(server, server->config->history);
 	TRY(replica_reader(server->replica, &u.reader, err));
-	if (leads(server) || is_only_voter(server))
+	if (replica_leads(server->replica) || is_only_voter(server))
 		store_settings(&u, &(struct err){ 0 }); /* the job retries */
 	job_start(loop_self(),
 		  &(struct job_plan){ JOB_MAINTENANCE, "maintain the history", maintain, xmemdup(&u, sizeof u),

@@ -22,20 +22,12 @@ enum {
 	WATCH_MS = 1000,
 };
 
-static bool leads(const struct server *server)
-{
-	struct replica_view view;
-
-	replica_view(server->replica, &view);
-	return view.is_leader;
-}
-
 /* With `done`, it proposes once and logs that message. Otherwise it repeats until nothing is left. */
 static enum code prune(struct server *server, Pb__Command *command, const char *subsystem, const char *done,
 		       struct err *err)
 {
 	command->format = 1;
-	while (leads(server)) {
+	while (replica_leads(server->replica)) {
 		OWN_STRUCT(arena) arena = arena_new();
 		enum code rc = replica_may_prune(server->replica, err);
 		Pb__Outcome *outcome;

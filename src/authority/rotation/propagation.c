@@ -179,7 +179,7 @@ void rotate_track_propagation(struct rotation *r)
 	enum code rc;
 
 	replica_view(r->server->replica, &view);
-	if (view.alone || !view.is_leader || !view.ready) {
+	if (view.alone || !replica_leads(r->server->replica)) {
 		r->n_watches = 0;
 		return;
 	}

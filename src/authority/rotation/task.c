@@ -165,14 +165,12 @@ static void prune(struct rotation *r)
 	Pb__Command of_bundle = PB__COMMAND__INIT, of_journals = PB__COMMAND__INIT;
 	Pb__JournalPrune journals = PB__JOURNAL_PRUNE__INIT;
 	Pb__BundlePrune bundle = PB__BUNDLE_PRUNE__INIT;
-	struct replica_view view;
 	struct err err = { 0 };
 
 	if (clock_mono_ms() - (r->pruned_ms ?: r->server->started_ms) < PRUNE_MS &&
 	    (r->pruned_ms != 0 || !has_expired_authority(r, now_s - BUNDLE_KEPT_S)))
 		return;
-	replica_view(r->server->replica, &view);
-	if (!view.is_leader || replica_may_prune(r->server->replica, NULL) != CODE_OK)
+	if (!replica_leads(r->server->replica) || replica_may_prune(r->server->replica, NULL) != CODE_OK)
 		return;
 	r->pruned_ms = clock_mono_ms();
 	bundle.trust_domain = r->server->td;
