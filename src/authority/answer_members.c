@@ -332,7 +332,7 @@ static enum code carry_out(struct job *job, struct arena *arena, struct buf *ans
 		return err_set(err, CODE_UNIMPLEMENTED,
 			       "this version does not support the requested authority operation");
 	TRY(rotation_ask(job->deputy->server->rotation, in->jwt ? AUTHORITY_JWT : AUTHORITY_X509,
-			 (enum authority_op)in->op, in->authority_id, job->request->deadline_ms, &got, err));
+			 (enum authority_op)in->op, in->authority_id, in->right, job->request->deadline_ms, &got, err));
 	state_to_proto(&got.current, &current);
 	state_to_proto(&got.next, &next);
 	out.current = &current;
@@ -475,7 +475,8 @@ static enum code state_from_proto(const Pb__AuthorityAnswer__State *from, struct
 }
 
 enum code deputy_ask(struct server *server, const char *node, enum authority_kind kind, enum authority_op op,
-		     const char *authority_id, int64_t deadline_ms, struct authority_answer *out, struct err *err)
+		     const char *authority_id, const Pb__CallerRight *right, int64_t deadline_ms,
+		     struct authority_answer *out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__AuthorityRequest request = PB__AUTHORITY_REQUEST__INIT;
@@ -489,10 +490,11 @@ enum code deputy_ask(struct server *server, const char *node, enum authority_kin
 	if (node[0] != '\0')
 		TRY(member_named(server, node, arena, &id, &self, err));
 	if (self)
-		return rotation_ask(server->rotation, kind, op, authority_id, deadline_ms, out, err);
+		return rotation_ask(server->rotation, kind, op, authority_id, right, deadline_ms, out, err);
 	request.jwt = kind == AUTHORITY_JWT;
 	request.op = (uint32_t)op;
 	request.authority_id = authority_id;
+	request.right = (Pb__CallerRight *)right;
 	pb_encode(&request, &body);
 	rc = replica_ask(server->replica, id, REPLICA_AUTHORITY, buf_span(&body), clock_sooner(deadline_ms, ASK_MS),
 			 arena, &bytes, err);

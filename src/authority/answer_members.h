@@ -22,7 +22,8 @@ enum code deputy_sign(const struct server *server, struct span request, struct a
 
 /* The other side: rotation_ask of the member of that name ("": of this node). From a task. */
 enum code deputy_ask(struct server *server, const char *node, enum authority_kind kind, enum authority_op op,
-		     const char *authority_id, int64_t deadline_ms, struct authority_answer *out, struct err *err);
+		     const char *authority_id, const Pb__CallerRight *right, int64_t deadline_ms,
+		     struct authority_answer *out, struct err *err);
 
 /* In an AuthorityRequest, in place of an enum authority_op. The answer is the member's node_report. */
 enum { DEPUTY_OP_REPORT = 64 };

@@ -55,6 +55,7 @@ struct authority_answer {
 
 /* From a task of any loop; waits at most until `deadline_ms`. Codes and texts are SPIRE's (spire-api.md 4.6). */
 enum code rotation_ask(struct rotation *rotation, enum authority_kind kind, enum authority_op op,
-		       const char *authority_id, int64_t deadline_ms, struct authority_answer *out, struct err *err);
+		       const char *authority_id, const Pb__CallerRight *right, int64_t deadline_ms,
+		       struct authority_answer *out, struct err *err);
 
 #endif

@@ -79,9 +79,3 @@ bool history_has_gap(const struct object_history *object)
 	return false;
 }
 
-bool history_is_registrar_entry(const char *entry_id)
-{
-	static const char prefix[] = "registrar.";
-
-	return strncmp(entry_id, prefix, sizeof prefix - 1) == 0;
-}

@@ -31,7 +31,4 @@ bool history_cancels_out(const struct object_history *object);
 /* Whether something else changed the object between two of these records. */
 bool history_has_gap(const struct object_history *object);
 
-/* The history has no records of what the built-in registrar does to its entries. */
-bool history_is_registrar_entry(const char *entry_id);
-
 #endif

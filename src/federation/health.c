@@ -7,6 +7,7 @@
 #include "base/metric.h"
 #include "base/string_list.h"
 #include "bundle/bundle_facts.h"
+#include "federation/poll.h"
 #include "federation/refresh.h"
 #include "proto/pb.h"
 #include "raft/replica.h"
@@ -69,7 +70,7 @@ void federation_assess(Pb__ClusterFederation *domain, int64_t now_s, struct aren
 
 struct names {
 	struct arena *arena;
-	struct strings list;
+	struct strings *list;
 };
 
 static enum code add_bundle_name(uint64_t seq __attribute__((unused)), const char *td,
@@ -78,7 +79,7 @@ static enum code add_bundle_name(uint64_t seq __attribute__((unused)), const cha
 {
 	struct names *names = ctx;
 
-	ARENA_PUSH(names->arena, names->list.items, names->list.n, arena_strdup(names->arena, td));
+	ARENA_PUSH(names->arena, names->list->items, names->list->n, arena_strdup(names->arena, td));
 	return CODE_OK;
 }
 
@@ -88,39 +89,35 @@ static enum code add_relationship_name(uint64_t seq, const Pb__FederationRelatio
 	return add_bundle_name(seq, relationship->trust_domain, (struct span){ 0 }, ctx, err);
 }
 
-static enum code list_names(const struct config *config, struct view *view, struct names *names, struct err *err)
+enum code federation_add_names(const struct config *config, struct view *view, struct arena *arena,
+			       struct strings *list, struct err *err)
 {
-	TRY(view_bundles(view, 0, 0, add_bundle_name, names, err));
-	TRY(view_relationships(view, 0, 0, NULL, add_relationship_name, names, err));
+	struct names names = { arena, list };
+
+	TRY(view_bundles(view, 0, 0, add_bundle_name, &names, err));
+	TRY(view_relationships(view, 0, 0, NULL, add_relationship_name, &names, err));
 	for (size_t i = 0; i < config->n_federates_with; i++)
-		ARENA_PUSH(names->arena, names->list.items, names->list.n, config->federates_with[i].trust_domain);
-	names->list.n = strings_sort_unique(names->list.items, names->list.n);
+		ARENA_PUSH(arena, list->items, list->n, config->federates_with[i].trust_domain);
+	list->n = strings_sort_unique(list->items, list->n);
 	return CODE_OK;
 }
 
 static enum code read_stored(const struct config *config, struct view *view, struct arena *arena,
 			     Pb__ClusterFederation *d, struct err *err)
 {
-	const struct config_federates_with *with = refresher_configured(config, d->trust_domain);
 	OWN_STRUCT(arena) scratch = arena_new();
-	Pb__FederationRelationship *relationship = NULL;
-	Pb__Bundle *bundle;
-	enum code rc = view_relationship(view, d->trust_domain, scratch, &relationship, err);
+	struct poll_facts facts;
+	const Pb__Bundle *bundle;
 
-	if (rc != CODE_OK && rc != CODE_NOT_FOUND)
-		return rc;
-	d->configured = with != NULL;
-	d->related = with != NULL || rc == CODE_OK;
-	if (d->related) {
-		d->url = arena_strdup(arena,
-				      with != NULL ? with->bundle_endpoint_url : relationship->bundle_endpoint_url);
-		d->is_web = with != NULL ? with->profile == ENDPOINT_HTTPS_WEB
-					 : relationship->bundle_endpoint_profile_case ==
-						   PB__FEDERATION_RELATIONSHIP__BUNDLE_ENDPOINT_PROFILE_HTTPS_WEB;
-	}
-	rc = view_bundle(view, d->trust_domain, scratch, &bundle, err);
-	if (rc != CODE_OK)
-		return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+	TRY(poll_read_facts(config, view, d->trust_domain, scratch, &facts, err));
+	d->configured = facts.configured != NULL;
+	d->related = facts.url != NULL;
+	d->url = arena_strdup(arena, facts.url ?: "");
+	d->source = arena_strdup(arena, facts.source);
+	d->is_web = d->related && facts.endpoint_id == NULL;
+	bundle = facts.bundle;
+	if (bundle == NULL)
+		return CODE_OK;
 	d->has_bundle = true;
 	d->x509_authorities = bundle->n_x509_authorities;
 	d->jwt_authorities = bundle->n_jwt_authorities;
@@ -129,43 +126,51 @@ static enum code read_stored(const struct config *config, struct view *view, str
 	return CODE_OK;
 }
 
+bool federation_is_same_source(const Pb__ClusterFederation *domain, const char *source)
+{
+	return domain->source[0] == '\0' || source[0] == '\0' || strcmp(domain->source, source) == 0;
+}
+
 void federation_read_fetches(const struct server *server, struct arena *arena, Pb__ClusterFederation *domain)
 {
 	const struct config_cluster *cluster = &server->config->cluster;
-	struct refresh_news news;
+	struct refresh_status status;
 
-	if (!refresher_news(server->refresher, domain->trust_domain, arena, &news))
+	if (!refresher_status(server->refresher, domain->trust_domain, arena, &status) ||
+	    !federation_is_same_source(domain, status.source))
 		return;
 	domain->related = true;
-	domain->current_at = news.current_ms;
-	domain->failing_since = news.failing_ms;
-	domain->failed_at = news.failed_ms;
-	domain->error = news.error;
-	domain->untrusted = news.is_untrusted;
-	domain->configured = refresher_configured(server->config, domain->trust_domain) != NULL;
-	if (!news.leads)
+	domain->source = status.source;
+	domain->current_at = status.current_ms;
+	domain->failing_since = status.failing_ms;
+	domain->failed_at = status.failed_ms;
+	domain->error = status.error;
+	domain->untrusted = status.is_untrusted;
+	domain->configured = poll_configured(server->config, domain->trust_domain) != NULL;
+	if (!replica_leads(server->replica))
 		return;
 	domain->looks = cluster->enabled ? cluster->name : "";
-	domain->next_at = news.next_ms == 0 ? clock_wall_ms() : news.next_ms;
+	domain->next_at = status.next_ms ?: clock_wall_ms();
 }
 
 enum code federation_list(const struct server *server, struct view *view, const char *only, struct arena *arena,
 			  Pb__ClusterFederation *all, struct err *err)
 {
-	struct names names = { arena };
+	struct strings names = { 0 };
 
 	if (only != NULL)
-		ARENA_PUSH(arena, names.list.items, names.list.n, only);
+		ARENA_PUSH(arena, names.items, names.n, only);
 	else
-		TRY(list_names(server->config, view, &names, err));
-	for (size_t i = 0; i < names.list.n; i++) {
+		TRY(federation_add_names(server->config, view, arena, &names, err));
+	for (size_t i = 0; i < names.n; i++) {
 		Pb__ClusterFederation *domain = pb_new(&pb__cluster_federation__descriptor, arena);
 
-		domain->trust_domain = names.list.items[i];
+		domain->trust_domain = names.items[i];
 		if (only == NULL && strcmp(domain->trust_domain, server->td) == 0)
 			continue;
-		federation_read_fetches(server, arena, domain);
 		TRY(read_stored(server->config, view, arena, domain, err));
+		if (domain->related)
+			federation_read_fetches(server, arena, domain);
 		federation_assess(domain, clock_wall_s(), arena);
 		ARENA_PUSH(arena, all->domains, all->n_domains, domain);
 	}
@@ -246,7 +251,8 @@ void federation_fill_gauges(const struct server *server, struct view *view, stru
 	Pb__ClusterFederation all = PB__CLUSTER_FEDERATION__INIT;
 
 	federation_forget_gauges();
-	if (!replica_leads(server->replica) || federation_list(server, view, NULL, arena, &all, &(struct err){ 0 }) != CODE_OK)
+	if (!replica_leads(server->replica) ||
+	    federation_list(server, view, NULL, arena, &all, &(struct err){ 0 }) != CODE_OK)
 		return;
 	for (size_t i = 0; i < all.n_domains; i++) {
 		const Pb__ClusterFederation *d = all.domains[i];

@@ -12,6 +12,11 @@
  * is NULL, the list has exactly that trust domain. */
 enum code federation_list(const struct server *server, struct view *view, const char *only, struct arena *arena,
 			  Pb__ClusterFederation *all, struct err *err);
+/* Adds the trust domains that have a bundle or a relationship to the list, sorts it, and removes duplicates. */
+enum code federation_add_names(const struct config *config, struct view *view, struct arena *arena,
+			       struct strings *list, struct err *err);
+/* False if fetches from `source` say nothing about the domain, because its relationship has changed since. */
+bool federation_is_same_source(const Pb__ClusterFederation *domain, const char *source);
 /* Adds this node's fetches of domain->trust_domain. */
 void federation_read_fetches(const struct server *server, struct arena *arena, Pb__ClusterFederation *domain);
 /* Sets `state` and `problem` from the other fields. */

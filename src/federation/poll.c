@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fetch, judge, store. Nothing is kept from one look to the next but the state. */
 #include "federation/poll.h"
 
 #include "base/clock.h"
@@ -23,6 +22,7 @@
 #include <openssl/x509.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 
 enum {
@@ -33,43 +33,71 @@ enum {
 	ALL_ADDRESSES_MS = 60 * 1000,
 	PROPOSE_MS = 30 * 1000,
 	HINT_LEAST_S = 60,
-	LOOKS_A_HINT = 4,
-	HINT_DEFAULT_S = 300 * LOOKS_A_HINT, /* a look each five minutes (SPIFFE Trust Domain and Bundle 6.1) */
+	HINT_MOST_S = 30 * 86400,
+	POLLS_PER_HINT = 4,
+	HINT_DEFAULT_S = 300 * POLLS_PER_HINT, /* a poll every five minutes (SPIFFE Trust Domain and Bundle 6.1) */
 	LIFE_PART = 10,
 	UNKNOWN_S = 60, /* nothing is known of that trust domain */
-	LOOK_LEAST_MS = HINT_LEAST_S * 1000 / LOOKS_A_HINT,
+	RETRY_MS = HINT_LEAST_S * 1000 / POLLS_PER_HINT,
 };
 
 OWNABLE(X509, X509_free)
 
-/* --- fetching --- */
+#define SUBSYSTEM KV("subsystem_name", "bundle_client")
 
-/* The stored bundles of the trust domain and of the endpoint's. NULL: none. */
-static enum code read_stored(const struct poll *poll, const char *endpoint_td, struct poll_found *found,
-			     Pb__Bundle **endpoint, struct err *err)
+/* --- the facts --- */
+
+const struct config_federates_with *poll_configured(const struct config *config, const char *td)
 {
-	OWN_STRUCT(view) view = NULL;
-	enum code rc;
-
-	TRY(view_open(poll->reader, &view, err));
-	TRY(view_bundle_version(view, poll->td, &found->version, err));
-	rc = view_bundle(view, poll->td, poll->arena, &found->known, err);
-	if (rc == CODE_NOT_FOUND)
-		found->known = NULL;
-	else if (rc != CODE_OK)
-		return err_wrap(err, rc, "failed to fetch local copy of bundle");
-	if (endpoint_td == NULL)
-		return CODE_OK;
-	rc = view_bundle(view, endpoint_td, poll->arena, endpoint, err);
-	if (rc == CODE_NOT_FOUND)
-		return err_set(err, rc, "can't perform SPIFFE Authentication: local copy of bundle not found");
-	if (rc == CODE_OK && (*endpoint)->n_x509_authorities == 0)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "can't perform SPIFFE Authentication: the stored bundle of \"%s\" has no X.509 "
-			       "authority; replace it with 'bundle set -id %s'",
-			       endpoint_td, endpoint_td);
-	return rc;
+	for (size_t i = 0; i < config->n_federates_with; i++)
+		if (strcmp(config->federates_with[i].trust_domain, td) == 0)
+			return &config->federates_with[i];
+	return NULL;
 }
+
+const char *poll_profile(const struct poll_facts *facts)
+{
+	return facts->endpoint_id == NULL ? "https_web" : "https_spiffe";
+}
+
+static enum code read_bundle(struct view *view, const char *td, struct arena *arena, Pb__Bundle **bundle,
+			     uint64_t *version, struct err *err)
+{
+	TRY(view_bundle_version(view, td, version, err));
+	return *version == 0 ? CODE_OK : view_bundle(view, td, arena, bundle, err);
+}
+
+enum code poll_read_facts(const struct config *config, struct view *view, const char *td, struct arena *arena,
+			  struct poll_facts *out, struct err *err)
+{
+	const struct config_federates_with *with = poll_configured(config, td);
+	enum code rc;
+	struct spiffe_id id;
+
+	*out = (struct poll_facts){ .td = arena_strdup(arena, td), .source = "", .configured = with };
+	rc = view_relationship(view, td, arena, &out->relationship, err);
+	if (rc != CODE_OK && rc != CODE_NOT_FOUND)
+		return rc;
+	if (with != NULL) {
+		out->url = with->bundle_endpoint_url;
+		out->endpoint_id = with->profile == ENDPOINT_HTTPS_SPIFFE ? with->endpoint_spiffe_id : NULL;
+	} else if (out->relationship != NULL) {
+		out->url = out->relationship->bundle_endpoint_url;
+		if (out->relationship->bundle_endpoint_profile_case ==
+		    PB__FEDERATION_RELATIONSHIP__BUNDLE_ENDPOINT_PROFILE_HTTPS_SPIFFE)
+			out->endpoint_id = out->relationship->https_spiffe->endpoint_spiffe_id;
+	}
+	if (out->url != NULL)
+		out->source = arena_printf(arena, "%s %s", out->url, out->endpoint_id ?: "");
+	/* An invalid ID fails only this partner's polls. */
+	if (out->endpoint_id != NULL && id_parse(out->endpoint_id, arena, &id, &(struct err){ 0 }) == CODE_OK) {
+		out->endpoint_td = id.td;
+		TRY(read_bundle(view, id.td, arena, &out->endpoint_bundle, &out->endpoint_version, err));
+	}
+	return read_bundle(view, td, arena, &out->bundle, &out->bundle_version, err);
+}
+
+/* --- fetching --- */
 
 /* Each attempt reads the file again, and a pipe without a writer would block the shutdown. */
 static enum code require_regular_file(void *path, struct err *err)
@@ -99,19 +127,50 @@ enum code poll_read_bootstrap(const struct config_federates_with *with, struct a
 	return CODE_OK;
 }
 
-static enum code judge_failure(const struct poll *poll, const struct fetch_answer *answer, struct err *err)
+/* How the endpoint is authenticated. The bootstrap file counts only while no bundle is stored. */
+static enum code choose_trust(const struct poll *poll, struct svid_trust *trust, struct err *err)
+{
+	const struct poll_facts *facts = &poll->facts;
+	Pb__Bundle *bundle = facts->endpoint_bundle;
+	struct spiffe_id id;
+
+	if (facts->endpoint_id == NULL)
+		return CODE_OK;
+	TRY(id_parse(facts->endpoint_id, poll->arena, &id, err));
+	if (bundle == NULL && facts->configured != NULL && facts->configured->bootstrap_bundle_path != NULL)
+		TRY(poll_read_bootstrap(facts->configured, poll->arena, &bundle, err));
+	else if (bundle == NULL)
+		return err_set(err, CODE_NOT_FOUND,
+			       "can't perform SPIFFE Authentication: local copy of bundle not found");
+	else if (bundle->n_x509_authorities == 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "can't perform SPIFFE Authentication: the stored bundle of \"%s\" has no X.509 "
+			       "authority; replace it with 'bundle set -id %s'",
+			       id.td, id.td);
+	*trust = (struct svid_trust){ .id = id.text, .bundle = bundle };
+	return CODE_OK;
+}
+
+static bool follows_redirects(const struct poll *poll)
+{
+	const struct config_federates_with *with = poll->facts.configured;
+
+	return with != NULL ? with->follow_redirects : poll->server->config->follow_redirects;
+}
+
+static enum code explain_failure(const struct poll *poll, const struct fetch_answer *answer, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	enum code rc = err->code;
 	struct err ignored = { 0 };
 	struct spiffe_id id;
 
-	err_wrap(err, rc, "Get \"%s\"", poll->url);
-	if (answer->status >= 300 && answer->status <= 399 && !poll->follow_redirects)
+	err_wrap(err, rc, "Get \"%s\"", poll->facts.url);
+	if (answer->status >= 300 && answer->status <= 399 && !follows_redirects(poll))
 		return err_wrap(err, rc,
 				"failed to fetch bundle: redirects to other hosts require federation { "
 				"follow_redirects = true }");
-	if (poll->endpoint_id == NULL && answer->unauthentic && answer->leaf_uri != NULL &&
+	if (poll->facts.endpoint_id == NULL && answer->unauthentic && answer->leaf_uri != NULL &&
 	    id_parse(answer->leaf_uri, arena, &id, &ignored) == CODE_OK)
 		return err_wrap(
 			err, rc,
@@ -124,18 +183,18 @@ static enum code get_document(const struct poll *poll, struct svid_trust *trust,
 			      struct fetch_answer *answer, struct err *err)
 {
 	const struct fetch_request request = {
-		.url = poll->url,
-		.verify = poll->endpoint_id == NULL ? NULL : svid_verify_peer,
+		.url = poll->facts.url,
+		.verify = poll->facts.endpoint_id == NULL ? NULL : svid_verify_peer,
 		.ctx = trust,
 		.max = DOCUMENT_MAX,
 		.timeout_ms = fault_number("federation.fetch_ms", FETCH_MS),
 		.connect_ms = CONNECT_MS,
 		.tls = &(struct fetch_tls){ .dial = address },
-		.anywhere = poll->follow_redirects,
+		.anywhere = follows_redirects(poll),
 	};
 
 	if (fetch(poll->fetcher, &request, answer, err) != CODE_OK)
-		return judge_failure(poll, answer, err);
+		return explain_failure(poll, answer, err);
 	if (answer->status != 200)
 		return err_set(err, CODE_UNAVAILABLE, "unexpected status %d fetching bundle: %.*s", answer->status,
 			       answer->body.len > SHOWN_MAX ? SHOWN_MAX : (int)answer->body.len,
@@ -143,7 +202,7 @@ static enum code get_document(const struct poll *poll, struct svid_trust *trust,
 	return CODE_OK;
 }
 
-/* --- judging --- */
+/* --- checking the document --- */
 
 static bool same_bundle(const Pb__Bundle *a, const Pb__Bundle *b)
 {
@@ -167,9 +226,9 @@ static bool is_empty(const Pb__Bundle *bundle)
 	return bundle->n_x509_authorities + bundle->n_jwt_authorities == 0;
 }
 
-/* No authority is what a trust domain says that has revoked all of them, or has gone over to keys that are not known
- * here: nothing of it is to be trusted then. It is not what damage says, nor what a first look at a wrong URL says. */
-static enum code judge_empty(const Pb__Bundle *stored, const struct jwks_passed *passed, struct err *err)
+/* A partner publishes no usable key after it has revoked all keys, or has moved to unsupported ones. Nothing of it may
+ * be trusted then. But a damaged document, or a first poll of a wrong URL, looks the same. */
+static enum code check_empty(const Pb__Bundle *stored, const struct jwks_passed *passed, struct err *err)
 {
 	if (passed->n_damaged > 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -184,9 +243,9 @@ static enum code judge_empty(const Pb__Bundle *stored, const struct jwks_passed 
 	return CODE_OK;
 }
 
-/* In SPIFFE's form, or in Consul's, which has no other. */
-static enum code read_form(const struct poll *poll, const struct fetch_answer *answer, struct jwks_passed *passed,
-			   Pb__Bundle **out, struct err *err)
+/* Consul publishes its roots only in its own format. */
+static enum code decode_document(const struct poll *poll, const struct fetch_answer *answer, struct jwks_passed *passed,
+				 Pb__Bundle **out, struct err *err)
 {
 	static const char name[] = "the response";
 	const struct json *doc;
@@ -196,8 +255,8 @@ static enum code read_form(const struct poll *poll, const struct fetch_answer *a
 	if (json_file_parse(text, name, poll->arena, &doc, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to decode bundle");
 	if (consul_is_roots(doc))
-		return consul_read(doc, poll->td, poll->arena, out, err);
-	return jwks_read_json(doc, JWKS_FETCHED, poll->td, poll->arena, out, passed, err);
+		return consul_read(doc, poll->facts.td, poll->arena, out, err);
+	return jwks_read_json(doc, JWKS_FETCHED, poll->facts.td, poll->arena, out, passed, err);
 }
 
 static enum code read_document(const struct poll *poll, const struct fetch_answer *answer, const Pb__Bundle *stored,
@@ -205,9 +264,9 @@ static enum code read_document(const struct poll *poll, const struct fetch_answe
 {
 	Pb__Bundle *bundle;
 
-	TRY(read_form(poll, answer, passed, &bundle, err));
+	TRY(decode_document(poll, answer, passed, &bundle, err));
 	if (is_empty(bundle))
-		TRY(judge_empty(stored, passed, err));
+		TRY(check_empty(stored, passed, err));
 	if (stored != NULL && bundle->sequence_number > 0 && bundle->sequence_number < stored->sequence_number)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the fetched bundle has sequence number %" PRIu64
@@ -215,41 +274,20 @@ static enum code read_document(const struct poll *poll, const struct fetch_answe
 			       "); the node that answered may be outdated, so check the other cluster first. Only if "
 			       "the other trust domain was reinstalled, replace the stored bundle with 'bundle set -id "
 			       "%s'",
-			       bundle->sequence_number, stored->sequence_number, poll->td);
+			       bundle->sequence_number, stored->sequence_number, poll->facts.td);
 	*out = bundle;
 	return CODE_OK;
 }
 
-/* Roots may say whose they are; what says otherwise is served on purpose or by mistake. SPIRE takes it, so do we. */
-static void warn_of_others(const struct poll *poll, const Pb__Bundle *bundle)
+/* A root may name another trust domain, on purpose or by mistake. SPIRE accepts such a root too. */
+static void warn_of_foreign_roots(const struct poll *poll, const Pb__Bundle *bundle)
 {
-	const char *other = bundle_facts(bundle, poll->td, NULL, poll->arena).other_td;
+	const char *other = bundle_facts(bundle, poll->facts.td, NULL, poll->arena).other_td;
 
 	if (other != NULL)
 		log_warn("Federated bundle contains an X.509 authority of a different trust domain",
-			 KV("trust_domain", poll->td), KV("authority_trust_domain", other),
-			 KV("bundle_endpoint_url", poll->url), KV("subsystem_name", "bundle_client"));
-}
-
-/* The bootstrap file counts only while no bundle is stored, so its result must not replace one: ALREADY_EXISTS. */
-static enum code store_bundle(const struct poll *poll, Pb__Bundle *bundle, bool bootstraps, struct err *err)
-{
-	Pb__BundleCreate create = PB__BUNDLE_CREATE__INIT;
-	Pb__BundleSet set = PB__BUNDLE_SET__INIT;
-	Pb__Command command = PB__COMMAND__INIT;
-	Pb__Outcome *outcome;
-
-	create.bundle = set.bundle = bundle;
-	command.format = 1;
-	command.kind_case = bootstraps ? PB__COMMAND__KIND_BUNDLE_CREATE : PB__COMMAND__KIND_BUNDLE_SET;
-	if (bootstraps)
-		command.bundle_create = &create;
-	else
-		command.bundle_set = &set;
-	TRY(propose(poll->server->replica, &command, clock_mono_ms() + PROPOSE_MS, poll->arena, &outcome, err));
-	if (outcome->code != CODE_OK)
-		return err_set(err, (enum code)outcome->code, "%s", outcome->message);
-	return CODE_OK;
+			 KV("trust_domain", poll->facts.td), KV("authority_trust_domain", other),
+			 KV("bundle_endpoint_url", poll->facts.url), SUBSYSTEM);
 }
 
 struct attempt {
@@ -257,8 +295,8 @@ struct attempt {
 	bool has_connected, is_untrusted;
 };
 
-static enum code fetch_at(const struct poll *poll, struct svid_trust *trust, struct attempt *attempt,
-			  struct poll_found *found, Pb__Bundle **out, struct err *err)
+static enum code fetch_at(struct poll *poll, struct svid_trust *trust, struct attempt *attempt, Pb__Bundle **out,
+			  struct err *err)
 {
 	OWN_FETCH_ANSWER answer = { 0 };
 	enum code rc = get_document(poll, trust, attempt->address, &answer, err);
@@ -266,12 +304,11 @@ static enum code fetch_at(const struct poll *poll, struct svid_trust *trust, str
 	attempt->address = attempt->address ?: arena_strdup(poll->arena, answer.peer);
 	attempt->has_connected = answer.peer[0] != '\0';
 	attempt->is_untrusted = answer.unauthentic;
-	return rc ?: read_document(poll, &answer, found->known, &found->passed, out, err);
+	return rc ?: read_document(poll, &answer, poll->facts.bundle, &poll->skipped, out, err);
 }
 
 /* One node of the partner may be frozen, outdated or too new. The error is that of the first node that connects. */
-static enum code fetch_bundle(const struct poll *poll, struct svid_trust *trust, struct poll_found *found,
-			      Pb__Bundle **out, struct err *err)
+static enum code fetch_bundle(struct poll *poll, struct svid_trust *trust, Pb__Bundle **out, struct err *err)
 {
 	int64_t end_ms = clock_mono_ms() + ALL_ADDRESSES_MS;
 	struct strings all = { 0 };
@@ -279,13 +316,13 @@ static enum code fetch_bundle(const struct poll *poll, struct svid_trust *trust,
 	enum code rc;
 
 	if (poll->address[0] != '\0')
-		all.n = fetch_addresses(poll->url, CONNECT_MS, poll->arena, &all.items);
+		all.n = fetch_addresses(poll->facts.url, CONNECT_MS, poll->arena, &all.items);
 	first.address = strings_have(&all, poll->address) ? poll->address : NULL;
-	rc = fetch_at(poll, trust, &first, found, out, err);
-	found->is_untrusted = first.is_untrusted;
+	rc = fetch_at(poll, trust, &first, out, err);
+	poll->is_untrusted = first.is_untrusted;
 	if (rc == CODE_OK || rc == CODE_CANCELLED || first.address[0] == '\0')
 		return rc;
-	all.n = all.n ?: fetch_addresses(poll->url, CONNECT_MS, poll->arena, &all.items);
+	all.n = all.n ?: fetch_addresses(poll->facts.url, CONNECT_MS, poll->arena, &all.items);
 	for (size_t i = 0; i < all.n && rc != CODE_OK && rc != CODE_CANCELLED && clock_mono_ms() < end_ms; i++) {
 		struct err *why = arena_zalloc(poll->arena, sizeof *why);
 		struct attempt next = { all.items[i] };
@@ -293,53 +330,83 @@ static enum code fetch_bundle(const struct poll *poll, struct svid_trust *trust,
 
 		if (strcmp(next.address, first.address) == 0)
 			continue;
-		result = fetch_at(poll, trust, &next, found, out, why);
+		result = fetch_at(poll, trust, &next, out, why);
 		if (result == CODE_OK)
 			snprintf(poll->address, IP_PORT_TEXT, "%s", next.address);
 		else if (result != CODE_CANCELLED && (first.has_connected || !next.has_connected))
 			continue;
 		first.has_connected = true;
-		found->is_untrusted = next.is_untrusted;
+		poll->is_untrusted = next.is_untrusted;
 		*err = *why;
 		rc = result;
 	}
 	return rc;
 }
 
-enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct err *err)
+enum code poll_fetch(struct poll *poll, struct err *err)
 {
-	Pb__Bundle *bundle, *endpoint = NULL;
-	struct spiffe_id id = { 0 };
-	bool bootstraps;
-	enum code rc;
+	struct svid_trust trust = { 0 };
+	Pb__Bundle *bundle;
 
-	*found = (struct poll_found){ .passed = { .why = "", .warnings = "" } };
-	if (poll->endpoint_id != NULL)
-		TRY(id_parse(poll->endpoint_id, poll->arena, &id, err));
-	rc = read_stored(poll, id.td, found, &endpoint, err);
-	bootstraps =
-		rc == CODE_NOT_FOUND && poll->configured != NULL && poll->configured->bootstrap_bundle_path != NULL;
-	TRY(bootstraps ? poll_read_bootstrap(poll->configured, poll->arena, &endpoint, err) : rc);
-	rc = fetch_bundle(poll, &(struct svid_trust){ .id = id.text, .bundle = endpoint }, found, &bundle, err);
-	if (rc != CODE_OK)
-		return rc == CODE_CANCELLED ? rc : err_wrap(err, rc, "failed to fetch federated bundle from endpoint");
-	if (found->known != NULL && same_bundle(found->known, bundle))
-		return CODE_OK;
-	warn_of_others(poll, bundle);
-	rc = store_bundle(poll, bundle, bootstraps, err);
-	if (rc == CODE_ALREADY_EXISTS)
-		return CODE_OK;
-	if (rc != CODE_OK)
-		return rc == CODE_CANCELLED ? rc : err_wrap(err, rc, "failed to store federated bundle");
-	found->changed = true;
-	found->known = bundle;
+	poll->skipped = (struct jwks_passed){ .why = "", .warnings = "" };
+	TRY(choose_trust(poll, &trust, err));
+	if (fetch_bundle(poll, &trust, &bundle, err) != CODE_OK)
+		return err_wrap(err, err->code, "failed to fetch federated bundle from endpoint");
+	if (poll->facts.bundle == NULL || !same_bundle(poll->facts.bundle, bundle))
+		poll->update = bundle;
 	return CODE_OK;
 }
 
-/* --- when again --- */
+/* --- storing --- */
 
-/* A root may live for years beside JWT keys that change daily: its life makes looks more frequent, never rarer. */
-static int64_t hint_without_one_s(const Pb__Bundle *bundle)
+/* The endpoint's bundle has authenticated the answer, and the stored bundle has passed its sequence number. */
+static void expect_facts(const struct poll_facts *facts, Pb__Command *command, struct arena *arena)
+{
+	ARENA_PUSH(arena, command->expects, command->n_expects,
+		   expect_object(PB__OBJECT_KIND__BUNDLE, facts->td, facts->bundle, arena));
+	if (facts->endpoint_td != NULL && strcmp(facts->endpoint_td, facts->td) != 0)
+		ARENA_PUSH(arena, command->expects, command->n_expects,
+			   expect_object(PB__OBJECT_KIND__BUNDLE, facts->endpoint_td, facts->endpoint_bundle, arena));
+	if (facts->configured == NULL)
+		ARENA_PUSH(arena, command->expects, command->n_expects,
+			   expect_object(PB__OBJECT_KIND__RELATIONSHIP, facts->td, facts->relationship, arena));
+}
+
+enum code poll_store(const struct poll *poll, struct err *err)
+{
+	const struct poll_facts *facts = &poll->facts;
+	Pb__BundleCreate create = PB__BUNDLE_CREATE__INIT;
+	Pb__BundleSet set = PB__BUNDLE_SET__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+	enum code rc;
+
+	create.bundle = set.bundle = poll->update;
+	if (facts->bundle == NULL) { /* older members refuse a second creation too */
+		command.kind_case = PB__COMMAND__KIND_BUNDLE_CREATE;
+		command.bundle_create = &create;
+	} else {
+		command.kind_case = PB__COMMAND__KIND_BUNDLE_SET;
+		command.bundle_set = &set;
+	}
+	expect_facts(facts, &command, poll->arena);
+	rc = propose(poll->server->replica, &command, clock_mono_ms() + PROPOSE_MS, poll->arena, &outcome, err);
+	if (rc == CODE_OK && outcome->code != CODE_OK)
+		rc = err_set(err, (enum code)outcome->code, "%s", outcome->message);
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "failed to store federated bundle");
+	warn_of_foreign_roots(poll, poll->update);
+	log_info("Bundle refreshed", SUBSYSTEM, KV("trust_domain", facts->td));
+	if (is_empty(poll->update))
+		log_warn("Federated trust domain no longer publishes any SVID keys; its SVIDs are no longer trusted",
+			 SUBSYSTEM, KV("trust_domain", facts->td), KV("bundle_endpoint_url", facts->url));
+	return CODE_OK;
+}
+
+/* --- the schedule --- */
+
+/* A root may live for years beside JWT keys that change daily: its life makes polls more frequent, never rarer. */
+static int64_t default_hint_s(const Pb__Bundle *bundle)
 {
 	int64_t hint_s = HINT_DEFAULT_S;
 
@@ -360,18 +427,17 @@ static int64_t hint_without_one_s(const Pb__Bundle *bundle)
 	return hint_s;
 }
 
-int64_t poll_delay_ms(const Pb__Bundle *known, unsigned failures)
+int64_t poll_interval_ms(const Pb__Bundle *stored)
 {
-	const int64_t most_s = 30 * 86400;
-	int64_t hint_s, regular_ms = UNKNOWN_S * 1000, retry_ms;
+	int64_t hint_s;
 
-	if (known != NULL) {
-		hint_s = known->refresh_hint > 0 ? known->refresh_hint : hint_without_one_s(known);
-		hint_s = hint_s < HINT_LEAST_S ? HINT_LEAST_S : hint_s > most_s ? most_s : hint_s;
-		regular_ms = fault_number("federation.poll_ms", hint_s * 1000 / LOOKS_A_HINT);
-	}
-	if (failures == 0)
-		return regular_ms;
-	retry_ms = failures > 20 ? INT64_MAX : (int64_t)LOOK_LEAST_MS << (failures - 1);
-	return retry_ms < regular_ms ? retry_ms : regular_ms;
+	if (stored == NULL)
+		return UNKNOWN_S * 1000;
+	hint_s = stored->refresh_hint > 0 ? stored->refresh_hint : default_hint_s(stored);
+	return fault_number("federation.poll_ms", MIN(MAX(hint_s, HINT_LEAST_S), HINT_MOST_S) * 1000 / POLLS_PER_HINT);
+}
+
+int64_t poll_delay_ms(int64_t interval_ms, unsigned failures)
+{
+	return failures == 0 || failures > 20 ? interval_ms : MIN(interval_ms, (int64_t)RETRY_MS << (failures - 1));
 }

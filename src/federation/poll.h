@@ -6,42 +6,54 @@
 #include "bundle/jwks.h"
 #include "net/fetch.h"
 #include "server/server.h"
-#include "types.pb-c.h"
+#include "store/expect.h"
 
-/* One look at the bundle endpoint of another trust domain (spire-operation.md 4.2). */
+/* One poll of a partner's bundle endpoint (spire-operation.md 4.2): read the facts, fetch, and store. */
+
+/* What the configuration and the state say about a trust domain. The configuration wins over a relationship. */
+struct poll_facts {
+	const char *td;
+	const char *url;                                /* NULL: there is no relationship */
+	const char *endpoint_id, *endpoint_td;          /* NULL: the profile is https_web */
+	const char *source;                             /* url and endpoint_id as one text, to compare them */
+	const struct config_federates_with *configured; /* NULL: not by federates_with */
+	Pb__FederationRelationship *relationship;       /* NULL: none is stored */
+	Pb__Bundle *bundle, *endpoint_bundle;           /* of td and of endpoint_td; NULL: none is stored */
+	uint64_t bundle_version, endpoint_version;
+};
+
+enum code poll_read_facts(const struct config *config, struct view *view, const char *td, struct arena *arena,
+			  struct poll_facts *out, struct err *err);
+const struct config_federates_with *poll_configured(const struct config *config, const char *td); /* or NULL */
+const char *poll_profile(const struct poll_facts *facts);
+
 struct poll {
 	struct server *server;
-	struct reader *reader;
 	struct fetcher *fetcher;
 	struct arena *arena;
-	const char *td, *url;
-	const char *endpoint_id; /* https_spiffe; NULL: https_web */
-	bool follow_redirects;   /* to other hosts, too */
-	const struct config_federates_with *configured; /* NULL: the relationship is stored */
-	char *address; /* IP_PORT_TEXT bytes that last from poll to poll: the address to try first, or "" */
+	struct poll_facts facts;
+	char address[IP_PORT_TEXT]; /* the address to try first, or ""; poll_fetch sets it for the next poll */
+
+	/* results */
+	Pb__Bundle *update;         /* NULL: the stored bundle is current */
+	bool is_untrusted;          /* the endpoint failed authentication */
+	struct jwks_passed skipped; /* the keys of the document that are not in the bundle */
 };
 
-struct poll_found {
-	bool changed;              /* it was stored */
-	bool is_untrusted;         /* the endpoint failed authentication */
-	uint64_t version;          /* of the stored bundle, before the fetch */
-	Pb__Bundle *known;         /* the newest that there is, NULL: none; set on failure, too */
-	struct jwks_passed passed; /* of the document: what was passed over */
-};
-
-/* From a task. What was fetched is stored if it is another than what is stored, authentic, whole and not older; else
- * what is stored stays. A document without any key is whole: all that were in it are revoked (SPIFFE Trust Domain and
- * Bundle 4.1.3). One whose keys are all damaged is not. Errors have SPIRE's words; the code tells nothing but CANCELLED
- * and whether it is OK. */
-enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct err *err);
+/* Accepts only a document that is authentic, undamaged, and not older than the stored bundle. A document without any
+ * key revokes all keys (SPIFFE Trust Domain and Bundle 4.1.3). Errors have SPIRE's texts. From a task. */
+enum code poll_fetch(struct poll *poll, struct err *err);
+/* Stores `update`, unless the relationship or one of the two bundles has changed since the facts were read. */
+enum code poll_store(const struct poll *poll, struct err *err);
 
 /* Reads the bootstrap_bundle_path of a federates_with block. No view may be open. */
 enum code poll_read_bootstrap(const struct config_federates_with *with, struct arena *arena, Pb__Bundle **out,
 			      struct err *err);
 
-/* How long until the next look: a quarter of the bundle's hint; without one five minutes, or a fortieth of its shortest
- * root's life if that is less; 15 s at least; a minute if there is no bundle. `failures` in a row: from 15 s on, doubled
- * each time, up to that. */
-int64_t poll_delay_ms(const Pb__Bundle *known, unsigned failures);
+/* The time between two polls: a quarter of the bundle's refresh hint, and at least 15 s. Without a hint, it is five
+ * minutes, or a fortieth of the shortest lifetime of a root if that is less. Without a bundle, it is one minute. */
+int64_t poll_interval_ms(const Pb__Bundle *stored);
+/* After a failure, the next poll comes in 15 s. Each further failure doubles that delay, up to the interval. */
+int64_t poll_delay_ms(int64_t interval_ms, unsigned failures);
 
 #endif

@@ -1,26 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Everything below happens on the refresher's loop but what is said to be thread-safe.
+/* The refresher reconciles; no change of the state sends it an event. Once a second, its job compares each partner's
+ * record with the stored relationship and bundles, and starts the polls that are due. Each poll has its own task.
  *
- *   relationships --reconcile--> struct managed, each with a task: poll, answer those who asked, sleep
- *                                  removed: cancelled; the task frees it at its end
- *   refresher_refresh --message--> the managed one's list; its next poll answers
+ * - A result belongs to one source. When the source changes, the record forgets its results.
+ * - A poll counts only while the facts that it has read still hold. Otherwise it is dropped, and another one starts.
+ *   This node may lag, so the applier checks the facts too (poll_store).
  *
- * A poll that has begun does not answer: it may be of what was configured before. */
+ * Everything runs on the refresher's loop, except for the public functions. */
 #include "federation/refresh.h"
 
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "base/job.h"
 #include "base/letter.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/rand.h"
 #include "base/span_text.h"
-#include "base/task.h"
+#include "base/string_list.h"
 #include "federation/health.h"
 #include "federation/poll.h"
 #include "publish/publish.h"
 #include "raft/replica.h"
+#include "store/changes.h"
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -28,493 +32,465 @@
 
 #define SUBSYSTEM KV("subsystem_name", "bundle_client")
 
-enum {
-	RECONCILE_MS = 10 * 1000,
-	WHO_LEADS_MS = 1000,
-	POLLS = 32, /* at a time */
-	TURN_MS = 100,
-};
+enum { RECONCILE_MS = 1000, POLLS_MAX = 32 };
 
 struct refresher {
 	struct server *server;
 	struct loop *loop;
 	struct reader *reader;
 	struct fetcher *fetcher;
-	struct link managed;
+	struct link partners;
 	size_t n_polls;
-	uint64_t revision; /* of the state at the last look */
-	bool looked;
-	struct wait wake; /* the supervisor's */
-	struct message kick;
-	atomic_bool kicked;
-	bool leads;
-	atomic_bool closing, stopped; /* nobody may ask any more; the loop has ended */
-	bool started;
-	pthread_mutex_t lock; /* refresher_news reads what changes under it: `managed`, `leads`, the `news` of each */
+	uint64_t observed_changes; /* changes_count when all partners were last compared with the state */
+	bool is_started;
+	atomic_bool is_closing, is_stopped;
+	pthread_mutex_t lock; /* for other threads, which read the list, and each partner's source, status and error */
 };
 
-/* A trust domain that we federate with. */
-struct managed {
+/* The record of one trust domain with a relationship. */
+struct partner {
 	struct link link;
 	struct refresher *refresher;
-	char *td, *url, *endpoint_id; /* endpoint_id NULL: https_web */
-	struct task *task;
-	struct wait wake;
-	struct link requests;
-	unsigned failures;
-	uint64_t bundle_version; /* of the stored bundle at the last poll */
-	bool is_repaired;        /* so the next poll does not wait */
-	char address[IP_PORT_TEXT];
-	char *passed;             /* what was last said of keys that were passed over; NULL: nothing */
-	bool found;               /* at the present look */
-	struct refresh_news news; /* but for `leads`, and `error` is here: */
+
+	/* What the state said last. */
+	char *source;
+	uint64_t bundle_version, endpoint_version;
+	int64_t interval_ms;
+
+	/* The results of the polls of that source. */
+	int64_t polled_ms; /* clock_mono_ms at the end of the last poll; 0: a poll is due */
+	double jitter;     /* stretches the delay, so that the polls of many partners drift apart */
+	unsigned failures; /* in a row */
+	struct refresh_status status;
 	struct err error;
+	char address[IP_PORT_TEXT];
+	char *skipped_keys; /* what the last warning about skipped keys said; NULL: there was none */
+
+	struct poll_task *poll;          /* NULL: none runs, or it was dropped */
+	struct link requests, in_flight; /* the requests that wait for the next poll, and for the running one */
+	char td[];
+};
+
+struct poll_task {
+	struct refresher *refresher;
+	struct partner *partner; /* NULL: the poll was dropped */
+	struct task *task;
+	bool is_storing;
+	struct poll poll;
 };
 
 struct request {
 	struct letter letter;
 	struct link link;
 	struct refresher *refresher;
-	struct err err; /* code OK: it was fetched */
-	char td[];      /* what is to be polled */
+	struct err err;
+	char td[];
 };
 
 /* --- requests --- */
 
-static const struct err given_up = {
-	.code = CODE_UNAVAILABLE, .text = "the federation relationship was deleted, or the server is shutting down"
-};
+#define SHUTTING_DOWN "the server is starting or shutting down"
 
-static void answer_all(struct link *requests, const struct err *err)
+static void answer(struct request *request, enum code code, const char *text)
 {
-	while (!list_empty(requests)) {
-		struct request *request = LIST_ITEM(requests->next, struct request, link);
-
-		list_remove(&request->link);
-		request->err = *err;
-		letter_answer(&request->letter);
-	}
+	list_remove(&request->link);
+	if (code != CODE_OK)
+		err_set(&request->err, code, "%s", text);
+	letter_answer(&request->letter);
 }
 
-/* --- one trust domain --- */
-
-static void wake_up(struct wait *wait)
+static void answer_all(struct link *requests, enum code code, const char *text)
 {
-	if (!wait->done)
-		wait_done(wait);
+	while (!list_empty(requests))
+		answer(LIST_ITEM(requests->next, struct request, link), code, text);
 }
 
-static void managed_free(struct managed *m)
+/* --- the records --- */
+
+static struct partner *find_partner(struct refresher *r, const char *td)
 {
-	free(m->td);
-	free(m->url);
-	free(m->endpoint_id);
-	free(m->passed);
-	free(m);
-}
-
-static void unlist(struct managed *m)
-{
-	pthread_mutex_lock(&m->refresher->lock);
-	list_remove(&m->link);
-	pthread_mutex_unlock(&m->refresher->lock);
-}
-
-static void count_poll(const struct managed *m, enum code rc, int64_t begin_ms, bool changed)
-{
-	/* SPIRE's errors have no code here */
-	const char *status = rc == CODE_OK ? "OK" : "Unknown";
-	const struct metric_label *labels = METRIC_LABELS({ "trust_domain_id", m->td }, { "status", status });
-	const struct metric_label *td = METRIC_LABELS({ "trust_domain_id", m->td });
-
-	metric_add(metric_get(METRIC_COUNTER, "bundle_manager_fetch_federated_bundle", labels), 1);
-	metric_observe(metric_get(METRIC_SUMMARY, "bundle_manager_fetch_federated_bundle_elapsed_time", labels),
-		       (double)(clock_mono_ms() - begin_ms));
-	if (rc == CODE_OK)
-		metric_set(metric_get(METRIC_GAUGE, NAME "_federated_bundle_refreshed_timestamp_seconds", td),
-			   (double)clock_wall_s());
-	if (changed)
-		metric_add(metric_get(METRIC_COUNTER, "bundle_manager_update_federated_bundle", td), 1);
-}
-
-static void remember(struct managed *m, enum code rc, bool is_untrusted, const struct err *err)
-{
-	struct refresh_news *news = &m->news;
-	int64_t now_ms = clock_wall_ms();
-
-	pthread_mutex_lock(&m->refresher->lock);
-	if (rc == CODE_OK) {
-		*news = (struct refresh_news){ .current_ms = now_ms, .next_ms = news->next_ms };
-	} else {
-		news->failing_ms = news->failing_ms == 0 ? now_ms : news->failing_ms;
-		news->failed_ms = now_ms;
-		news->is_untrusted = is_untrusted;
-		m->error = *err;
-	}
-	pthread_mutex_unlock(&m->refresher->lock);
-}
-
-static void remember_next(struct managed *m, int64_t next_ms)
-{
-	pthread_mutex_lock(&m->refresher->lock);
-	m->news.next_ms = next_ms;
-	pthread_mutex_unlock(&m->refresher->lock);
-}
-
-/* Once for each kind of document, not at every look. */
-static void tell_passed(struct managed *m, const struct jwks_passed *passed, struct arena *arena)
-{
-	char *text = arena_printf(arena, "%zu %zu %s %s", passed->n_others, passed->n_damaged, passed->why,
-				  passed->warnings);
-
-	if ((passed->n_damaged == 0 && passed->warnings[0] == '\0') ||
-	    (m->passed != NULL && strcmp(m->passed, text) == 0))
-		return;
-	free(m->passed);
-	m->passed = xstrdup(text);
-	if (passed->n_damaged > 0)
-		log_warn("Skipped unusable keys in a federated bundle", SUBSYSTEM, KV("trust_domain", m->td),
-			 KV_NUM("keys", passed->n_damaged), KV("error", passed->why));
-	if (passed->warnings[0] != '\0')
-		log_warn("Skipped keys in a federated bundle that are not for SVIDs or have an unsupported type",
-			 SUBSYSTEM, KV("trust_domain", m->td), KV_NUM("keys", passed->n_others),
-			 KV("error", passed->warnings));
-}
-
-static void tell_changed(const struct managed *m, const Pb__Bundle *bundle)
-{
-	log_info("Bundle refreshed", SUBSYSTEM, KV("trust_domain", m->td));
-	if (bundle->n_x509_authorities + bundle->n_jwt_authorities == 0)
-		log_warn("Federated trust domain no longer publishes any SVID keys; its SVIDs are no longer trusted",
-			 SUBSYSTEM, KV("trust_domain", m->td), KV("bundle_endpoint_url", m->url));
-}
-
-const struct config_federates_with *refresher_configured(const struct config *config, const char *td)
-{
-	for (size_t i = 0; i < config->n_federates_with; i++)
-		if (strcmp(config->federates_with[i].trust_domain, td) == 0)
-			return &config->federates_with[i];
+	LIST_FOR (item, &r->partners)
+		if (strcmp(LIST_ITEM(item, struct partner, link)->td, td) == 0)
+			return LIST_ITEM(item, struct partner, link);
 	return NULL;
 }
 
-/* What is configured may change while the poll waits: it goes by a copy. */
-static enum code look(struct managed *m, struct arena *arena, int64_t *delay_ms, struct err *err)
+/* The requests of the poll wait for the next one. */
+static void drop_poll(struct partner *partner)
 {
-	struct refresher *r = m->refresher;
-	const struct config_federates_with *with = refresher_configured(r->server->config, m->td);
-	const struct poll poll = {
-		.server = r->server,
-		.reader = r->reader,
-		.fetcher = r->fetcher,
-		.arena = arena,
-		.td = m->td,
-		.url = arena_strdup(arena, m->url),
-		.endpoint_id = m->endpoint_id == NULL ? NULL : arena_strdup(arena, m->endpoint_id),
-		.follow_redirects = with != NULL ? with->follow_redirects : r->server->config->follow_redirects,
-		.configured = with,
-		.address = m->address,
-	};
-	int64_t begin_ms = clock_mono_ms();
-	struct poll_found found;
-	enum code rc;
-
-	log_debug("Polling for bundle update", SUBSYSTEM, KV("trust_domain", m->td));
-	rc = poll_bundle(&poll, &found, err);
-	if (rc == CODE_CANCELLED)
-		return rc;
-	count_poll(m, rc, begin_ms, found.changed);
-	remember(m, rc, found.is_untrusted, err);
-	m->bundle_version = found.version;
-	m->failures = rc == CODE_OK ? 0 : m->failures + 1;
-	if (rc != CODE_OK)
-		log_error("Error updating bundle", SUBSYSTEM, KV("error", err->text), KV("trust_domain", m->td));
-	else
-		tell_passed(m, &found.passed, arena);
-	if (found.changed)
-		tell_changed(m, found.known);
-	*delay_ms = poll_delay_ms(found.known, m->failures);
-	return rc;
-}
-
-/* One poll, its answers, and when the next one is due (clock_mono_ms). CANCELLED: no more. */
-static enum code poll_once(struct managed *m, int64_t *next_ms)
-{
-	struct refresher *r = m->refresher;
-	OWN_STRUCT(arena) arena = arena_new();
-	struct err err = { 0 };
-	struct link asked;
-	int64_t delay_ms = 0;
-	enum code rc;
-	char at[GO_TIME_MAX];
-
-	while (r->n_polls >= POLLS)
-		TRY(task_sleep(TURN_MS));
-	list_init(&asked);
-	list_move_all(&m->requests, &asked);
-	r->n_polls++;
-	rc = look(m, arena, &delay_ms, &err);
-	r->n_polls--;
-	if (rc == CODE_CANCELLED) {
-		answer_all(&asked, &given_up);
-		return rc;
-	}
-	/* SPIRE tells no failures apart here, and NOT_FOUND is another answer. A success may have met an error on its
-	 * way. */
-	err.code = rc == CODE_OK ? CODE_OK : CODE_INTERNAL;
-	answer_all(&asked, &err);
-	delay_ms += (int64_t)((double)delay_ms * 0.1 * rand_unit()); /* so that many do not come together for ever */
-	*next_ms = clock_mono_ms() + delay_ms;
-	remember_next(m, clock_wall_ms() + delay_ms);
-	log_debug("Scheduling next bundle refresh", SUBSYSTEM,
-		  KV("at", go_time_rfc3339((clock_wall_ms() + delay_ms) / 1000, at)), KV("trust_domain", m->td));
-	return CODE_OK;
-}
-
-static void manage(void *arg)
-{
-	struct managed *m = arg;
-	int64_t next_ms = 0;
-	enum code rc = CODE_OK;
-
-	while (rc != CODE_CANCELLED) {
-		bool due = m->refresher->leads && (m->is_repaired || clock_mono_ms() >= next_ms);
-
-		if (due || !list_empty(&m->requests)) {
-			m->is_repaired = false;
-			rc = poll_once(m, &next_ms);
-			continue;
-		}
-		rc = task_wait(&m->wake, m->refresher->leads ? next_ms : INT64_MAX);
-		if (rc == CODE_OK)
-			m->wake = (struct wait){ 0 };
-	}
-	answer_all(&m->requests, &given_up);
-	log_info("No longer polling for updates", SUBSYSTEM, KV("trust_domain", m->td));
-	unlist(m);
-	managed_free(m);
-}
-
-/* --- which trust domains --- */
-
-static struct managed *find(struct refresher *r, const char *td)
-{
-	LIST_FOR (item, &r->managed)
-		if (strcmp(LIST_ITEM(item, struct managed, link)->td, td) == 0)
-			return LIST_ITEM(item, struct managed, link);
-	return NULL;
-}
-
-static void put_target(struct managed *m, const char *url, const char *endpoint_id)
-{
-	free(m->url);
-	free(m->endpoint_id);
-	m->url = xstrdup(url);
-	m->endpoint_id = endpoint_id == NULL ? NULL : xstrdup(endpoint_id);
-}
-
-static const char *profile_name(const struct managed *m)
-{
-	return m->endpoint_id == NULL ? "https_web" : "https_spiffe";
-}
-
-static void add(struct refresher *r, const char *td, const char *url, const char *endpoint_id)
-{
-	struct managed *m = xcalloc(1, sizeof *m);
-
-	m->refresher = r;
-	m->td = xstrdup(td);
-	m->found = true;
-	list_init(&m->requests);
-	put_target(m, url, endpoint_id);
-	m->task = task_spawn(r->loop, "federation", manage, m);
-	if (m->task == NULL) {
-		log_error("Failed to reload configs", SUBSYSTEM, KV("error", "too many tasks are running"),
-			  KV("trust_domain", td));
-		managed_free(m);
+	if (partner->poll == NULL)
 		return;
-	}
+	list_move_all(&partner->in_flight, &partner->requests);
+	partner->poll->partner = NULL;
+	task_cancel(TAKE(partner->poll)->task);
+}
+
+static struct partner *add_partner(struct refresher *r, const struct poll_facts *facts)
+{
+	struct partner *partner = xcalloc(1, sizeof *partner + strlen(facts->td) + 1);
+
+	partner->refresher = r;
+	partner->source = xstrdup(facts->source);
+	strcpy(partner->td, facts->td);
+	list_init(&partner->requests);
+	list_init(&partner->in_flight);
 	pthread_mutex_lock(&r->lock);
-	list_push(&r->managed, &m->link);
+	list_push(&r->partners, &partner->link);
 	pthread_mutex_unlock(&r->lock);
-	log_info("Trust domain is now managed", SUBSYSTEM, KV("bundle_endpoint_profile", profile_name(m)),
-		 KV("bundle_endpoint_url", url), KV("trust_domain", td));
+	log_info("Trust domain is now managed", SUBSYSTEM, KV("bundle_endpoint_profile", poll_profile(facts)),
+		 KV("bundle_endpoint_url", facts->url), KV("trust_domain", facts->td));
+	return partner;
 }
 
-/* They were another endpoint's. */
-static void forget_failures(struct managed *m)
+static void remove_partner(struct partner *partner)
 {
-	pthread_mutex_lock(&m->refresher->lock);
-	m->news.failing_ms = m->news.failed_ms = 0;
-	pthread_mutex_unlock(&m->refresher->lock);
+	drop_poll(partner);
+	answer_all(&partner->requests, CODE_UNAVAILABLE,
+		   "the federation relationship was deleted, or the server is shutting down");
+	log_info("No longer polling for updates", SUBSYSTEM, KV("trust_domain", partner->td));
+	pthread_mutex_lock(&partner->refresher->lock);
+	list_remove(&partner->link);
+	pthread_mutex_unlock(&partner->refresher->lock);
+	free(partner->source);
+	free(partner->skipped_keys);
+	free(partner);
 }
 
-static void want(struct refresher *r, const char *td, const char *url, const char *endpoint_id)
+static void change_source(struct partner *partner, const struct poll_facts *facts)
 {
-	struct managed *m = find(r, td);
-
-	if (strcmp(td, r->server->td) == 0)
-		return; /* refresher_new has said so */
-	if (m == NULL) {
-		add(r, td, url, endpoint_id);
-		return;
-	}
-	if (m->found)
-		return; /* the configuration's wins */
-	m->found = true;
-	if (strcmp(m->url, url) == 0 && same_text(m->endpoint_id, endpoint_id))
-		return;
-	put_target(m, url, endpoint_id);
-	m->failures = 0;
-	forget_failures(m);
-	wake_up(&m->wake);
+	drop_poll(partner);
+	partner->polled_ms = partner->failures = 0;
+	partner->address[0] = '\0';
+	pthread_mutex_lock(&partner->refresher->lock);
+	free(partner->source);
+	partner->source = xstrdup(facts->source);
+	partner->status = (struct refresh_status){ 0 };
+	pthread_mutex_unlock(&partner->refresher->lock);
 	log_info("Updated configuration for managed trust domain", SUBSYSTEM,
-		 KV("bundle_endpoint_profile", profile_name(m)), KV("bundle_endpoint_url", url), KV("entry", td));
+		 KV("bundle_endpoint_profile", poll_profile(facts)), KV("bundle_endpoint_url", facts->url),
+		 KV("entry", facts->td));
 }
 
-static enum code want_one(uint64_t seq __attribute__((unused)), const Pb__FederationRelationship *relationship,
-			  void *ctx, struct err *err __attribute__((unused)))
+/* The clock_mono_ms at which the leader polls next. */
+static int64_t due_ms(const struct partner *partner)
 {
-	bool spiffe = relationship->bundle_endpoint_profile_case ==
-		      PB__FEDERATION_RELATIONSHIP__BUNDLE_ENDPOINT_PROFILE_HTTPS_SPIFFE;
+	int64_t delay_ms = poll_delay_ms(partner->interval_ms, partner->failures);
 
-	want(ctx, relationship->trust_domain, relationship->bundle_endpoint_url,
-	     spiffe ? relationship->https_spiffe->endpoint_spiffe_id : NULL);
+	return partner->polled_ms == 0 ? 0 : partner->polled_ms + (int64_t)((double)delay_ms * (1 + partner->jitter));
+}
+
+static void publish_due_time(struct partner *partner)
+{
+	pthread_mutex_lock(&partner->refresher->lock);
+	partner->status.next_ms = partner->polled_ms == 0 ? 0 : clock_wall_ms() + due_ms(partner) - clock_mono_ms();
+	pthread_mutex_unlock(&partner->refresher->lock);
+}
+
+static void change_bundles(struct partner *partner, const struct poll_facts *facts)
+{
+	/* A poll that is storing has probably made this change itself. finish_poll finds out. */
+	if (partner->poll != NULL && !partner->poll->is_storing)
+		drop_poll(partner);
+	if (partner->failures > 0) /* an operator may have repaired the bundle */
+		partner->polled_ms = 0;
+	partner->bundle_version = facts->bundle_version;
+	partner->endpoint_version = facts->endpoint_version;
+}
+
+/* --- observing the state --- */
+
+static bool has_same_bundles(const struct partner *partner, const struct poll_facts *facts)
+{
+	return partner->bundle_version == facts->bundle_version && partner->endpoint_version == facts->endpoint_version;
+}
+
+/* Adds, updates or removes the record of a trust domain. Returns NULL if there is no relationship. */
+static struct partner *update_partner(struct refresher *r, const struct poll_facts *facts)
+{
+	struct partner *partner = find_partner(r, facts->td);
+
+	if (facts->url == NULL || strcmp(facts->td, r->server->td) == 0) {
+		if (partner != NULL) {
+			log_info("Trust domain no longer managed", SUBSYSTEM, KV("entry", partner->td));
+			remove_partner(partner);
+		}
+		return NULL;
+	}
+	partner = partner ?: add_partner(r, facts);
+	if (strcmp(partner->source, facts->source) != 0)
+		change_source(partner, facts);
+	if (!has_same_bundles(partner, facts))
+		change_bundles(partner, facts);
+	partner->interval_ms = poll_interval_ms(facts->bundle);
+	publish_due_time(partner);
+	return partner;
+}
+
+/* Reads the facts of one trust domain, and brings its record up to date. Does not wait. */
+static enum code observe(struct refresher *r, const char *td, struct arena *arena, struct poll_facts *facts,
+			 struct partner **partner, struct err *err)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(view_open(r->reader, &view, err));
+	TRY(poll_read_facts(r->server->config, view, td, arena, facts, err));
+	*partner = update_partner(r, facts);
 	return CODE_OK;
 }
 
-static void want_configured(struct refresher *r)
-{
-	const struct config *config = r->server->config;
-
-	for (size_t i = 0; i < config->n_federates_with; i++)
-		want(r, config->federates_with[i].trust_domain, config->federates_with[i].bundle_endpoint_url,
-		     config->federates_with[i].profile == ENDPOINT_HTTPS_SPIFFE
-			     ? config->federates_with[i].endpoint_spiffe_id
-			     : NULL);
-}
-
-static void drop(struct managed *m)
-{
-	log_info("Trust domain no longer managed", SUBSYSTEM, KV("entry", m->td));
-	unlist(m);
-	task_cancel(m->task);
-}
-
-/* A new bundle may have been stored through another member. */
-static void retry_if_repaired(struct managed *m, struct view *view)
-{
-	uint64_t version;
-
-	if (m->failures == 0 || view_bundle_version(view, m->td, &version, NULL) != CODE_OK ||
-	    version == m->bundle_version)
-		return;
-	m->is_repaired = true;
-	wake_up(&m->wake);
-}
-
-static enum code look_for_changes(struct refresher *r, struct err *err)
+static enum code observe_all(struct refresher *r, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(view) view = NULL;
-	uint64_t revision;
+	struct strings names = refresher_names(r, arena); /* these may have lost their relationships */
 
 	TRY(view_open(r->reader, &view, err));
-	revision = view_revision(view);
-	if (r->looked && revision == r->revision)
-		return CODE_OK;
-	LIST_FOR (item, &r->managed)
-		LIST_ITEM(item, struct managed, link)->found = false;
-	want_configured(r);
-	TRY(view_relationships(view, 0, 0, arena, want_one, r, err));
-	LIST_FOR_SAFE (item, &r->managed)
-		if (!LIST_ITEM(item, struct managed, link)->found)
-			drop(LIST_ITEM(item, struct managed, link));
-		else
-			retry_if_repaired(LIST_ITEM(item, struct managed, link), view);
-	r->revision = revision;
-	r->looked = true;
+	TRY(federation_add_names(r->server->config, view, arena, &names, err));
+	for (size_t i = 0; i < names.n; i++) {
+		OWN_STRUCT(arena) scratch = arena_new();
+		struct poll_facts facts;
+
+		TRY(poll_read_facts(r->server->config, view, names.items[i], scratch, &facts, err));
+		update_partner(r, &facts);
+	}
 	return CODE_OK;
 }
 
-static void reconcile(struct refresher *r)
-{
-	struct err err = { 0 };
+/* --- the result of a poll --- */
 
-	if (look_for_changes(r, &err) != CODE_OK)
-		log_error("Failed to reload configs", SUBSYSTEM, KV("error", err.text));
+static void count_poll(const char *td, enum code rc, int64_t began_ms, bool has_stored)
+{
+	/* SPIRE's metrics have only these two statuses. */
+	const struct metric_label *with_status =
+		METRIC_LABELS({ "trust_domain_id", td }, { "status", rc == CODE_OK ? "OK" : "Unknown" });
+	const struct metric_label *labels = METRIC_LABELS({ "trust_domain_id", td });
+
+	metric_add(metric_get(METRIC_COUNTER, "bundle_manager_fetch_federated_bundle", with_status), 1);
+	metric_observe(metric_get(METRIC_SUMMARY, "bundle_manager_fetch_federated_bundle_elapsed_time", with_status),
+		       (double)(clock_mono_ms() - began_ms));
+	if (rc == CODE_OK)
+		metric_set(metric_get(METRIC_GAUGE, NAME "_federated_bundle_refreshed_timestamp_seconds", labels),
+			   (double)clock_wall_s());
+	if (has_stored)
+		metric_add(metric_get(METRIC_COUNTER, "bundle_manager_update_federated_bundle", labels), 1);
 }
 
-static void look_who_leads(struct refresher *r)
+/* Warns only when the document has other unusable keys than before. */
+static void warn_of_skipped_keys(struct partner *partner, const struct jwks_passed *skipped, struct arena *arena)
+{
+	const char *summary = arena_printf(arena, "%zu %zu %s %s", skipped->n_others, skipped->n_damaged, skipped->why,
+					   skipped->warnings);
+
+	if ((skipped->n_damaged == 0 && skipped->warnings[0] == '\0') || same_text(partner->skipped_keys, summary))
+		return;
+	free(partner->skipped_keys);
+	partner->skipped_keys = xstrdup(summary);
+	if (skipped->n_damaged > 0)
+		log_warn("Skipped unusable keys in a federated bundle", SUBSYSTEM, KV("trust_domain", partner->td),
+			 KV_NUM("keys", skipped->n_damaged), KV("error", skipped->why));
+	if (skipped->warnings[0] != '\0')
+		log_warn("Skipped keys in a federated bundle that are not for SVIDs or have an unsupported type",
+			 SUBSYSTEM, KV("trust_domain", partner->td), KV_NUM("keys", skipped->n_others),
+			 KV("error", skipped->warnings));
+}
+
+static void record_result(struct partner *partner, const struct poll *poll, enum code rc, const struct err *err)
+{
+	struct refresh_status *status = &partner->status;
+	int64_t now_ms = clock_wall_ms();
+
+	partner->polled_ms = clock_mono_ms();
+	partner->jitter = rand_unit() / 10;
+	partner->failures = rc == CODE_OK ? 0 : partner->failures + 1;
+	strcpy(partner->address, poll->address);
+	pthread_mutex_lock(&partner->refresher->lock);
+	if (rc == CODE_OK) {
+		*status = (struct refresh_status){ .current_ms = now_ms };
+	} else {
+		status->failing_ms = status->failing_ms ?: now_ms;
+		status->failed_ms = now_ms;
+		status->is_untrusted = poll->is_untrusted;
+		partner->error = *err;
+	}
+	pthread_mutex_unlock(&partner->refresher->lock);
+	publish_due_time(partner);
+}
+
+static void log_result(struct partner *partner, const struct poll *poll, enum code rc, const struct err *err)
+{
+	char time[GO_TIME_MAX];
+
+	if (rc != CODE_OK)
+		log_error("Error updating bundle", SUBSYSTEM, KV("error", err->text), KV("trust_domain", partner->td));
+	else
+		warn_of_skipped_keys(partner, &poll->skipped, poll->arena);
+	log_debug("Scheduling next bundle refresh", SUBSYSTEM,
+		  KV("at", go_time_rfc3339(partner->status.next_ms / 1000, time)), KV("trust_domain", partner->td));
+}
+
+static void finish_poll(struct poll_task *task, enum code rc, int64_t began_ms, const struct err *err)
+{
+	const struct poll *poll = &task->poll;
+	bool has_stored = task->is_storing && rc == CODE_OK;
+	struct partner *partner;
+	struct poll_facts now;
+
+	/* The job may not have seen a change yet. If this read fails, the job reports that. */
+	observe(task->refresher, poll->facts.td, poll->arena, &now, &partner, NULL);
+	if (task->partner != NULL && !has_stored && !has_same_bundles(task->partner, &poll->facts))
+		drop_poll(task->partner);
+	partner = task->partner;
+	if (partner == NULL)
+		return;
+	partner->poll = NULL;
+	count_poll(partner->td, rc, began_ms, has_stored);
+	record_result(partner, poll, rc, err);
+	log_result(partner, poll, rc, err);
+	/* SPIRE reports every failure as INTERNAL, and NOT_FOUND has another meaning. */
+	answer_all(&partner->in_flight, rc == CODE_OK ? CODE_OK : CODE_INTERNAL, err->text);
+}
+
+/* --- starting polls --- */
+
+static void start_due_polls(struct refresher *r);
+
+/* Only the leader polls on the schedule. A former leader's answer may be older than the new leader's. */
+static bool is_wanted(const struct partner *partner, bool leads)
+{
+	return leads || !list_empty(&partner->in_flight);
+}
+
+static void run_poll(void *arg)
+{
+	struct poll_task *task = arg;
+	struct refresher *r = task->refresher;
+	int64_t began_ms = clock_mono_ms();
+	struct err err = { 0 };
+	enum code rc;
+
+	log_debug("Polling for bundle update", SUBSYSTEM, KV("trust_domain", task->poll.facts.td));
+	rc = poll_fetch(&task->poll, &err);
+	if (task->partner != NULL && (task_cancelled() || !is_wanted(task->partner, replica_leads(r->server->replica))))
+		drop_poll(task->partner);
+	task->is_storing = task->partner != NULL && rc == CODE_OK && task->poll.update != NULL;
+	if (task->is_storing)
+		rc = poll_store(&task->poll, &err);
+	if (task->partner != NULL && task_cancelled())
+		drop_poll(task->partner);
+	if (task->partner != NULL)
+		finish_poll(task, rc, began_ms, &err);
+	arena_free(task->poll.arena);
+	free(task);
+	r->n_polls--;
+	start_due_polls(r);
+}
+
+static enum code start_poll(struct refresher *r, const char *td, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct poll_task task = { .refresher = r, .poll = { .server = r->server, .fetcher = r->fetcher } };
+	struct partner *partner;
+
+	TRY(observe(r, td, arena, &task.poll.facts, &partner, err));
+	if (partner == NULL)
+		return CODE_OK;
+	assert(partner->poll == NULL && list_empty(&partner->in_flight));
+	task.partner = partner;
+	task.poll.arena = arena;
+	strcpy(task.poll.address, partner->address);
+	partner->poll = xmemdup(&task, sizeof task);
+	partner->poll->task = task_spawn(r->loop, "federation", run_poll, partner->poll);
+	if (partner->poll->task == NULL) {
+		free(TAKE(partner->poll));
+		return err_set(err, CODE_RESOURCE_EXHAUSTED, "too many tasks are running");
+	}
+	arena = NULL; /* run_poll frees it */
+	r->n_polls++;
+	list_move_all(&partner->requests, &partner->in_flight);
+	return CODE_OK;
+}
+
+/* Requests come first, and then the partner that has waited longest. So slow partners cannot starve the others. */
+static struct partner *most_urgent(struct refresher *r, bool leads)
+{
+	int64_t earliest_ms = clock_mono_ms();
+	struct partner *earliest = NULL;
+
+	LIST_FOR (item, &r->partners) {
+		struct partner *partner = LIST_ITEM(item, struct partner, link);
+
+		if (partner->poll == NULL && !list_empty(&partner->requests))
+			return partner;
+		if (partner->poll == NULL && leads && due_ms(partner) < earliest_ms) {
+			earliest = partner;
+			earliest_ms = due_ms(partner);
+		}
+	}
+	return earliest;
+}
+
+static enum code try_due_polls(struct refresher *r, struct err *err)
 {
 	bool leads = replica_leads(r->server->replica);
+	struct partner *partner;
 
-	if (leads == r->leads)
-		return;
-	pthread_mutex_lock(&r->lock);
-	r->leads = leads;
-	pthread_mutex_unlock(&r->lock);
-	LIST_FOR (item, &r->managed)
-		wake_up(&LIST_ITEM(item, struct managed, link)->wake);
+	while (!atomic_load(&r->is_closing) && r->n_polls < POLLS_MAX && (partner = most_urgent(r, leads)) != NULL)
+		TRY(start_poll(r, partner->td, err));
+	return CODE_OK;
 }
 
-static void supervise(void *arg)
+/* After a failure, the job tries again and reports it. */
+static void start_due_polls(struct refresher *r)
 {
-	struct refresher *r = arg;
-	int64_t reconcile_ms = 0;
-	enum code rc = CODE_OK;
+	try_due_polls(r, &(struct err){ 0 });
+}
 
-	do {
-		look_who_leads(r);
-		if (rc == CODE_OK || clock_mono_ms() >= reconcile_ms) {
-			reconcile(r);
-			reconcile_ms = clock_mono_ms() + RECONCILE_MS;
-		}
-		rc = task_wait(&r->wake, clock_mono_ms() + WHO_LEADS_MS);
-		if (rc == CODE_OK)
-			r->wake = (struct wait){ 0 };
-	} while (rc != CODE_CANCELLED);
+/* --- the job --- */
+
+static enum code reconcile(void *refresher, struct err *err)
+{
+	struct refresher *r = refresher;
+	uint64_t changes = changes_count(PART_TRUST);
+
+	if (changes != r->observed_changes)
+		TRY(observe_all(r, err));
+	r->observed_changes = changes;
+	return try_due_polls(r, err);
+}
+
+static void remove_all_partners(void *refresher)
+{
+	struct refresher *r = refresher;
+
 	log_info("Shutting down", SUBSYSTEM);
+	while (!list_empty(&r->partners))
+		remove_partner(LIST_ITEM(r->partners.next, struct partner, link));
 }
 
 /* --- from other threads --- */
-
-static void deliver_kick(struct message *message)
-{
-	struct refresher *r = LIST_ITEM(message, struct refresher, kick);
-
-	atomic_store(&r->kicked, false);
-	wake_up(&r->wake);
-}
-
-void refresher_changed(struct refresher *r)
-{
-	if (r != NULL && !atomic_load(&r->closing) && !atomic_exchange(&r->kicked, true))
-		loop_post(r->loop, &r->kick);
-}
 
 static void take_request(struct letter *letter)
 {
 	struct request *request = LIST_ITEM(letter, struct request, letter);
 	struct refresher *r = request->refresher;
-	struct managed *m;
-	struct err unknown;
-	struct link one;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct partner *partner;
+	struct poll_facts facts;
+	struct err err = { 0 };
 
-	if (atomic_load(&r->stopped)) { /* its loop may be gone: nobody is told */
+	if (atomic_load(&r->is_stopped)) { /* the requester's loop may be gone */
 		letter_unref(letter);
-		return;
+	} else if (atomic_load(&r->is_closing)) {
+		answer(request, CODE_UNAVAILABLE, SHUTTING_DOWN);
+	} else if (observe(r, request->td, arena, &facts, &partner, &err) != CODE_OK) {
+		answer(request, CODE_INTERNAL, err.text);
+	} else if (partner == NULL) {
+		answer(request, CODE_NOT_FOUND,
+		       arena_printf(arena, "no relationship with trust domain \"%s\"", request->td));
+	} else {
+		list_push(&partner->requests, &request->link);
+		start_due_polls(r);
 	}
-	reconcile(r);
-	m = find(r, request->td);
-	if (m != NULL) {
-		list_push(&m->requests, &request->link);
-		wake_up(&m->wake);
-		return;
-	}
-	list_init(&one);
-	list_push(&one, &request->link);
-	err_set(&unknown, CODE_NOT_FOUND, "no relationship with trust domain \"%s\"", request->td);
-	answer_all(&one, &unknown);
 }
 
 enum code refresher_refresh(struct refresher *r, const char *td, int64_t deadline_ms, struct err *err)
@@ -522,8 +498,8 @@ enum code refresher_refresh(struct refresher *r, const char *td, int64_t deadlin
 	struct request *request;
 	enum code rc;
 
-	if (r == NULL || atomic_load(&r->closing))
-		return err_set(err, CODE_UNAVAILABLE, "the server is starting or shutting down");
+	if (r == NULL || atomic_load(&r->is_closing))
+		return err_set(err, CODE_UNAVAILABLE, SHUTTING_DOWN);
 	request = xcalloc(1, sizeof *request + strlen(td) + 1);
 	strcpy(request->td, td);
 	letter_init(&request->letter, NULL);
@@ -539,21 +515,21 @@ enum code refresher_refresh(struct refresher *r, const char *td, int64_t deadlin
 	return rc;
 }
 
-bool refresher_news(struct refresher *r, const char *td, struct arena *arena, struct refresh_news *out)
+bool refresher_status(struct refresher *r, const char *td, struct arena *arena, struct refresh_status *out)
 {
-	struct managed *m;
+	const struct partner *partner;
 
 	if (r == NULL)
 		return false;
 	pthread_mutex_lock(&r->lock);
-	m = find(r, td);
-	if (m != NULL) {
-		*out = m->news;
-		out->error = out->failed_ms == 0 ? "" : arena_strdup(arena, m->error.text);
-		out->leads = r->leads;
+	partner = find_partner(r, td);
+	if (partner != NULL) {
+		*out = partner->status;
+		out->source = arena_strdup(arena, partner->source);
+		out->error = out->failed_ms == 0 ? "" : arena_strdup(arena, partner->error.text);
 	}
 	pthread_mutex_unlock(&r->lock);
-	return m != NULL;
+	return partner != NULL;
 }
 
 struct strings refresher_names(struct refresher *r, struct arena *arena)
@@ -563,21 +539,13 @@ struct strings refresher_names(struct refresher *r, struct arena *arena)
 	if (r == NULL)
 		return names;
 	pthread_mutex_lock(&r->lock);
-	LIST_FOR (item, &r->managed)
-		ARENA_PUSH(arena, names.items, names.n, arena_strdup(arena, LIST_ITEM(item, struct managed, link)->td));
+	LIST_FOR (item, &r->partners)
+		ARENA_PUSH(arena, names.items, names.n, arena_strdup(arena, LIST_ITEM(item, struct partner, link)->td));
 	pthread_mutex_unlock(&r->lock);
 	return names;
 }
 
-/* --- life --- */
-
-static void warn_of_own(const struct server *server)
-{
-	for (size_t i = 0; i < server->config->n_federates_with; i++)
-		if (strcmp(server->config->federates_with[i].trust_domain, server->td) == 0)
-			log_warn("Ignoring federates_with for the server's own trust domain",
-				 KV("trust_domain", server->td));
-}
+/* --- start and stop --- */
 
 enum code refresher_new(struct server *server, struct refresher **out, struct err *err)
 {
@@ -590,32 +558,41 @@ enum code refresher_new(struct server *server, struct refresher **out, struct er
 	r->reader = reader;
 	r->loop = loop_new("federation");
 	r->fetcher = fetcher_new(r->loop);
-	r->kick.deliver = deliver_kick;
-	list_init(&r->managed);
+	r->observed_changes = changes_count(PART_TRUST) - 1; /* the first step observes all partners */
+	list_init(&r->partners);
 	pthread_mutex_init(&r->lock, NULL);
-	warn_of_own(server);
+	if (poll_configured(server->config, server->td) != NULL)
+		log_warn("Ignoring federates_with for the server's own trust domain", KV("trust_domain", server->td));
 	*out = r;
 	return CODE_OK;
 }
 
 void refresher_start(struct refresher *r)
 {
-	task_spawn(r->loop, "federation supervisor", supervise, r);
+	job_start(r->loop, &(struct job_plan){ .kind = JOB_MAINTENANCE,
+					       .subject = "refresh the federated bundles",
+					       .step = reconcile,
+					       .arg = r,
+					       .every_ms = RECONCILE_MS,
+					       .done = remove_all_partners,
+					       .message = "Failed to reload configs",
+					       .is_error = true,
+					       .fields = { SUBSYSTEM } });
 	federation_report_problems(r->server, r->loop, r->reader);
 	publish_run(r->server, r->loop, r->reader, r->fetcher);
-	r->started = true;
+	r->is_started = true;
 	loop_start(r->loop);
 }
 
 void refresher_stop(struct refresher *r)
 {
-	if (r == NULL || !r->started)
+	if (r == NULL || !r->is_started)
 		return;
-	atomic_store(&r->closing, true);
+	atomic_store(&r->is_closing, true);
 	loop_stop(r->loop);
 	loop_join(r->loop);
-	atomic_store(&r->stopped, true);
-	r->started = false;
+	atomic_store(&r->is_stopped, true);
+	r->is_started = false;
 }
 
 void refresher_free(struct refresher *r)
@@ -623,8 +600,8 @@ void refresher_free(struct refresher *r)
 	if (r == NULL)
 		return;
 	refresher_stop(r);
-	atomic_store(&r->closing, true);
-	atomic_store(&r->stopped, true);
+	atomic_store(&r->is_closing, true);
+	atomic_store(&r->is_stopped, true);
 	loop_free(r->loop);
 	fetcher_free(r->fetcher);
 	reader_close(r->reader);

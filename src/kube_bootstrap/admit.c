@@ -118,7 +118,7 @@ static enum code admit(struct pod *pod, const struct link_request *request, stru
 		return err_wrap(err, rc == CODE_PERMISSION_DENIED ? rc : CODE_UNAVAILABLE,
 				"'%s' did not admit this pod", pod->config->cluster.name);
 	TRY(make_room(pod, request, arena, err));
-	return replica_token(atomic_load(&pod->replica), TOKEN_S, 1, JOIN_AS_VOTER, request->deadline_ms, arena,
+	return replica_token(atomic_load(&pod->replica), TOKEN_S, 1, JOIN_AS_VOTER, NULL, request->deadline_ms, arena,
 			     join_token, err);
 }
 

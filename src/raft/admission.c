@@ -41,10 +41,15 @@ static enum code check_feature(struct replica *r, uint64_t feature, struct err *
 	return rc;
 }
 
+bool admission_has_feature(struct replica *r, uint64_t feature)
+{
+	return check_feature(r, feature, NULL) == CODE_OK;
+}
+
 void admission_enable_features(struct replica *r, Pb__Command *command)
 {
 	command->resets_hint_age =
-		command->right == PB__COMMAND__RIGHT__ROLE && check_feature(r, FEATURE_HINT_AGE, NULL) == CODE_OK;
+		command->right == PB__COMMAND__RIGHT__ROLE && admission_has_feature(r, FEATURE_HINT_AGE);
 	switch (command->kind_case) {
 	case PB__COMMAND__KIND_ENTRY_DELETE:
 	case PB__COMMAND__KIND_ENTRY_PRUNE:
@@ -52,13 +57,13 @@ void admission_enable_features(struct replica *r, Pb__Command *command)
 	case PB__COMMAND__KIND_BUNDLE_DELETE:
 	case PB__COMMAND__KIND_COMPARE_AND_SET:
 	case PB__COMMAND__KIND_RESTORE:
-		command->unique_versions = check_feature(r, FEATURE_THIRD, NULL) == CODE_OK;
+		command->unique_versions = admission_has_feature(r, FEATURE_THIRD);
 		break;
 	case PB__COMMAND__KIND_AUTHORITY_REVOKE:
-		command->remembers_revocation = check_feature(r, FEATURE_REVOCATIONS, NULL) == CODE_OK;
+		command->remembers_revocation = admission_has_feature(r, FEATURE_REVOCATIONS);
 		break;
 	case PB__COMMAND__KIND_JOURNAL_SET: /* a rotation must not wait for an upgrade */
-		if (command->rotation[0] != '\0' && check_feature(r, FEATURE_ROTATION_HISTORY, NULL) != CODE_OK)
+		if (command->rotation[0] != '\0' && !admission_has_feature(r, FEATURE_ROTATION_HISTORY))
 			command->rotation = "";
 		break;
 	default:

@@ -6,6 +6,7 @@
 
 /* From any thread. Turns on the optional behavior of the command that all members support. */
 void admission_enable_features(struct replica *replica, Pb__Command *command);
+bool admission_has_feature(struct replica *replica, uint64_t feature); /* all members have it; from any thread */
 /* From any thread. UNAVAILABLE: the command may not be proposed now. */
 enum code admission_check(struct replica *replica, const Pb__Command *command, struct err *err);
 /* Under the lock: the features from the member's last report, or else from its row. */

@@ -6,6 +6,7 @@
 #include "proto/pb.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
+#include "store/expect.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -163,7 +164,8 @@ bool autopilot_plan_zones(struct replica *r, struct arena *arena, Pb__MemberPlan
 	return plan->n_zones > 0 && autopilot_is_active(r);
 }
 
-enum code autopilot_pause(struct replica *r, int64_t until_ms, int64_t deadline_ms, struct err *err)
+enum code autopilot_pause(struct replica *r, int64_t until_ms, const Pb__CallerRight *right, int64_t deadline_ms,
+			  struct err *err)
 {
 	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
@@ -173,5 +175,6 @@ enum code autopilot_pause(struct replica *r, int64_t until_ms, int64_t deadline_
 	plan.paused_until_ms = until_ms;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_PLAN;
 	command.member_plan = &plan;
+	command_set_right(&command, right);
 	return member_table_propose(r, &command, deadline_ms, NULL, err);
 }

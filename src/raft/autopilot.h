@@ -17,7 +17,8 @@ enum code autopilot_require(struct replica *replica, struct err *err); /* fails 
 void autopilot_set_zone(struct replica *replica, const char *zone);
 void autopilot_set_kubernetes_node(struct replica *replica, const char *name);
 /* No new automatic change begins until then (Unix time); 0 resumes. From a task, on any member. */
-enum code autopilot_pause(struct replica *replica, int64_t until_ms, int64_t deadline_ms, struct err *err);
+enum code autopilot_pause(struct replica *replica, int64_t until_ms, const Pb__CallerRight *right, int64_t deadline_ms,
+			  struct err *err);
 
 /* On the Raft loop: */
 struct member_report;

@@ -15,6 +15,7 @@
 #include "raft/peers.h"
 #include "raft/settings_reports.h"
 #include "store/author.h"
+#include "store/expect.h"
 #include "store/shared_settings.h"
 
 #include <stdio.h>
@@ -32,8 +33,9 @@ enum {
 
 /* --- tokens --- */
 
-enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, enum join_role role, int64_t deadline_ms,
-			struct arena *arena, const char **text, struct err *err)
+enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, enum join_role role,
+			const Pb__CallerRight *right, int64_t deadline_ms, struct arena *arena, const char **text,
+			struct err *err)
 {
 	struct join_token token = { .cluster_id = r->record.cluster_id, .trust_domain = r->trust_domain };
 	struct replica_cluster cluster;
@@ -72,6 +74,7 @@ enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, enum jo
 	create.spare = role == JOIN_AS_SPARE;
 	command.kind_case = PB__COMMAND__KIND_JOIN_CREATE;
 	command.join_create = &create;
+	command_set_right(&command, right);
 	TRY(member_table_propose(r, &command, deadline_ms, NULL, err));
 	join_token_encode(&token, &out);
 	*text = arena_strdup(arena, buf_text(&out));

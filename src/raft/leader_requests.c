@@ -68,6 +68,9 @@ struct routed_request {
 	char name[LINK_NAME_MAX + 1], successor[LINK_NAME_MAX + 1], chosen[LINK_NAME_MAX + 1];
 	uint8_t author[AUTHOR_MAX];
 	size_t author_len;
+	char caller[AUTHOR_MAX];
+	Pb__Command__Right right;
+	uint64_t member_id;
 	bool accepts_outage, is_current;
 };
 
@@ -160,6 +163,7 @@ static enum code attempt(struct replica *r, struct routed_request *routed, bool 
 	const struct member_report *leader = member_reports_get(r, r->role.leader);
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__NameRequest in = PB__NAME_REQUEST__INIT;
+	Pb__CallerRight right = PB__CALLER_RIGHT__INIT;
 	OWN_BUF chosen = { 0 };
 	struct member_caller caller = { raft_call_is_abandoned, routed, routed->deadline_ms };
 	struct replica_view view;
@@ -167,6 +171,11 @@ static enum code attempt(struct replica *r, struct routed_request *routed, bool 
 	in.name = routed->name;
 	in.successor = routed->successor;
 	in.accepts_outage = routed->accepts_outage;
+	in.member_id = routed->member_id;
+	in.right = &right;
+	right.caller = routed->caller;
+	right.right = routed->right;
+	TRY(member_task_check_id(r, &in, err)); /* a leader of release 0.5.0 or older ignores the ID */
 	if (routed->author_len > 0)
 		in.author = message_unpack(&pb__author__descriptor, (struct span){ routed->author, routed->author_len },
 					   arena);
@@ -228,6 +237,11 @@ enum code replica_request(struct replica *r, struct cluster_request *request, in
 	snprintf(routed.name, sizeof routed.name, "%s", request->name != NULL ? request->name : "");
 	snprintf(routed.successor, sizeof routed.successor, "%s", request->successor != NULL ? request->successor : "");
 	routed.accepts_outage = request->accepts_outage;
+	routed.member_id = request->member_id;
+	if (request->right != NULL) {
+		snprintf(routed.caller, sizeof routed.caller, "%s", request->right->caller);
+		routed.right = request->right->right;
+	}
 	rc = raft_call_task(r, "run a cluster operation", route, &routed, sizeof routed, deadline_ms, err);
 	snprintf(request->chosen, sizeof request->chosen, "%s", routed.chosen);
 	request->is_current = routed.is_current;

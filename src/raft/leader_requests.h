@@ -12,6 +12,8 @@ struct cluster_request {
 	const char *successor;    /* REQUEST_REPLACE; NULL or "": the best candidate */
 	const Pb__Author *author; /* for the history */
 	bool accepts_outage;
+	const Pb__CallerRight *right; /* checked when the member table is written */
+	uint64_t member_id;           /* if not 0, `name` must not have passed to a later member */
 
 	/* results */
 	char chosen[LINK_NAME_MAX + 1]; /* the successor */

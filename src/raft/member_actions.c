@@ -12,6 +12,7 @@
 #include "raft/raft_call.h"
 #include "raft/second_voter.h"
 #include "store/author.h"
+#include "store/expect.h"
 
 #include <stdio.h>
 
@@ -85,6 +86,7 @@ static enum code transfer(struct replica *r, const struct member_state *to, stru
 /* Has no deadline, because the next decision must know the outcome. A change of the leader aborts the wait. */
 static enum code write_table(struct replica *r, Pb__Command *command, struct err *err)
 {
+	command->unguarded_because = "only the leader's task writes, and the proposal is bound to its term";
 	TRY(member_table_propose(r, command, INT64_MAX, NULL, err));
 	member_table_reload(r);
 	return CODE_OK;
@@ -128,7 +130,7 @@ static enum code mark_removed(struct replica *r, Pb__Command command, struct mem
 }
 
 static enum code change_role(struct replica *r, const struct membership_state *state, struct membership_step step,
-			     const Pb__Author *author, struct err *err)
+			     const Pb__NameRequest *request, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *reason = step.cause == CAUSE_NONE ? "cluster replace" : membership_cause(state, step, arena);
@@ -136,7 +138,11 @@ static enum code change_role(struct replica *r, const struct membership_state *s
 	Pb__MemberRole role = PB__MEMBER_ROLE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
 
-	command.author = (Pb__Author *)(step.cause == CAUSE_NONE ? author : autopilot);
+	command.author = step.cause == CAUSE_NONE ? NULL : (Pb__Author *)autopilot;
+	if (step.cause == CAUSE_NONE && request != NULL) {
+		command.author = request->author;
+		command_set_right(&command, request->right);
+	}
 	if (step.kind == STEP_PLAN)
 		return reassign(r, command, step, reason, err);
 	if (step.kind == STEP_MARK_REMOVED)
@@ -149,7 +155,7 @@ static enum code change_role(struct replica *r, const struct membership_state *s
 }
 
 enum code member_actions_perform(struct replica *r, const struct membership_state *state, struct membership_step step,
-				 const Pb__Author *author, struct err *err)
+				 const Pb__NameRequest *request, struct err *err)
 {
 	raft_loop_tick(r);
 	switch (step.kind) {
@@ -170,7 +176,7 @@ enum code member_actions_perform(struct replica *r, const struct membership_stat
 	case STEP_STEP_DOWN:
 		return core_step_down(r->core, err);
 	default:
-		return change_role(r, state, step, author, err);
+		return change_role(r, state, step, request, err);
 	}
 }
 

@@ -182,10 +182,24 @@ static enum code resolve_name(const struct replica *r, const char *name, uint64_
 	return CODE_OK;
 }
 
+/* IDs only grow. A lower ID in the table means that this node has not applied the member's join yet. */
+enum code member_task_check_id(const struct replica *r, const Pb__NameRequest *in, struct err *err)
+{
+	const Pb__Member *row = member_table_find(r, in->name);
+
+	if (in->member_id == 0 || row == NULL || row->id <= in->member_id)
+		return CODE_OK;
+	return err_set(err, CODE_ABORTED,
+		       "'%s' has been removed meanwhile, and a new member has that name: nothing was changed",
+		       in->name);
+}
+
 enum code member_task_resolve(const struct replica *r, const Pb__NameRequest *in, struct membership_request *request,
 			      struct err *err)
 {
 	request->accepts_outage = in->accepts_outage;
+	if (request->member == 0)
+		TRY(member_task_check_id(r, in, err));
 	TRY(resolve_name(r, in->name, &request->member, err));
 	return resolve_name(r, in->successor, &request->successor, err);
 }
@@ -222,10 +236,10 @@ static struct membership_step advance(struct replica *r, const struct membership
 
 /* After a failure, the next action on that member waits. The pause grows with each failure, and with a slow one. */
 static enum code perform(struct replica *r, const struct membership_state *state, struct membership_step step,
-			 const Pb__Author *author, struct err *err)
+			 const Pb__NameRequest *request, struct err *err)
 {
 	int64_t began_ms = clock_mono_ms();
-	enum code rc = member_actions_perform(r, state, step, author, err);
+	enum code rc = member_actions_perform(r, state, step, request, err);
 	struct member_progress *progress = &member_reports_slot(r, step.member ? step.member->id : r->id)->progress;
 	int64_t pause_ms = MAX(2 * progress->pause_ms, 5 * (clock_mono_ms() - began_ms));
 
@@ -252,7 +266,7 @@ static void perform_for(struct replica *r, const struct membership_state *state,
 	list_remove(&job->link);
 	list_push(task->jobs.next, &job->link); /* to the front */
 	task->acting = job;
-	rc = perform(r, state, step, job->in->author, &err);
+	rc = perform(r, state, step, job->in, &err);
 	if (TAKE(task->acting) == NULL || (rc == CODE_OK ? !moves_leader : is_retried))
 		return;
 	job->result = err;

@@ -3,14 +3,18 @@
  * only. */
 #include "raft/proposal.h"
 
+#include "base/offload.h"
 #include "base/reason.h"
+#include "proto/pb.h"
 #include "raft/admission.h"
 #include "raft/batches.h"
+#include "store/expect.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
 OWNABLE_STRUCT(proposal, proposal_unref)
+OWNABLE_STRUCT(reader, reader_close)
 
 struct proposal *proposal_new(struct loop *home, size_t n)
 {
@@ -40,19 +44,47 @@ void proposal_unref(struct proposal *proposal)
 	free(proposal);
 }
 
-static Pb__Outcome *too_large(size_t size, struct arena *arena)
+static Pb__Outcome *refusal_new(enum code code, const char *message, struct arena *arena)
 {
-	Pb__Outcome *out = arena_alloc(arena, sizeof *out);
+	Pb__Outcome *out = pb_new(&pb__outcome__descriptor, arena);
 
-	*out = (Pb__Outcome)PB__OUTCOME__INIT;
-	out->code = CODE_RESOURCE_EXHAUSTED;
-	out->message =
-		arena_printf(arena, "a change of %zu bytes exceeds the limit of %d bytes", size, LIMIT_COMMAND);
+	out->code = code;
+	out->message = message;
 	return out;
 }
 
-static enum code add(struct replica *replica, struct proposal *proposal, const Pb__Command *command, size_t item, struct arena *arena,
-		     Pb__Outcome **out, struct err *err)
+struct late_check {
+	struct replica *replica;
+	const Pb__Command *command;
+};
+
+static enum code read_again(void *ctx, struct err *err)
+{
+	const struct late_check *check = ctx;
+	OWN_STRUCT(reader) reader = NULL;
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(replica_reader(check->replica, &reader, err));
+	TRY(view_open(reader, &view, err));
+	return view_check_expectations(view, check->command, check->replica->trust_domain, err);
+}
+
+/* An older member would ignore the expectations, so they cannot be in the log. This check leaves only the time of one
+ * commit unguarded. *refusal is NULL if they hold. */
+static enum code check_before_proposal(struct replica *replica, const Pb__Command *command, int64_t deadline_ms,
+				       struct arena *arena, Pb__Outcome **refusal, struct err *err)
+{
+	struct err why = { 0 };
+	enum code rc;
+
+	TRY(replica_barrier(replica, deadline_ms, err));
+	rc = offload_call(read_again, &(struct late_check){ replica, command }, &why);
+	*refusal = rc == CODE_ABORTED ? refusal_new(rc, arena_strdup(arena, why.text), arena) : NULL;
+	return rc == CODE_OK || rc == CODE_ABORTED ? CODE_OK : err_set(err, rc, "%s", why.text);
+}
+
+static enum code add(struct replica *replica, struct proposal *proposal, const Pb__Command *command, size_t item,
+		     int64_t deadline_ms, struct arena *arena, Pb__Outcome **out, struct err *err)
 {
 	Pb__Command framed = *command;
 	struct piece *piece = &proposal->pieces[proposal->n];
@@ -61,11 +93,22 @@ static enum code add(struct replica *replica, struct proposal *proposal, const P
 	if (framed.format == 0)
 		framed.format = COMMAND_FORMAT;
 	TRY(command_check(&framed, err));
+	assert(command_is_guarded(&framed));
+	framed.unguarded_because = protobuf_c_empty_string;
+	if (framed.n_expects > 0 && !admission_has_feature(replica, FEATURE_EXPECTATIONS)) {
+		TRY(check_before_proposal(replica, &framed, deadline_ms, arena, out, err));
+		if (*out != NULL)
+			return CODE_OK;
+		framed.n_expects = 0;
+	}
 	admission_enable_features(replica, &framed);
 	TRY(admission_check(replica, &framed, err));
 	len = protobuf_c_message_get_packed_size(&framed.base);
 	if (len > LIMIT_COMMAND) {
-		*out = too_large(len, arena);
+		*out = refusal_new(
+			CODE_RESOURCE_EXHAUSTED,
+			arena_printf(arena, "a change of %zu bytes exceeds the limit of %d bytes", len, LIMIT_COMMAND),
+			arena);
 		return CODE_OK;
 	}
 	/* The leader's task has decided this from its own view, which another leader does not share. */
@@ -118,7 +161,7 @@ enum code propose_all(struct replica *replica, Pb__Command *const *commands, siz
 			       "the server accepts no changes, because files in its data_dir are missing; see `" NAME
 			       " status`");
 	for (size_t i = 0; i < n; i++)
-		TRY(add(replica, proposal, commands[i], i, arena, &outs[i], err));
+		TRY(add(replica, proposal, commands[i], i, deadline_ms, arena, &outs[i], err));
 	if (proposal->n == 0)
 		return CODE_OK;
 	proposal->held = arena_used(arena);

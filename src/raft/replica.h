@@ -61,7 +61,10 @@ void replica_stop(struct replica *replica);
  * (V7), CANCELLED with the same text when the task was cancelled. A command that had not had its turn yet is withdrawn:
  * then the text says that nothing was changed. A refusal is OK here: look at (*out)->code. A command above
  * LIMIT_COMMAND is refused so (RESOURCE_EXHAUSTED). The outcome lives in the arena. What the outcome tells is visible
- * to every view that is opened afterwards. `format` is filled in if it is 0. */
+ * to every view that is opened afterwards. `format` is filled in if it is 0.
+ *
+ * The state can change between a read and the commit. So a command that overwrites must have `expects`
+ * (store/expect.h) or `unguarded_because`, or an assertion fails. Only a task can propose one with `expects`. */
 enum code propose(struct replica *replica, const Pb__Command *command, int64_t deadline_ms, struct arena *arena,
 		  Pb__Outcome **out, struct err *err);
 /* Each item is its own command; they travel together and share log entries. */
@@ -272,8 +275,9 @@ void replica_serve(struct replica *replica, enum replica_rpc rpc, replica_rpc_fn
 
 /* A join token for a new node (V17). From a task. */
 enum join_role { JOIN_AS_VOTER, JOIN_AS_SIGNER, JOIN_AS_SPARE };
-enum code replica_token(struct replica *replica, int64_t ttl_s, uint32_t uses, enum join_role role, int64_t deadline_ms,
-			struct arena *arena, const char **text, struct err *err);
+enum code replica_token(struct replica *replica, int64_t ttl_s, uint32_t uses, enum join_role role,
+			const Pb__CallerRight *right, int64_t deadline_ms, struct arena *arena, const char **text,
+			struct err *err);
 
 /* A new peer key for this node (V19): made, signed by the one before, committed. The one before counts until every member has
  * applied the new one (`force`: no longer from now on). A second rotation waits for that, then is refused by name and remedy.

@@ -77,6 +77,9 @@ static unsigned writes_need(const Pb__CompareAndSet *command)
 
 unsigned signer_needs(const struct signer *signer, const Pb__Command *command)
 {
+	for (size_t i = 0; i < command->n_expects; i++)
+		if (command->expects[i]->name[0] == '\0') /* every member would read a whole table */
+			return SIGNER_NEVER;
 	switch (command->kind_case) {
 	case PB__COMMAND__KIND_AGENT_ATTEST:
 	case PB__COMMAND__KIND_AGENT_RENEW:

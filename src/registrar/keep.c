@@ -103,6 +103,7 @@ static Pb__Command *new_command(struct arena *arena, Pb__Command__KindCase kind)
 	Pb__Command *command = pb_new(&pb__command__descriptor, arena);
 
 	command->format = 1;
+	command->unguarded_because = "the registrar compares its entries with the pods again";
 	command->kind_case = kind;
 	return command;
 }

@@ -10,6 +10,7 @@
 #include "base/reason.h"
 #include "kube/kube_reflector.h"
 #include "registrar/wish.h"
+#include "store/store.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -208,7 +209,7 @@ static struct watch *watch_new(struct registrar *r, const struct config_registra
 
 	w->registrar = r;
 	w->cluster = cluster;
-	buf_printf(&prefix, "registrar.%s.", cluster->name);
+	buf_printf(&prefix, REGISTRAR_IDS "%s.", cluster->name);
 	w->prefix = xstrdup(buf_text(&prefix));
 	pods_init(&w->pods);
 	list_init(&w->events);

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "kube/kube_objects.h"
 #include "proto/pb.h"
+#include "store/expect.h"
 
 #include <string.h>
 
@@ -23,7 +24,7 @@ enum {
 };
 
 struct candidate {
-	const char *id, *node_name, *node_uid;
+	const char *id, *serial, *node_name, *node_uid;
 };
 
 struct scan {
@@ -59,6 +60,7 @@ static enum code check_agent(const struct agent_record *agent, void *ctx, struct
 	current = name == NULL ? NULL : nodes_uid(&scan->watch->pods, name);
 	if (current != NULL && strcmp(current, uid) != 0)
 		scan->found[scan->n++] = (struct candidate){ .id = arena_strdup(scan->arena, agent->id),
+							     .serial = arena_strdup(scan->arena, agent->serial),
 							     .node_name = arena_strdup(scan->arena, name),
 							     .node_uid = arena_strdup(scan->arena, uid) };
 	return CODE_OK;
@@ -128,12 +130,16 @@ static enum code evict(struct scan *scan, size_t n, struct err *err)
 		commands[i]->kind_case = PB__COMMAND__KIND_AGENT_DELETE;
 		commands[i]->agent_delete = pb_new(&pb__agent_delete__descriptor, scan->arena);
 		commands[i]->agent_delete->id = scan->found[i].id;
+		ARENA_PUSH(scan->arena, commands[i]->expects, commands[i]->n_expects,
+			   expect_agent(scan->found[i].id, scan->found[i].serial, scan->arena));
 	}
 	TRY(propose_all(scan->watch->registrar->server->replica, commands, n, clock_mono_ms() + PROPOSE_MS, scan->arena,
 			outcomes, err));
 	for (size_t i = 0; i < n; i++)
 		if (outcomes[i]->code == CODE_OK)
 			log_eviction(scan->watch, &scan->found[i], outcomes[i], scan->arena);
+		else /* the agent may have renewed its SVID, and still needs the eviction */
+			scan->watch->look |= outcomes[i]->code == CODE_ABORTED;
 	return CODE_OK;
 }
 

@@ -112,6 +112,7 @@ static enum code store_settings(struct upkeep *u, struct err *err)
 	set.max_records = wanted.max_records;
 	command.kind_case = PB__COMMAND__KIND_HISTORY_SET;
 	command.history_set = &set;
+	command.unguarded_because = "the leader compares the limits with its configuration again";
 	TRY(propose(u->server->replica, &command, clock_mono_ms() + PROPOSE_MS, arena, &outcome, err));
 	if (outcome->code != CODE_OK)
 		return err_set(err, (enum code)outcome->code, "%s", outcome->message);

@@ -685,3 +685,8 @@ enum code apply_entry_prune(struct apply *a, struct err *err)
 	a->out->changed = n > 0;
 	return CODE_OK;
 }
+
+bool is_registrar_entry(const char *entry_id)
+{
+	return strncmp(entry_id, REGISTRAR_IDS, strlen(REGISTRAR_IDS)) == 0;
+}

@@ -14,7 +14,6 @@
 #include <stdarg.h>
 #include <string.h>
 
-#define REGISTRAR_IDS "registrar."
 
 enum { CACHE_BYTES = 16 << 20, CACHED_ROLES = 64 };
 
@@ -279,7 +278,7 @@ static enum code check_entry_write(struct trial *t, const Pb__Entry *before, con
 	if (t->rule != NULL || after == NULL)
 		return CODE_OK;
 	TRY(check_entry(t, after, false, err));
-	if (before == NULL && strncmp(after->id, REGISTRAR_IDS, strlen(REGISTRAR_IDS)) == 0)
+	if (before == NULL && is_registrar_entry(after->id))
 		return refuse(t, "entry IDs that begin with '" REGISTRAR_IDS "' belong to the built-in registrar");
 	if (snapshot_hides_token(message_pack_arena(after, t->arena)))
 		return refuse(

@@ -25,6 +25,7 @@ struct snapshot_diff {
 	struct known_tokens *tokens;
 	struct side current, wanted;
 	struct partners partners;
+	Pb__Expectation **expects; /* of the current state, by kind */
 };
 
 struct record {
@@ -202,6 +203,17 @@ static void index_entry(struct comparison *c, const Pb__Entry *entry, struct rec
 	row->undated = undated_digest(c->hasher, entry, record->arena);
 }
 
+static void expect_record(const struct snapshot_diff *diff, struct record record, const void *message)
+{
+	int kind = record.kind == SNAPSHOT_ENTRY          ? PB__OBJECT_KIND__ENTRY
+		   : record.kind == SNAPSHOT_RELATIONSHIP ? PB__OBJECT_KIND__RELATIONSHIP
+		   : record.kind == SNAPSHOT_BUNDLE       ? PB__OBJECT_KIND__BUNDLE
+							  : -1;
+
+	if (kind >= 0)
+		expect_also(diff->expects[kind], message, diff->trust_domain, record.arena);
+}
+
 static enum code index_current(void *ctx, struct record record, struct err *err)
 {
 	struct comparison *c = ctx;
@@ -212,6 +224,7 @@ static enum code index_current(void *ctx, struct record record, struct err *err)
 	TRY(decode(&c->diff->current, record, &message, err));
 	if (record.kind == SNAPSHOT_AGENT)
 		known_tokens_add_agent(c->diff->tokens, ((const Pb__SnapshotAgent *)message)->id);
+	expect_record(c->diff, record, message);
 	name = name_of(c->diff, record.kind, message);
 	buf_put(&c->current_verdicts, name == NULL ? NO_CHANGE : DELETE); /* until the wanted file has the name */
 	if (name == NULL)
@@ -294,6 +307,9 @@ enum code snapshot_diff(const struct snapshot_diff_input *input, struct arena *a
 	OWN_STRUCT(hasher) hasher = hasher_new();
 	__attribute__((cleanup(comparison_done))) struct comparison c = { input, &diff, hasher };
 
+	diff.expects = arena_alloc(arena, RESTORED_KINDS * sizeof *diff.expects);
+	for (int kind = 0; kind < RESTORED_KINDS; kind++)
+		diff.expects[kind] = expect_all((Pb__ObjectKind)kind, arena);
 	TRY(partners_read(&diff.partners, PARTNER_NOW, input->current, err));
 	TRY(partners_read(&diff.partners, PARTNER_IN_FILE, input->wanted, err));
 	TRY(each_record(input->current, index_current, &c, err));
@@ -365,6 +381,11 @@ enum code snapshot_diff_each(const struct snapshot_diff *diff, snapshot_change_f
 	if (!has_verdict(&diff->current, DELETE))
 		return CODE_OK;
 	return each_record(diff->current.path, list_record, &(struct listing){ diff, &diff->current, visit, ctx }, err);
+}
+
+Pb__Expectation **snapshot_diff_expectations(const struct snapshot_diff *diff)
+{
+	return diff->expects;
 }
 
 const struct partners *snapshot_diff_partners(const struct snapshot_diff *diff)

@@ -2,6 +2,7 @@
 #ifndef STORE_SNAPSHOT_DIFF_H
 #define STORE_SNAPSHOT_DIFF_H
 
+#include "store/expect.h"
 #include "store/snapshot_partners.h"
 
 /* Predicts what a restore into a running cluster does (apply_restore.c), from a snapshot of the cluster's current
@@ -44,6 +45,8 @@ typedef enum code snapshot_change_fn(void *ctx, const struct snapshot_change *ch
 enum code snapshot_diff_each(const struct snapshot_diff *diff, snapshot_change_fn *visit, void *ctx, struct err *err);
 
 const struct partners *snapshot_diff_partners(const struct snapshot_diff *diff);
+/* RESTORED_KINDS expectations. While they hold, the prediction is right, except for the registrar's entries. */
+Pb__Expectation **snapshot_diff_expectations(const struct snapshot_diff *diff);
 
 /* Removes a change from the result. It may be called from `visit`. */
 void snapshot_diff_remove(struct snapshot_diff *diff, const struct snapshot_change *change);

@@ -93,11 +93,24 @@ enum {
 	FEATURE_ROTATION_HISTORY = 1 << 6,
 	FEATURE_REVOCATIONS = 1 << 7,
 	FEATURE_HINT_AGE = 1 << 8,
+	FEATURE_EXPECTATIONS = 1 << 9,
 };
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);
 /* The features that a member needs to apply the command: those of its kind and of the entry fields that it sets. */
 uint64_t command_needs(const Pb__Command *command);
+
+/* What a kind of command does if the state has changed since its proposer read it (docs/design/writes.md). */
+enum command_class {
+	COMMAND_UNCLASSIFIED,
+	COMMAND_CHECKS_ITSELF, /* its applier refuses it, or selects the rows */
+	COMMAND_IS_IDEMPOTENT, /* it only adds, or moves in one direction, so it can undo nothing */
+	COMMAND_OVERWRITES,    /* it would undo the other change */
+};
+enum command_class command_class(Pb__Command__KindCase kind);
+/* False for a command that overwrites, and has neither an expectation nor `unguarded_because`. */
+bool command_is_guarded(const Pb__Command *command);
+
 bool command_changes_federation(const Pb__Command *command); /* a federated bundle, or a relationship */
 
 /* The validation of SPIRE's datastore for a new entry, and for the fields of an update that are in `set`. Returns the
@@ -107,6 +120,9 @@ const char *entry_check_update(const Pb__Entry *entry, uint32_t set);
 /* Shallow copies of an entry: as it is stored (ENTRY_NORMALIZED), and as create and update return it. */
 Pb__Entry *entry_normalized(const Pb__Entry *entry, struct arena *arena);
 Pb__Entry *entry_sorted(const Pb__Entry *entry, struct arena *arena);
+
+#define REGISTRAR_IDS "registrar." /* the prefix of the IDs of the built-in registrar's entries */
+bool is_registrar_entry(const char *entry_id);
 
 /* Whether the table of members gives this member a vote. The Raft configuration follows the table with a delay. */
 static inline bool member_should_vote(const Pb__Member *member)

@@ -105,6 +105,8 @@ def go_wrong(kind):
         os.kill(os.getpid(), signal.SIGKILL)
     if kind == "hang":
         time.sleep(10000)
+    while kind == "hold" and found("fault")[:1] == ["hold"]:
+        time.sleep(0.02)
     if kind.startswith("slow"):
         time.sleep(float(kind[4:]))
     if kind == "unavailable":

@@ -3,6 +3,7 @@
 ID at different times."""
 import json
 import os
+import threading
 
 from kube import CORE, Kube
 from lib import OUR_AGENT, ROOT, STOCK_AGENT, TD, check, create_entry, has, same, test, until
@@ -82,13 +83,34 @@ class Nodes(Pods):
     def __init__(self, w):
         super().__init__(w)
         self.node_answer, self.reads = (500, {}), 0
+        self.answers = threading.Event()
+        self.answers.set()
 
     def respond(self, request):
         if not request.path.startswith(CORE + "nodes/"):
             return super().respond(request)
         answer = self.node_answer
         self.reads += 1
+        self.answers.wait(60)
         return answer
+
+
+@test("node-uid-ban-meanwhile", slow=True)
+def ban_meanwhile(w):
+    """A ban stays if it is set while the registrar looks the node up."""
+    tokens, nodes = Tokens(w), Nodes(w)
+    nodes.node("node-1")
+    nodes.node_answer = 200, {"metadata": {"uid": "new"}}
+    nodes.answers.clear()
+    s = w.server(top=registrar(demo=nodes.config), plugins=plugin(demo=ALLOWED + reach(tokens.config)),
+                 env={"TREFOIL_SET": "registrar.look_ms=100"}).start()
+    agent = attest(w, s, tokens.token)[0]
+    until("the registrar asks for the node", lambda: nodes.reads, 20)
+    s.call("Agent.BanAgent", {"id": {"trust_domain": TD, "path": agent[len("spiffe://" + TD):]}})
+    nodes.answers.set()
+    nodes.pod("web")
+    until("the registrar has finished that pass", lambda: entries(s), 20)
+    has("the agent", s.cli("agent", "show", "-spiffeID", agent), "Banned")
 
 
 @test("node-uid-needs-proof", slow=True)

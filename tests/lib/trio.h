@@ -132,8 +132,8 @@ static inline void make_token(struct errand *errand)
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *text = "";
 
-	errand->code = replica_token(errand->replica, 600, 1, JOIN_AS_VOTER, clock_mono_ms() + WAIT_MS, arena, &text,
-				     &errand->err);
+	errand->code = replica_token(errand->replica, 600, 1, JOIN_AS_VOTER, NULL, clock_mono_ms() + WAIT_MS, arena,
+				     &text, &errand->err);
 	snprintf(errand->text, sizeof errand->text, "%s", text);
 }
 

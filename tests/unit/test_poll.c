@@ -7,15 +7,15 @@ TEST(a_look_is_due_four_times_a_hint)
 {
 	Pb__Bundle bundle = PB__BUNDLE__INIT;
 
-	CHECK_NUM(poll_delay_ms(NULL, 0), 60000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(NULL), 0), 60000);
 	bundle.refresh_hint = 300;
-	CHECK_NUM(poll_delay_ms(&bundle, 0), 75000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 0), 75000);
 	bundle.refresh_hint = 1;
-	CHECK_NUM(poll_delay_ms(&bundle, 0), 15000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 0), 15000);
 	bundle.refresh_hint = INT64_MAX; /* what a stranger may write */
-	CHECK_NUM(poll_delay_ms(&bundle, 0), 30LL * 86400 * 1000 / 4);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 0), 30LL * 86400 * 1000 / 4);
 	bundle.refresh_hint = -5; /* none, and no root to go by */
-	CHECK_NUM(poll_delay_ms(&bundle, 0), 300000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 0), 300000);
 }
 
 /* A bundle without a hint, with one root of that life. */
@@ -33,7 +33,7 @@ static int64_t delay_of_life(const char *not_after)
 	root.asn1 = (ProtobufCBinaryData){ der.len, der.data };
 	bundle.x509_authorities = &list;
 	bundle.n_x509_authorities = 1;
-	return poll_delay_ms(&bundle, 0);
+	return poll_delay_ms(poll_interval_ms(&bundle), 0);
 }
 
 TEST(without_a_hint_it_is_five_minutes_or_what_the_shortest_root_asks_for)
@@ -50,11 +50,11 @@ TEST(failures_are_tried_again_soon_and_then_as_usual)
 	Pb__Bundle bundle = PB__BUNDLE__INIT;
 
 	bundle.refresh_hint = 300;
-	CHECK_NUM(poll_delay_ms(&bundle, 1), 15000);
-	CHECK_NUM(poll_delay_ms(&bundle, 2), 30000);
-	CHECK_NUM(poll_delay_ms(&bundle, 3), 60000);
-	CHECK_NUM(poll_delay_ms(&bundle, 4), 75000);
-	CHECK_NUM(poll_delay_ms(&bundle, 4000000000u), 75000);
-	CHECK_NUM(poll_delay_ms(NULL, 1), 15000);
-	CHECK_NUM(poll_delay_ms(NULL, 9), 60000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 1), 15000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 2), 30000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 3), 60000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 4), 75000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(&bundle), 4000000000u), 75000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(NULL), 1), 15000);
+	CHECK_NUM(poll_delay_ms(poll_interval_ms(NULL), 9), 60000);
 }

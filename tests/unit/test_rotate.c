@@ -359,7 +359,7 @@ static enum code prepare_and_give_up(struct call *call __attribute__((unused)), 
 {
 	struct authority_answer answer;
 
-	return rotation_ask(rotation, AUTHORITY_X509, AUTHORITY_PREPARE, "", clock_mono_ms() + 1, &answer, &err);
+	return rotation_ask(rotation, AUTHORITY_X509, AUTHORITY_PREPARE, "", NULL, clock_mono_ms() + 1, &answer, &err);
 }
 
 /* Until node_rotate, requests only queue up, as they do behind a KeyManager that hangs. */

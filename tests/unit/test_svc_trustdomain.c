@@ -269,10 +269,10 @@ TEST(refresh_knows_whom_it_may_ask)
 		{ "configured.test", "https://127.0.0.1:1/", ENDPOINT_HTTPS_WEB, NULL },
 		{ "other.test", "https://127.0.0.1:1/", ENDPOINT_HTTPS_SPIFFE, "spiffe://other.test/spire/server" },
 	};
-	struct refresh_news news;
+	struct refresh_status news;
 	struct err err = { 0 };
 
-	CHECK(!refresher_news(NULL, "configured.test", h->arena, &news));
+	CHECK(!refresher_status(NULL, "configured.test", h->arena, &news));
 	h->config->federates_with = configured;
 	h->config->n_federates_with = 2;
 	CHECK_CODE(refresher_new(h->server, &h->server->refresher, &err), CODE_OK);
@@ -288,10 +288,10 @@ TEST(refresh_knows_whom_it_may_ask)
 	CHECK_STR(err.text,
 		  "failed to refresh bundle: failed to fetch federated bundle from endpoint: failed to fetch bundle: "
 		  "Get \"https://127.0.0.1:1/\": dial tcp 127.0.0.1:1: connect: connection refused");
-	CHECK(refresher_news(h->server->refresher, "configured.test", h->arena, &news));
+	CHECK(refresher_status(h->server->refresher, "configured.test", h->arena, &news));
 	CHECK(news.current_ms == 0 && news.failing_ms != 0 && news.failed_ms >= news.failing_ms);
 	CHECK(strstr(err.text, news.error) != NULL && news.error[0] != '\0');
-	CHECK(!refresher_news(h->server->refresher, "unknown.test", h->arena, &news));
+	CHECK(!refresher_status(h->server->refresher, "unknown.test", h->arena, &news));
 	request.trust_domain = "other.test";
 	CHECK_CODE(harness_call(h, harness_local(), "TrustDomain.RefreshBundle", &request, NULL, &err), CODE_INTERNAL);
 	CHECK_STR(err.text,

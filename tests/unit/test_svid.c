@@ -114,9 +114,7 @@ TEST(the_agent)
 
 static void poll_task(void *poll)
 {
-	struct poll_found found;
-
-	poll_bundle(poll, &found, &err);
+	poll_fetch(poll, &err);
 }
 
 static void connect_federation(void *arg)
@@ -125,16 +123,14 @@ static void connect_federation(void *arg)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct loop *loop = loop_new_private("test");
 	struct poll poll = { .server = h->server,
-			     .address = (char[IP_PORT_TEXT]){ 0 },
 			     .fetcher = fetcher_new(loop),
 			     .arena = arena,
-			     .td = TD,
-			     .url = arena_printf(arena, "https://%s/", server->address),
-			     .endpoint_id = ID };
+			     .facts = { .td = TD,
+					.url = arena_printf(arena, "https://%s/", server->address),
+					.endpoint_id = ID,
+					.endpoint_bundle = (Pb__Bundle *)fake_bundle() } };
 
-	CHECK_CODE(replica_reader(h->server->replica, &poll.reader, &err), CODE_OK);
 	CHECK(loop_run_task(loop, poll_task, &poll));
-	reader_close(poll.reader);
 	loop_free(loop);
 	fetcher_free(poll.fetcher);
 	if (server->calls > 0) /* the handshake has succeeded, but the server has no bundle to offer */
@@ -143,14 +139,8 @@ static void connect_federation(void *arg)
 
 TEST(a_federation_poll)
 {
-	Pb__BatchSetFederatedBundleRequest request = PB__BATCH_SET_FEDERATED_BUNDLE_REQUEST__INIT;
-	Pb__Bundle bundle = *fake_bundle(), *bundles = &bundle;
 	struct harness *h = harness_open();
 
-	bundle.trust_domain = TD;
-	request.bundle = &bundles;
-	request.n_bundle = 1;
-	CHECK_CODE(harness_call(h, harness_local(), "Bundle.BatchSetFederatedBundle", &request, NULL, &err), CODE_OK);
 	check_client(connect_federation, h, false);
 	harness_close(h);
 }

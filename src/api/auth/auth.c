@@ -514,7 +514,7 @@ static bool has_its_record(struct call *call)
 	return rc == CODE_OK ? agent.serial[0] != '\0' && agent.seq == call->caller->record : rc != CODE_NOT_FOUND;
 }
 
-static bool is_due_again(const struct call *call)
+bool auth_is_due_again(const struct call *call)
 {
 	return !call->caller->local && !(call->route->who & WHO_ANY) &&
 	       clock_mono_ms() - call->authorized_ms >= AUTH_AGAIN_MS;
@@ -522,7 +522,7 @@ static bool is_due_again(const struct call *call)
 
 enum code auth_again(struct call *call)
 {
-	if (!is_due_again(call))
+	if (!auth_is_due_again(call))
 		return CODE_OK;
 	call->authorized_ms = clock_mono_ms();
 	if (call->caller->as == WHO_AGENT && has_its_record(call))
@@ -533,7 +533,7 @@ enum code auth_again(struct call *call)
 
 enum code auth_ongoing(struct call *call)
 {
-	if (!is_due_again(call))
+	if (!auth_is_due_again(call))
 		return CODE_OK;
 	if (auth_is_login(call->caller) || !auth_is_over(call->server, call->caller->not_after_s)) {
 		TRY(check_standing(call));

@@ -82,6 +82,7 @@ enum code authorize(struct call *call);
  * banned or deleted since, or another caller's right is gone; an agent that has renewed meanwhile goes on. No view may be open. */
 enum { AUTH_AGAIN_MS = 400 };
 enum code auth_again(struct call *call);
+bool auth_is_due_again(const struct call *call); /* the call has lasted so long that auth_again would check */
 
 /* auth_again for a call that lasts as long as its client likes: a stream or a long poll. Also fails once the caller's
  * certificate has expired, or its CA is revoked. */

@@ -11,11 +11,14 @@
 #include "base/cond.h"
 #include "base/limits.h"
 #include "base/reason.h"
+#include "base/span_text.h"
 #include "base/task.h"
 #include "base/urgency.h"
 #include "grpc/metadata.h"
+#include "proto/pb.h"
 #include "raft/replica.h"
 #include "server/server.h"
+#include "store/expect.h"
 #include "store/role.h"
 #include "store/store.h"
 
@@ -103,6 +106,22 @@ static uint8_t *digest_request(struct call *call, const Pb__Command *command)
 	return SHA256(both.data, both.len, digest);
 }
 
+const Pb__CallerRight *call_right(struct call *call)
+{
+	Pb__CallerRight *right = pb_new(&pb__caller_right__descriptor, call->arena);
+	const struct caller *caller = call->caller;
+
+	right->caller = caller->id ?: "";
+	if (caller->roles != NULL)
+		right->right = PB__COMMAND__RIGHT__ROLE;
+	else if (same_text(caller->via, "login"))
+		right->right = PB__COMMAND__RIGHT__VALID_LOGIN;
+	else if (same_text(caller->via, "entries"))
+		right->right = caller->as == WHO_ADMIN ? PB__COMMAND__RIGHT__ADMIN_ENTRY
+						       : PB__COMMAND__RIGHT__DOWNSTREAM_ENTRY;
+	return right;
+}
+
 /* Adds the caller, its right, and the request ID that makes a retry idempotent (availability.md V14). */
 static enum code stamp_command(struct call *call, Pb__Command *command)
 {
@@ -110,15 +129,10 @@ static enum code stamp_command(struct call *call, Pb__Command *command)
 	const char *id = call_metadata(call, METADATA_REQUEST_ID);
 
 	command->format = 1;
-	command->caller = caller->id != NULL ? caller->id : "";
+	command->unguarded_because = "a client asks for exactly this write";
 	command->item = call->items++;
-	if (caller->via != NULL && strcmp(caller->via, "entries") == 0)
-		command->right = caller->as == WHO_ADMIN ? PB__COMMAND__RIGHT__ADMIN_ENTRY
-							 : PB__COMMAND__RIGHT__DOWNSTREAM_ENTRY;
-	if (caller->via != NULL && strcmp(caller->via, "login") == 0)
-		command->right = PB__COMMAND__RIGHT__VALID_LOGIN;
+	command_set_right(command, call_right(call));
 	if (caller->roles != NULL) {
-		command->right = PB__COMMAND__RIGHT__ROLE;
 		command->admin_ids = (const char **)caller->roles->admin_ids;
 		command->n_admin_ids = caller->roles->n_admin_ids;
 	}

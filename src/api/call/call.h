@@ -140,6 +140,8 @@ enum code call_roots(struct call *call, const struct span **roots, size_t *n);
 
 /* A new command in the arena. */
 Pb__Command *call_command(struct call *call, Pb__Command__KindCase kind);
+/* For a change that another task or member proposes for the caller, and that must fail once the right is lost. */
+const Pb__CallerRight *call_right(struct call *call);
 enum code call_may_propose(struct call *call); /* UNAVAILABLE: there is no leader */
 
 /* Proposes commands in the caller's name, and waits for their outcomes. call_propose returns the outcome's code, and

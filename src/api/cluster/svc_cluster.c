@@ -68,8 +68,8 @@ enum code cluster_token(struct call *call, const void *request, void *reply)
 			       "a cluster token can admit a signer or a spare, but not both");
 	out->spare = in->spare;
 	out->expires_at = call_now_s(call) + ttl_s;
-	TRY(explained(call, replica_token(call->server->replica, ttl_s, uses, role, cluster_deadline_ms(call),
-					  call->arena, &out->token, call->err)));
+	TRY(explained(call, replica_token(call->server->replica, ttl_s, uses, role, call_right(call),
+					  cluster_deadline_ms(call), call->arena, &out->token, call->err)));
 	CALL_AUDIT_ADD(call, KV_NUM("ttl", ttl_s), KV_NUM("uses", (int64_t)uses));
 	return CODE_OK;
 }
@@ -88,6 +88,7 @@ static enum code change_members(struct call *call, struct cluster_request *reque
 	if (author != NULL && author->note[0] == '\0')
 		author->note = command;
 	request->author = author;
+	request->right = call_right(call);
 	rc = explained(call, replica_request(call->server->replica, request, cluster_deadline_ms(call), call->err));
 	if (rc == CODE_OK && request->kind != REQUEST_REMOVE && !request->is_current)
 		call_trailer(call, TRAILER_WARNING,
@@ -105,9 +106,9 @@ static void describe_own_removal(const struct replica_cluster *before, Pb__Clust
 	out->survives = membership_survives(before->membership);
 }
 
-static enum code remove_member(struct call *call, const char *name, Pb__ClusterRemoved *out)
+static enum code remove_member(struct call *call, const char *name, uint64_t id, Pb__ClusterRemoved *out)
 {
-	struct cluster_request request = { REQUEST_REMOVE, name };
+	struct cluster_request request = { REQUEST_REMOVE, name, .member_id = id };
 	struct replica_cluster before, after = { 0 };
 	enum code rc;
 
@@ -138,12 +139,14 @@ static enum code remove_member(struct call *call, const char *name, Pb__ClusterR
 
 enum code cluster_remove(struct call *call, const void *request, void *reply)
 {
-	return remove_member(call, ((const Pb__ClusterRemoveRequest *)request)->name, reply);
+	const Pb__ClusterRemoveRequest *in = request;
+
+	return remove_member(call, in->name, in->id, reply);
 }
 
 enum code cluster_leave(struct call *call, const void *request __attribute__((unused)), void *reply)
 {
-	return remove_member(call, call->server->config->cluster.name, reply);
+	return remove_member(call, call->server->config->cluster.name, 0, reply);
 }
 
 static enum code change_role(struct call *call, struct cluster_request *request, const char *command,
@@ -250,8 +253,8 @@ enum code cluster_pause_autopilot(struct call *call, const void *request, void *
 			       " s; to turn replacement off, set replace_after = \"0\"",
 			       in->for_s);
 	out->until = in->for_s == 0 ? 0 : call_now_s(call) + in->for_s + 1; /* rounded up */
-	TRY(explained(call, autopilot_pause(call->server->replica, out->until * 1000, cluster_deadline_ms(call),
-					    call->err)));
+	TRY(explained(call, autopilot_pause(call->server->replica, out->until * 1000, call_right(call),
+					    cluster_deadline_ms(call), call->err)));
 	CALL_AUDIT_ADD(call, KV_NUM("seconds", in->for_s));
 	return CODE_OK;
 }

@@ -90,10 +90,11 @@ void federation_settle(Pb__ClusterFederation *all)
 	}
 }
 
-/* A member can still poll for a relationship that was just deleted, so only its configuration adds one. */
+/* A member can still report on a relationship that was just deleted or changed. Only its configuration is certain. */
 static void add_fetches(Pb__ClusterFederation *domain, const Pb__ClusterFederation *fetches)
 {
-	if (domain == NULL || (!domain->related && !fetches->configured))
+	if (domain == NULL ||
+	    (!fetches->configured && (!domain->related || !federation_is_same_source(domain, fetches->source))))
 		return;
 	domain->configured |= fetches->configured;
 	federation_add(domain, fetches);

@@ -2,6 +2,7 @@
 /* Cluster.SnapshotRestore: a snapshot file comes in pieces and replaces entries, relationships and bundles of other
  * trust domains (availability.md V20). Nothing is changed before the whole file is here, verified, and on every member
  * in contact; then one command does it. */
+#include "api/auth/auth.h"
 #include "api/handlers/svc.h"
 #include "availability/availability.h"
 #include "base/file.h"
@@ -10,6 +11,8 @@
 #include "cluster.pb-c.h"
 #include "proto/pb.h"
 #include "server/server.h"
+#include "store/codec.h"
+#include "store/expect.h"
 #include "store/snapshot.h"
 
 #include <errno.h>
@@ -60,7 +63,18 @@ static enum code write_piece(struct call *call, struct upload *file, const Pb__S
 	return CODE_OK;
 }
 
-static enum code receive(struct call *call, struct upload *file)
+static enum code take_expectations(struct call *call, const Pb__SnapshotPiece *piece, Pb__Command *command)
+{
+	if (piece->n_expects > RESTORED_KINDS)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "a restore can have at most %d expectations",
+			       RESTORED_KINDS);
+	for (size_t i = 0; i < piece->n_expects; i++)
+		ARENA_PUSH(call->arena, command->expects, command->n_expects,
+			   message_copy(piece->expects[i], call->arena));
+	return CODE_OK;
+}
+
+static enum code receive(struct call *call, struct upload *file, Pb__Command *command)
 {
 	uint64_t length = 0;
 	bool first = true;
@@ -72,8 +86,10 @@ static enum code receive(struct call *call, struct upload *file)
 		TRY(call_recv_into(call, &pb__snapshot_piece__descriptor, arena, (void **)&piece));
 		if (piece == NULL)
 			break;
-		if (first)
+		if (first) {
 			length = piece->length;
+			TRY(take_expectations(call, piece, command));
+		}
 		TRY(write_piece(call, file, piece, length));
 	}
 	if (length == 0 || file->at != length)
@@ -83,7 +99,7 @@ static enum code receive(struct call *call, struct upload *file)
 	return CODE_OK;
 }
 
-static enum code take_in(struct call *call, const char *path)
+static enum code take_in(struct call *call, const char *path, Pb__Command *command)
 {
 	struct upload file = { .path = path };
 	enum code rc;
@@ -91,7 +107,7 @@ static enum code take_in(struct call *call, const char *path)
 	offload_wait(create_file, &file);
 	if (file.fd < 0)
 		return err_errno(call->err, CODE_INTERNAL, file.error, "open", path);
-	rc = receive(call, &file);
+	rc = receive(call, &file, command);
 	file_close_later(file.fd);
 	return rc;
 }
@@ -166,16 +182,11 @@ static Pb__SnapshotChanges *convert_changes(const Pb__RestoredChanges *changes, 
 	return out;
 }
 
-static enum code carry_out(struct call *call, uint8_t digest[SNAPSHOT_DIGEST], Pb__SnapshotRestored *out)
+static enum code carry_out(struct call *call, Pb__Command *command, Pb__SnapshotRestored *out)
 {
-	Pb__Restore restore = PB__RESTORE__INIT;
-	Pb__Command command = PB__COMMAND__INIT;
 	Pb__Outcome *outcome;
 
-	restore.digest = (ProtobufCBinaryData){ SNAPSHOT_DIGEST, digest };
-	command.kind_case = PB__COMMAND__KIND_RESTORE;
-	command.restore = &restore;
-	TRY(call_propose(call, &command, &outcome));
+	TRY(call_propose(call, command, &outcome));
 	out->revision = outcome->revision;
 	if (outcome->restored != NULL) {
 		out->created = outcome->restored->created;
@@ -192,47 +203,34 @@ static enum code carry_out(struct call *call, uint8_t digest[SNAPSHOT_DIGEST], P
 	return call_await_members(call);
 }
 
-struct bundle_list {
-	const char *own_td;
-	struct buf *bytes;
-};
-
-static enum code list_bundle(uint64_t seq __attribute__((unused)), const char *td, struct span blob, void *ctx,
-			     struct err *err __attribute__((unused)))
-{
-	const struct bundle_list *list = ctx;
-
-	if (strcmp(td, list->own_td) != 0)
-		buf_append(list->bytes, blob.data, blob.len);
-	return CODE_OK;
-}
-
-static enum code read_federated_bundles(struct call *call, struct buf *out)
+/* judge_file copies the current bundles of the partners into the file. Staging that file can take minutes, and this
+ * replica may be behind. */
+static enum code expect_federated_bundles(struct call *call, Pb__Command *command)
 {
 	OWN_STRUCT(view) view = NULL;
+	Pb__Expectation *bundles;
 
 	TRY(call_view(call, &view));
-	return view_bundles(view, 0, 0, list_bundle, &(struct bundle_list){ call->server->td, out }, call->err);
+	TRY(view_expect_all(view, PB__OBJECT_KIND__BUNDLE, call->server->td, call->arena, &bundles, call->err));
+	ARENA_PUSH(call->arena, command->expects, command->n_expects, bundles);
+	return CODE_OK;
 }
 
 static enum code restore(struct call *call, const char *path)
 {
+	Pb__Command *command = call_command(call, PB__COMMAND__KIND_RESTORE);
 	Pb__SnapshotRestored out = PB__SNAPSHOT_RESTORED__INIT;
-	uint8_t digest[SNAPSHOT_DIGEST];
-	OWN_BUF before = { 0 }, after = { 0 };
+	uint8_t *digest = arena_alloc(call->arena, SNAPSHOT_DIGEST);
 
-	TRY(take_in(call, path));
-	TRY(read_federated_bundles(call, &before));
+	command->restore = pb_new(&pb__restore__descriptor, call->arena);
+	command->restore->digest = (ProtobufCBinaryData){ SNAPSHOT_DIGEST, digest };
+	TRY(take_in(call, path, command));
+	TRY(expect_federated_bundles(call, command));
 	TRY(judge_file(call, path, digest));
 	TRY(replica_stage(call->server->replica, path, digest, call->deadline_ms, call->arena, &out.missing,
 			  call->err));
-	/* The file has copies of the kept bundles. Staging can take minutes, and this replica may have been behind. */
-	TRY(call_confirm(call, NULL));
-	TRY(read_federated_bundles(call, &after));
-	if (before.len != after.len || (after.len > 0 && memcmp(before.data, after.data, after.len) != 0))
-		return err_set(call->err, CODE_ABORTED,
-			       "a federated bundle changed during the restore; nothing was restored, so try again");
-	TRY(carry_out(call, digest, &out));
+	TRY(auth_again(call));
+	TRY(carry_out(call, command, &out));
 	return call_send(call, &out);
 }
 

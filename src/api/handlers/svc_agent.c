@@ -8,8 +8,10 @@
 #include "api/handlers/svc.h"
 #include "base/id.h"
 #include "base/rand.h"
+#include "grpc/metadata.h"
 #include "proto/mask.h"
 #include "server/server.h"
+#include "store/expect.h"
 #include "store/store.h"
 
 #include <string.h>
@@ -210,14 +212,19 @@ enum code agent_delete(struct call *call, const void *request, void *reply __att
 	const Pb__DeleteAgentRequest *req = request;
 	Pb__AgentDelete delete = PB__AGENT_DELETE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
+	const char *serial = call_metadata(call, METADATA_IF_SERIAL);
 	Pb__Outcome *outcome;
 	struct spiffe_id id;
+	enum code rc;
 
 	TRY(agent_id(call, req->id, &id));
 	delete.id = id.text;
 	command.kind_case = PB__COMMAND__KIND_AGENT_DELETE;
 	command.agent_delete = &delete;
-	TRY(failed(call, call_propose(call, &command, &outcome), "failed to remove agent"));
+	if (serial != NULL)
+		ARENA_PUSH(call->arena, command.expects, command.n_expects, expect_agent(id.text, serial, call->arena));
+	rc = call_propose(call, &command, &outcome);
+	TRY(rc == CODE_ABORTED ? rc : failed(call, rc, "failed to remove agent"));
 	TRY(call_await_members(call));
 	CALL_LOG(call, LOG_INFO, "Agent deleted", KV("spiffe_id", id.text));
 	return CODE_OK;

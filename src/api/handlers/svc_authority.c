@@ -40,7 +40,7 @@ static enum code ask(struct call *call, enum authority_kind kind, enum authority
 		TRY(sign_check_jwt(call->server, call->err));
 	if (op != AUTHORITY_STATE && op != AUTHORITY_ACTIVATE) /* they change the bundle: without a leader nothing is begun */
 		TRY(call_confirm(call, NULL));
-	TRY(deputy_ask(call->server, node_of(call), kind, op, id, call->deadline_ms, out, call->err));
+	TRY(deputy_ask(call->server, node_of(call), kind, op, id, call_right(call), call->deadline_ms, out, call->err));
 	return op == AUTHORITY_TAINT || op == AUTHORITY_REVOKE ? call_await_members(call) : CODE_OK;
 }
 
@@ -190,7 +190,8 @@ static enum code ask_above(struct call *call, enum authority_op op, const char *
 		*at = (char)tolower((unsigned char)*at);
 	*id = lower;
 	CALL_AUDIT_ADD(call, KV("subject_key_id", given));
-	TRY(deputy_ask(call->server, node_of(call), AUTHORITY_X509, op, lower, call->deadline_ms, &answer, call->err));
+	TRY(deputy_ask(call->server, node_of(call), AUTHORITY_X509, op, lower, call_right(call), call->deadline_ms,
+		       &answer, call->err));
 	return call_await_members(call);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* SVID: signing for workloads, by an agent that may (New...), by an admin (Mint...), for a server below us
  * (spire-api.md 4.3). Signing happens here, on the api loop: P-256 costs less than handing it over. */
+#include "api/auth/auth.h"
 #include "api/auth/auth_role.h"
 #include "api/auth/may_sign.h"
 #include "api/call/cached.h"
@@ -72,6 +73,7 @@ struct batch {
 	struct keyring *keyring;
 	struct x509_request *requests;
 	struct spiffe_id *ids;
+	const Pb__Entry **entries; /* of all items that were signed, by their place in the request */
 	size_t n;
 	const char *agent_name;
 };
@@ -88,9 +90,21 @@ static enum code authorized_entry(struct call *call, struct view **view, const c
 	return rc;
 }
 
-/* An error has the text of the item's Status. */
-static enum code add_item(struct batch *batch, struct view **view, const Pb__NewX509SVIDParams *params)
+/* The entry may be deleted or changed while a KeyManager or a CredentialComposer works. */
+static enum code check_entry_again(struct call *call, struct view **view, const Pb__Entry *signed_for)
 {
+	Pb__Entry *entry;
+
+	TRY(authorized_entry(call, view, signed_for->id, &entry));
+	if (entry->revision_number != signed_for->revision_number)
+		return err_set(call->err, CODE_ABORTED, "the entry was changed while its SVID was signed; try again");
+	return CODE_OK;
+}
+
+/* An error has the text of the item's Status. */
+static enum code add_item(struct batch *batch, struct view **view, size_t item)
+{
+	const Pb__NewX509SVIDParams *params = batch->in->params[item];
 	struct call *call = batch->call;
 	struct x509_request request = { .unique_id = call->server->config->unique_id };
 	struct spiffe_id *id = &batch->ids[batch->n];
@@ -112,6 +126,7 @@ static enum code add_item(struct batch *batch, struct view **view, const Pb__New
 	request.n_dns_names = entry->n_dns_names;
 	request.ttl_s = entry->x509_svid_ttl > 0 ? entry->x509_svid_ttl : call->server->config->default_x509_svid_ttl_s;
 	batch->requests[batch->n++] = request;
+	batch->entries[item] = entry;
 	return CODE_OK;
 }
 
@@ -189,6 +204,25 @@ static void refuse_item(struct batch *batch, struct view **view, enum code rc)
 		add_result(batch, rc, NULL, NULL);
 }
 
+/* The audit log then has two records for the item: the signature, and the refusal to deliver it. */
+static void withhold_outdated(struct batch *batch, struct view **view)
+{
+	struct call *call = batch->call;
+
+	view_close(TAKE(*view));
+	for (size_t i = 0; i < batch->out->n_results; i++) {
+		Pb__BatchNewX509SVIDResponse__Result *result = batch->out->results[i];
+		enum code rc = result->svid != NULL ? check_entry_again(call, view, batch->entries[i]) : CODE_OK;
+
+		if (rc == CODE_OK)
+			continue;
+		result->svid = NULL;
+		result->status = status_new(call->arena, rc, call->err);
+		log_refused(call, batch->in->params[i]);
+		audit_new_x509(batch, batch->in->params[i], rc, NULL, NULL);
+	}
+}
+
 static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest *req, key_reader *read_key,
 			    Pb__BatchNewX509SVIDResponse *out)
 {
@@ -208,8 +242,9 @@ static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest
 	batch.agent_name = audited_agent_name(call);
 	batch.requests = arena_alloc(call->arena, size * sizeof *batch.requests);
 	batch.ids = arena_alloc(call->arena, size * sizeof *batch.ids);
+	batch.entries = arena_alloc(call->arena, req->n_params * sizeof *batch.entries);
 	for (size_t i = 0; i < req->n_params; i++) {
-		enum code rc = add_item(&batch, &view, req->params[i]);
+		enum code rc = add_item(&batch, &view, i);
 
 		if (rc != CODE_OK)
 			refuse_item(&batch, &view, rc);
@@ -222,6 +257,8 @@ static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest
 		if (task_cancelled())
 			return err_set(call->err, CODE_CANCELLED, "context canceled");
 	}
+	if (auth_is_due_again(call))
+		withhold_outdated(&batch, &view);
 	return CODE_OK;
 }
 
@@ -289,6 +326,14 @@ static enum code may_mint(struct call *call, const struct spiffe_id *id, const c
 	return auth_role_require(call, &(struct role_request){ PERMIT_MINT, .after = &identity });
 }
 
+/* A KeyManager or a CredentialComposer can take seconds, and the caller can lose its right in that time (V6). */
+static enum code may_still_mint(struct call *call, const struct spiffe_id *id, const char *const *dns_names, size_t n)
+{
+	if (!call->caller->local)
+		TRY(authorize(call));
+	return may_mint(call, id, dns_names, n);
+}
+
 static const char *minter(struct call *call)
 {
 	return call->caller->id ?: arena_printf(call->arena, "local user %d", (int)call->caller->uid);
@@ -309,6 +354,7 @@ enum code svid_mint_jwt(struct call *call, const void *request, void *reply)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "at least one audience is required");
 	TRY(may_mint(call, &id, NULL, 0));
 	TRY(svid_sign_jwt(call, &id, req->audience, req->n_audience, req->ttl, false, &out->svid));
+	TRY(may_still_mint(call, &id, NULL, 0));
 	holders_note_signed(
 		&(struct issuance_note){ "mint", minter(call), id.text, .expires_s = out->svid->expires_at });
 	return CODE_OK;
@@ -334,6 +380,9 @@ enum code svid_new_jwt(struct call *call, const void *request, void *reply)
 	TRY(svid_sign_jwt(call, &id, req->audience, req->n_audience, entry->jwt_svid_ttl,
 			  entry->additional_attributes != NULL && entry->additional_attributes->jwt_svid_include_jti,
 			  &out->svid));
+	if (auth_is_due_again(call))
+		TRY(check_entry_again(call, &view, entry));
+	view_close(TAKE(view));
 	CALL_AUDIT_ADD(call, KV("spiffe_id", id.text), KV_NUM("ttl", entry->jwt_svid_ttl),
 		       KV("agent_name", audited_agent_name(call)));
 	holders_note_signed(&(struct issuance_note){ NULL, call->caller->id, id.text, req->entry_id,
@@ -395,6 +444,7 @@ enum code svid_mint_x509(struct call *call, const void *request, void *reply)
 	    sign_x509(call->server, keyring, &to_sign, call_sign_until_ms(call), call->arena, &svid, call->err) !=
 		    CODE_OK)
 		return call_sign_failed(call, "failed to sign X509-SVID");
+	TRY(may_still_mint(call, &id, csr.dns_names, csr.n_dns_names));
 	out->svid = svid_to_proto(call, &svid, id.td, id.path);
 	holders_note_signed(
 		&(struct issuance_note){ "mint", minter(call), id.text, NULL, svid.svid.cert, svid.svid.not_after_s });

@@ -141,7 +141,6 @@ enum code td_create(struct call *call, const void *request, void *reply)
 	BATCH_FOR (i, n)
 		create_prepare(call, req->federation_relationships[i], &items[i]);
 	TRY(batch_run(call, items, n));
-	refresher_changed(call->server->refresher);
 	out->results = arena_alloc(call->arena, n * sizeof *out->results);
 	BATCH_FOR (i, n) {
 		out->results[i] =
@@ -190,7 +189,6 @@ enum code td_update(struct call *call, const void *request, void *reply)
 	BATCH_FOR (i, n)
 		update_prepare(call, req->federation_relationships[i], req->input_mask, &items[i]);
 	TRY(batch_run(call, items, n));
-	refresher_changed(call->server->refresher);
 	TRY(batch_complete(call, items, n, mask_of_relationship(req->output_mask)));
 	out->results = arena_alloc(call->arena, n * sizeof *out->results);
 	BATCH_FOR (i, n) {
@@ -243,7 +241,6 @@ enum code td_delete(struct call *call, const void *request, void *reply)
 	BATCH_FOR (i, n)
 		names[i] = delete_prepare(call, req->trust_domains[i], &items[i]);
 	TRY(batch_run(call, items, n));
-	refresher_changed(call->server->refresher);
 	out->results = arena_alloc(call->arena, n * sizeof *out->results);
 	BATCH_FOR (i, n) {
 		out->results[i] =

@@ -79,6 +79,7 @@ static void journal_command(struct rotation *r, Pb__Command *command, Pb__Journa
 	pb__command__init(command);
 	command->kind_case = PB__COMMAND__KIND_JOURNAL_SET;
 	command->journal_set = set;
+	command->unguarded_because = "only this task writes this node's journal";
 }
 
 /* Publishes what `append` holds, if anything, and notes the slot in the journal, in one trip. */
@@ -233,6 +234,7 @@ enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *s
 		rotate_link(r);      /* before the revoked key is replaced */
 	slot_change(slot, SLOT_OLD); /* the key file keeps its former key until the state has the new one */
 	rc = x509 ? make_x509(r, slot, arena, &minted, err) : make_jwt(r, slot, err);
+	rc = rc ?: rotate_check_requester(r, err);
 	if (rc == CODE_OK) {
 		slot_change(slot, SLOT_PREPARED);
 		rc = x509 ? publish_x509(r, slot, &minted, err) : publish_jwt(r, slot, arena, err);

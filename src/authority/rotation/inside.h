@@ -39,6 +39,7 @@ struct rotation {
 	bool running; /* the start is over, so each wait has a deadline */
 	atomic_uint failures;
 	struct link requests;
+	const Pb__CallerRight *requester; /* of the request that is being served; NULL between requests */
 	struct wait wake;
 
 	EVP_PKEY *server_key;
@@ -164,6 +165,8 @@ void rotate_link(struct rotation *r); /* signs a missing link, and drops outdate
 
 void rotate_track_propagation(struct rotation *r); /* propagation.c, on the leader */
 void rotate_start_probes(struct rotation *r);      /* probe.c */
+/* PERMISSION_DENIED: the operator for whom the rotation works has lost the right to ask for it. */
+enum code rotate_check_requester(struct rotation *r, struct err *err);
 void rotate_answer(struct rotation *r);            /* requests.c: all that wait */
 void rotate_refuse(struct rotation *r);            /* likewise, after the loop has stopped */
 /* orphans.c: finds an authority of the trust bundle that no present member holds or signs below. With an upstream CA,

@@ -187,6 +187,7 @@ static void plan_record(struct plan *plan)
 		return;
 	command->kind_case = PB__COMMAND__KIND_JOURNAL_SET;
 	command->journal_set = record_write(RECORD_OF_UPSTREAM, &record, plan->expires_at_s, plan->arena);
+	command->unguarded_because = "each member compares the record with its upstream's bundle again";
 	ARENA_PUSH(plan->arena, plan->commands, plan->n, command);
 }
 

@@ -8,6 +8,7 @@
 #include "base/letter.h"
 #include "base/log.h"
 #include "base/reason.h"
+#include "store/expect.h"
 
 #include <string.h>
 
@@ -25,7 +26,19 @@ struct request {
 	struct authority_answer answer;
 	enum code code;
 	struct err err;
+	Pb__CallerRight right;
+	char caller[];
 };
+
+enum code rotate_check_requester(struct rotation *r, struct err *err)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	if (r->requester == NULL)
+		return CODE_OK;
+	TRY(view_open(r->reader, &view, err));
+	return view_check_right(view, r->requester, err);
+}
 
 static void state_of(const struct slot *slot, struct authority_state *out)
 {
@@ -42,6 +55,7 @@ static enum code authority_command(struct rotation *r, const struct request *req
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Command *command = rotate_retire_command(r, request->kind, request->authority_id, revoke, arena);
 
+	command_set_right(command, &request->right);
 	TRY(rotate_propose(r, &command, 1, err));
 	rotate_reconcile(r, &r->x509, (struct reconciliation){ 0 }, &(struct err){ 0 });
 	return CODE_OK;
@@ -101,6 +115,7 @@ static enum code op_activate(struct rotation *r, struct slots *slots, const stru
 			       "only Prepared authorities can be activated: unsupported local authority status: %s",
 			       slot_status_name(next->status));
 	TRY(await_members(r, slots, next, err));
+	TRY(rotate_check_requester(r, err));
 	return rotate_reconcile(r, slots, (struct reconciliation){ false, WANTS_ACTIVATE, (int)(next - slots->slots) },
 				err);
 }
@@ -338,11 +353,15 @@ static void take_request(struct letter *letter)
 }
 
 enum code rotation_ask(struct rotation *r, enum authority_kind kind, enum authority_op op, const char *authority_id,
-		       int64_t deadline_ms, struct authority_answer *out, struct err *err)
+		       const Pb__CallerRight *right, int64_t deadline_ms, struct authority_answer *out, struct err *err)
 {
-	struct request *request = xcalloc(1, sizeof *request);
+	const char *caller = right != NULL ? right->caller : "";
+	struct request *request = xcalloc(1, sizeof *request + strlen(caller) + 1);
 	enum code rc;
 
+	pb__caller_right__init(&request->right);
+	request->right.caller = strcpy(request->caller, caller);
+	request->right.right = right != NULL ? right->right : PB__COMMAND__RIGHT__NONE;
 	request->rotation = r;
 	request->kind = kind;
 	request->op = op;
@@ -375,6 +394,21 @@ static struct request *first_request(struct rotation *r)
 	return request;
 }
 
+/* The caller may lose its right while the request is queued, or while an operation waits. */
+static void serve_for_caller(struct rotation *r, struct request *request)
+{
+	struct err lost = { 0 };
+
+	r->requester = &request->right;
+	request->code = rotate_check_requester(r, &request->err);
+	if (request->code == CODE_OK)
+		serve_request(r, request);
+	/* The operations report a refusal as INTERNAL, like any other failure. */
+	if (request->code == CODE_INTERNAL && rotate_check_requester(r, &lost) == CODE_PERMISSION_DENIED)
+		request->code = err_set(&request->err, lost.code, "%s", lost.text);
+	r->requester = NULL;
+}
+
 void rotate_answer(struct rotation *r)
 {
 	while (!list_empty(&r->requests)) {
@@ -384,7 +418,7 @@ void rotate_answer(struct rotation *r)
 		if (!letter_given_up(&request->letter)) {
 			rotate_reconcile(r, request->kind == AUTHORITY_X509 ? &r->x509 : &r->jwt,
 					 (struct reconciliation){ 0 }, &(struct err){ 0 });
-			serve_request(r, request);
+			serve_for_caller(r, request);
 		}
 		letter_answer(&request->letter);
 	}

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* agent purge: agents whose SVID ended a while ago. Only such as can attest again: they come back when they live. One
- * that cannot be removed is reported and does not stop the others. */
+ * that cannot be removed is reported and does not stop the others. Banned agents stay, because a deletion lifts the
+ * ban. */
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "cli/cli.h"
@@ -33,7 +34,8 @@ static enum code list(struct cli *cli, Pb__ListAgentsResponse **out, struct err 
 	enum code rc;
 
 	filter.by_can_reattest = convert_bool(true, cli->arena);
-	mask.x509svid_expires_at = true;
+	filter.by_banned = convert_bool(false, cli->arena);
+	mask.x509svid_expires_at = mask.x509svid_serial_number = true;
 	request.filter = &filter;
 	request.output_mask = &mask;
 	rc = listing_read(cli, RPC(ListAgents, &request, out), err);
@@ -63,6 +65,7 @@ static struct expired purge_one(struct cli *cli, Pb__Agent *agent, bool dry_run)
 	if (dry_run)
 		return out;
 	request.id = agent->id;
+	cli->if_serial = agent->x509svid_serial_number; /* the agent may be banned, or attest, after the listing */
 	out.deleted = cli_call(cli, RPC(DeleteAgent, &request, &reply), &err) == CODE_OK;
 	if (!out.deleted)
 		out.error = arena_strdup(cli->arena, err.text);

@@ -7,6 +7,7 @@
 #include "cmd/history_client.h"
 #include "cmd/history_net.h"
 #include "store/codec.h"
+#include "store/store.h"
 
 #include <string.h>
 
@@ -90,7 +91,7 @@ enum code entry_past_rewind(struct cli *cli, struct history_position position,
 	changed = history_by_object(records, cli->arena);
 	past = arena_alloc(cli->arena, (list->n_entries + changed.n) * sizeof *past);
 	for (size_t i = 0; i < list->n_entries; i++) {
-		if (history_is_registrar_entry(list->entries[i]->id))
+		if (is_registrar_entry(list->entries[i]->id))
 			omitted++;
 		else if (history_of_object(&changed, PB__OBJECT_KIND__ENTRY, list->entries[i]->id) == NULL)
 			past[n++] = list->entries[i];
@@ -98,7 +99,7 @@ enum code entry_past_rewind(struct cli *cli, struct history_position position,
 	for (size_t i = 0; i < changed.n; i++) {
 		const Pb__ObjectValue *before = changed.items[i].first->before;
 
-		if (before != NULL && before->entry != NULL && !history_is_registrar_entry(before->entry->id) &&
+		if (before != NULL && before->entry != NULL && !is_registrar_entry(before->entry->id) &&
 		    matches(&matcher, before->entry, cli->arena))
 			past[n++] = before->entry;
 	}

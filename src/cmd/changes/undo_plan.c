@@ -9,6 +9,7 @@
 #include "cmd/history_point.h"
 #include "cmd/input/entry_set.h"
 #include "store/codec.h"
+#include "store/store.h"
 
 #include "agent.pb-c.h"
 
@@ -119,7 +120,7 @@ static bool classify(struct undo *u)
 		if (step->state == STEP_PENDING &&
 		    history_has_gap(history_of_object(&u->objects, step->kind, step->name)))
 			plan_set_problem(step, PB__WRITE_PROBLEM__CAUSE__CHANGED, "", "it was also changed by others");
-		if (is_changed(step) && step->kind == PB__OBJECT_KIND__ENTRY && history_is_registrar_entry(step->name))
+		if (is_changed(step) && step->kind == PB__OBJECT_KIND__ENTRY && is_registrar_entry(step->name))
 			step->problem = "the Kubernetes registrar manages it";
 		else if (step->state != STEP_PROBLEM || step->cause != PB__WRITE_PROBLEM__CAUSE__SIMILAR)
 			continue;

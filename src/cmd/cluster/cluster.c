@@ -236,7 +236,7 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	Pb__ClusterRemoved *removed;
 
 	TRY(one_name(cli, "remove", false, &request.name, err));
-	TRY(stranded_agents_warn(cli, request.name, o->revoke, o->yes, err));
+	TRY(stranded_agents_warn(cli, request.name, o->revoke, o->yes, &request.id, err));
 	TRY(change(cli, RPC(Remove, &request, &removed), err));
 	print_removed(cli, removed);
 	if (o->revoke && removed->is_self)
@@ -254,7 +254,8 @@ static enum code run_leave(struct cli *cli, const void *options, struct err *err
 	Pb__ClusterLeaveRequest request = PB__CLUSTER_LEAVE_REQUEST__INIT;
 	Pb__ClusterRemoved *removed;
 
-	TRY(stranded_agents_warn(cli, NULL, false, ((const struct remove_options *)options)->yes, err));
+	TRY(stranded_agents_warn(cli, NULL, false, ((const struct remove_options *)options)->yes, &(uint64_t){ 0 },
+				 err));
 	TRY(change(cli, RPC(Leave, &request, &removed), err));
 	print_removed(cli, removed);
 	advise_removed_self(cli, removed);

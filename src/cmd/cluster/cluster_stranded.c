@@ -124,7 +124,7 @@ static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__Clu
 	return may_lock_out || stranded.n > 0;
 }
 
-enum code stranded_agents_warn(struct cli *cli, const char *name, bool revoke, bool yes, struct err *err)
+enum code stranded_agents_warn(struct cli *cli, const char *name, bool revoke, bool yes, uint64_t *id, struct err *err)
 {
 	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	const Pb__ClusterStatus *status;
@@ -137,9 +137,11 @@ enum code stranded_agents_warn(struct cli *cli, const char *name, bool revoke, b
 	for (size_t i = 0; i < status->n_members; i++) {
 		const Pb__ClusterMember *member = status->members[i];
 
-		if (member_state_of(member) != STATE_REMOVED && strcmp(member->name, name ?: status->node) == 0 &&
-		    warn(cli, status, member, revoke) && !yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
-			return cli_confirm(cli, "The removal cannot be undone.", err);
+		if (member_state_of(member) == STATE_REMOVED || strcmp(member->name, name ?: status->node) != 0 ||
+		    !warn(cli, status, member, revoke) || yes || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO))
+			continue;
+		*id = member->id;
+		return cli_confirm(cli, "The removal cannot be undone.", err);
 	}
 	return CODE_OK;
 }

@@ -38,19 +38,32 @@ struct restore_options {
 
 enum { PIECE = 256 << 10, EXIT_UNKNOWN_OUTCOME = 2, ATTEMPTS = 3 };
 
+struct upload {
+	struct cli *cli;
+	int fd;
+	const struct snapshot_file *file;
+	const struct snapshot_diff *confirmed; /* NULL: the restore may change whatever it finds */
+	void *reply;
+};
+
 /* *all: the whole file has left this process: from then on it may happen. */
-static enum code send_file(struct client *client, int fd, const char *path, uint64_t len, bool *all, struct err *err)
+static enum code send_file(struct client *client, const struct upload *upload, bool *all, struct err *err)
 {
+	uint64_t len = upload->file->about.len;
 	OWN_BUF bytes = { 0 };
 
 	buf_reserve(&bytes, PIECE);
 	for (uint64_t at = 0; at < len;) {
 		Pb__SnapshotPiece piece = PB__SNAPSHOT_PIECE__INIT;
-		ssize_t got = file_pread(fd, bytes.data, PIECE, at);
+		ssize_t got = file_pread(upload->fd, bytes.data, PIECE, at);
 
 		if (got <= 0)
-			return err_errno(err, CODE_INTERNAL, got < 0 ? errno : ENODATA, "read", path);
+			return err_errno(err, CODE_INTERNAL, got < 0 ? errno : ENODATA, "read", upload->file->path);
 		piece.length = at == 0 ? len : 0;
+		if (at == 0 && upload->confirmed != NULL) {
+			piece.expects = snapshot_diff_expectations(upload->confirmed);
+			piece.n_expects = RESTORED_KINDS;
+		}
 		piece.data = (ProtobufCBinaryData){ (size_t)got, bytes.data };
 		*all = at + (uint64_t)got == len;
 		TRY(client_send(client, &piece, err));
@@ -59,14 +72,6 @@ static enum code send_file(struct client *client, int fd, const char *path, uint
 	return client_send_end(client, err);
 }
 
-struct upload {
-	struct cli *cli;
-	int fd;
-	const char *path;
-	uint64_t len;
-	void *reply;
-};
-
 static enum code attempt_upload(struct client *client, struct reach_call *call, struct err *err)
 {
 	struct upload *upload = call->arg;
@@ -74,7 +79,7 @@ static enum code attempt_upload(struct client *client, struct reach_call *call, 
 	enum code rc = client_stream(client, RESTORE, err);
 
 	if (rc == CODE_OK)
-		rc = send_file(client, upload->fd, upload->path, upload->len, &all, err);
+		rc = send_file(client, upload, &all, err);
 	if (rc == CODE_OK)
 		rc = client_recv(client, &pb__snapshot_restored__descriptor, upload->cli->arena, &upload->reply, err);
 	if (rc == CODE_OK && upload->reply == NULL)
@@ -84,19 +89,6 @@ static enum code attempt_upload(struct client *client, struct reach_call *call, 
 		client_stream_end(client);
 	}
 	return rc;
-}
-
-static enum code restore_at_any(struct cli *cli, int fd, const char *path, uint64_t len, Pb__SnapshotRestored **out,
-				struct err *err)
-{
-	struct upload upload = { cli, fd, path, len, NULL };
-	enum code rc = CODE_ABORTED; /* a federated bundle changed, and nothing was restored */
-
-	for (int i = 0; i < ATTEMPTS && rc == CODE_ABORTED && !cli->lost; i++)
-		rc = cli_attempt(cli, &(struct reach_call){ RESTORE, attempt_upload, &upload, .transfer = true }, err);
-	TRY(rc);
-	*out = upload.reply;
-	return CODE_OK;
 }
 
 /* `c` is NULL while a member of the cluster is older than 0.3.0. */
@@ -142,22 +134,22 @@ static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r,
 	assessment_print_online(assessment, stdout);
 }
 
-static enum code restore_whole(struct cli *cli, const struct snapshot_file *file, bool other_cluster, struct err *err)
+static enum code restore_whole(struct cli *cli, const struct snapshot_file *file, const struct snapshot_diff *confirmed,
+			       bool other_cluster, struct err *err)
 {
-	Pb__SnapshotRestored *restored = NULL;
-	const char *path = file->path;
+	struct upload upload = { .cli = cli, .file = file, .confirmed = confirmed };
+	struct reach_call call = { RESTORE, attempt_upload, &upload, .transfer = true };
 	struct assessment assessment;
 	enum code rc;
-	int fd;
 
 	TRY(assessment_make(file, "", cli->arena, &assessment, err));
 	if (other_cluster)
 		assessment.keys = KEYS_NOT_RESTORED;
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	rc = BUSY("Restoring", restore_at_any(cli, fd, path, file->about.len, &restored, err));
-	close(fd);
+	upload.fd = open(file->path, O_RDONLY | O_CLOEXEC);
+	if (upload.fd < 0)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", file->path);
+	rc = BUSY("Restoring", cli_attempt(cli, &call, err));
+	close(upload.fd);
 	if (rc != CODE_OK) {
 		cli->exit_code = cli->lost ? EXIT_UNKNOWN_OUTCOME : 0;
 		return err_set(err, rc, "%s%s", go_status_text(cli->arena, rc, err->text),
@@ -165,7 +157,7 @@ static enum code restore_whole(struct cli *cli, const struct snapshot_file *file
 					   "safely run the command again"
 					 : "");
 	}
-	print_restored(cli, restored, &assessment);
+	print_restored(cli, upload.reply, &assessment);
 	return CODE_OK;
 }
 
@@ -199,9 +191,9 @@ static bool warn(struct cli *cli, const struct restore_options *o, const struct 
 	return outdated || other_cluster;
 }
 
-static enum code restore_online(struct cli *cli, const void *options, const struct snapshot_file *file, struct err *err)
+static enum code plan_and_restore(struct cli *cli, const struct restore_options *o, const struct snapshot_file *file,
+				  struct err *err)
 {
-	const struct restore_options *o = options;
 	bool asks = !o->yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
 	bool other_cluster = false, loses, warned;
 	struct snapshot_diff *plan = NULL;
@@ -222,7 +214,7 @@ static enum code restore_online(struct cli *cli, const void *options, const stru
 			"Note: a running cluster keeps its own roles. Only an offline restore uses the roles in the "
 			"snapshot.");
 	if (plan == NULL)
-		return restore_whole(cli, file, other_cluster, err);
+		return restore_whole(cli, file, NULL, other_cluster, err);
 	if (o->missing_only)
 		TRY(restore_plan_keep_missing(plan, err));
 	loses = snapshot_diff_loses(plan);
@@ -244,7 +236,25 @@ static enum code restore_online(struct cli *cli, const void *options, const stru
 	else if (loses && !o->yes)
 		terminal_say("Warning: restoring without confirmation, because there is no terminal; pass -yes to "
 			     "confirm, or -dry-run to see only the changes");
-	return restore_whole(cli, file, other_cluster, err);
+	return restore_whole(cli, file, asks ? plan : NULL, other_cluster, err);
+}
+
+/* ABORTED: the cluster has changed since the comparison or during the upload, and nothing was restored. */
+static enum code restore_online(struct cli *cli, const void *options, const struct snapshot_file *file, struct err *err)
+{
+	const struct restore_options *o = options;
+
+	for (int attempt = 1;; attempt++) {
+		enum code rc = plan_and_restore(cli, o, file, err);
+
+		if (rc != CODE_ABORTED || cli->lost || o->missing_only)
+			return rc;
+		if (attempt == ATTEMPTS)
+			return err_set(err, rc, "%s\nThe cluster keeps changing. Stop the clients that change it%s",
+				       arena_strdup(cli->arena, err->text),
+				       o->yes ? "" : ", or pass -yes to undo their changes too");
+		terminal_say("The cluster has changed meanwhile, so nothing was restored. Comparing again.");
+	}
 }
 
 /* --- the command --- */

@@ -3,6 +3,7 @@
 
 #include "base/gotext.h"
 #include "base/span_text.h"
+#include "store/store.h"
 
 #include <string.h>
 
@@ -58,6 +59,6 @@ bool entry_is_token_alias(const Pb__Entry *entry)
 
 bool entry_is_generated(const Pb__Entry *entry)
 {
-	return text_after(entry->id, "registrar.") != NULL ||
+	return is_registrar_entry(entry->id) ||
 	       (text_after(entry->id, SET_PREFIX) == NULL && entry_is_token_alias(entry));
 }
