@@ -125,7 +125,8 @@ metadata:
   namespace: spire
 rules:
   - { apiGroups: [""], resources: [configmaps], resourceNames: [trefoil], verbs: [get, patch] }
-  - { apiGroups: [""], resources: [configmaps], resourceNames: [spire-bundle], verbs: [patch] }
+  # With resourceNames, "create" allows only a server-side apply of this ConfigMap, which repairs a deletion.
+  - { apiGroups: [""], resources: [configmaps], resourceNames: [spire-bundle], verbs: [get, patch, create] }
   - { apiGroups: [""], resources: [pods], verbs: [get] }
   - { apiGroups: [apps], resources: [statefulsets], resourceNames: [trefoil], verbs: [get] }
 ---

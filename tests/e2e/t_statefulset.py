@@ -232,7 +232,8 @@ def least_privilege(w):
     same("the agent's permissions", rules(objects, "spire-agent"), {("get", "nodes/pods", "*")})
     same("the server's permissions", rules(objects, "spire-server"), {
         ("get", "configmaps", "trefoil"), ("patch", "configmaps", "trefoil"), ("get", "statefulsets", "trefoil"),
-        ("patch", "configmaps", "spire-bundle"), ("create", "tokenreviews", "*"), ("get", "/openid/v1/jwks", "*"),
+        *((verb, "configmaps", "spire-bundle") for verb in ("get", "patch", "create")),
+        ("create", "tokenreviews", "*"), ("get", "/openid/v1/jwks", "*"),
         ("create", "events", "*"),
         *((verb, resource, "*") for verb in ("get", "list", "watch") for resource in ("pods", "nodes"))})
     named = {(o["kind"], o["metadata"]["name"]): o for o in objects}

@@ -8,7 +8,7 @@ kind: ClusterRole
 metadata:
   name: trefoil-k8s-bundle
 rules:
-  - { apiGroups: [""], resources: [configmaps], resourceNames: [spire-bundle], verbs: [patch] }
+  - { apiGroups: [""], resources: [configmaps], resourceNames: [spire-bundle], verbs: [get, patch] }
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations, validatingwebhookconfigurations]
     verbs: [list, patch]

@@ -12,7 +12,8 @@ rules:
   {{- if .Values.server.enabled }}
   - { apiGroups: [""], resources: [configmaps], resourceNames: [trefoil], verbs: [get, patch] }
   {{- end }}
-  - { apiGroups: [""], resources: [configmaps], resourceNames: [spire-bundle], verbs: [patch] }
+  # With resourceNames, "create" allows only a server-side apply of this ConfigMap, which repairs a deletion.
+  - { apiGroups: [""], resources: [configmaps], resourceNames: [spire-bundle], verbs: [get, patch, create] }
   {{- if .Values.server.enabled }}
   - { apiGroups: [""], resources: [pods], verbs: [get] }
   - { apiGroups: [apps], resources: [statefulsets], resourceNames: [trefoil], verbs: [get] }
