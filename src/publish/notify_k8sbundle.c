@@ -3,10 +3,11 @@
  * that carry a label. Those are looked for again and again: one may be new, or somebody has put an old file of his in place. */
 #include "base/gojson.h"
 #include "base/json_writer.h"
+#include "base/span_text.h"
 #include "base/url.h"
 #include "config/plugin.h"
 #include "kube/kube_check.h"
-#include "publish/publish.h"
+#include "publish/kubernetes.h"
 
 #include <string.h>
 
@@ -46,7 +47,7 @@ static const struct option options[] = {
 
 /* One way through a cluster. */
 struct round {
-	struct fetcher *fetcher;
+	struct publish_attempt *attempt;
 	const struct cluster *cluster;
 	struct kube *kube;
 	struct arena *arena;
@@ -60,26 +61,33 @@ static const char *rights(int status)
 			     : "";
 }
 
-static enum code ask(const struct round *r, const char *method, const char *type, const char *path, struct span body, const struct json **answer,
+static enum code ask(const struct round *r, const struct kube_request *request, const struct json **answer, int *status,
 		     struct err *err)
 {
-	const struct kube_request request = { .method = method,
-					      .path = path,
-					      .type = type,
-					      .body = body,
-					      .repeats_conflict = true,
-					      .timeout_ms = ASK_MS };
-	int status;
-	enum code rc = kube_ask(r->fetcher, r->kube, &request, r->arena, answer, &status, err);
+	enum code rc = kube_ask(r->attempt->fetcher, r->kube, request, r->arena, answer, status, err);
 
-	if (rc == CODE_OK || status <= 0)
+	if (rc == CODE_OK || *status <= 0)
 		return rc;
-	return err_set(err, rc, "%s: status %d: %s%s", path, status, err->text, rights(status));
+	return err_set(err, rc, "%s: status %d: %s%s", request->path, *status, err->text, rights(*status));
 }
 
-static enum code patch(const struct round *r, const char *type, const char *path, const struct buf *body, struct err *err)
+/* `members` are those of the patch. `version` is its precondition, or NULL. */
+static enum code patch(const struct round *r, const char *type, const char *path, const char *version,
+		       struct buf *members, struct err *err)
 {
-	return ask(r, "PATCH", type, path, (struct span){ body->data, body->len }, NULL, err);
+	struct kube_request request = {
+		.method = "PATCH", .path = path, .type = type, .repeats_conflict = version == NULL, .timeout_ms = ASK_MS
+	};
+	OWN_BUF body = { 0 };
+	int status;
+	enum code rc;
+
+	json_write_object(&body, J_IF(version != NULL, J_OBJECT("metadata", J_STR("resourceVersion", version))),
+			  J_FROM(members));
+	request.body = buf_span(&body);
+	rc = ask(r, &request, NULL, &status, err);
+	r->attempt->has_conflict |= status == 409 && version != NULL;
+	return rc;
 }
 
 static const char *path_of(const struct round *r, const char *above, const char *name)
@@ -95,10 +103,14 @@ static const char *path_of(const struct round *r, const char *above, const char 
 static enum code put_config_map(const struct round *r, struct err *err)
 {
 	const char *path = kube_path(r->cluster->namespace, "configmaps", r->cluster->config_map, r->arena);
-	OWN_BUF body = { 0 };
+	const char *version;
+	OWN_BUF members = { 0 };
 
-	json_write_object(&body, J_OBJECT("data", J_STR(r->cluster->config_map_key, r->pem)));
-	return patch(r, "application/merge-patch+json", path, &body, err);
+	if (publish_is_in_config_map(r->attempt, r->kube, path, r->cluster->config_map_key, &version))
+		return CODE_OK;
+	TRY(publish_confirm(r->attempt, err));
+	json_write(&members, J_OBJECT("data", J_STR(r->cluster->config_map_key, r->pem)));
+	return patch(r, "application/merge-patch+json", path, version, &members, err);
 }
 
 /* --- what has a label --- */
@@ -111,7 +123,7 @@ static bool is_ours(const struct round *r, const struct json *holder)
 }
 
 /* False: each has it already. Webhooks are told apart by their names. */
-static bool write_webhooks(const struct round *r, const struct json *object, struct buf *body)
+static bool write_webhooks(const struct round *r, const struct json *object, struct buf *members)
 {
 	const struct json *hooks = json_get(object, "webhooks");
 	OWN_BUF stale = { 0 };
@@ -123,20 +135,20 @@ static bool write_webhooks(const struct round *r, const struct json *object, str
 			json_write_object(&stale, J_STR("name", name),
 					  J_OBJECT("clientConfig", J_STR("caBundle", r->base64)));
 	}
-	json_write_object(body, J_ARRAY("webhooks", J_FROM(&stale)));
+	json_write(members, J_ARRAY("webhooks", J_FROM(&stale)));
 	return stale.len > 0;
 }
 
-static bool write_api_service(const struct round *r, const struct json *object, struct buf *body)
+static bool write_api_service(const struct round *r, const struct json *object, struct buf *members)
 {
-	json_write_object(body, J_OBJECT("spec", J_STR("caBundle", r->base64)));
+	json_write(members, J_OBJECT("spec", J_STR("caBundle", r->base64)));
 	return !is_ours(r, json_get(object, "spec"));
 }
 
 /* A kind of objects, and how one gets our authorities. */
 struct kind {
 	const char *path, *patch_type;
-	bool (*write)(const struct round *r, const struct json *object, struct buf *body);
+	bool (*write)(const struct round *r, const struct json *object, struct buf *members);
 };
 static const struct kind webhooks[] = {
 	{ "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", "application/strategic-merge-patch+json", write_webhooks },
@@ -149,19 +161,26 @@ static enum code put_labelled(const struct round *r, const struct kind *kind, co
 {
 	const struct json *answer, *items;
 	OWN_BUF path = { 0 };
+	struct kube_request list = { .method = "GET", .timeout_ms = ASK_MS };
 	struct err first = { 0 };
+	int status;
 
 	buf_printf(&path, "%s?labelSelector=", kind->path);
 	url_escape(&path, label, "");
 	buf_puts(&path, "%3Dtrue");
-	TRY(ask(r, "GET", NULL, arena_strdup(r->arena, buf_text(&path)), (struct span){ 0 }, &answer, err));
+	list.path = buf_text(&path);
+	TRY(ask(r, &list, &answer, &status, err));
 	items = json_get(answer, "items");
 	for (const struct json *item = items == NULL ? NULL : items->first; item != NULL; item = item->next) {
 		const char *name = kube_text(json_get(item, "metadata"), "name");
-		OWN_BUF body = { 0 };
+		const char *version = publish_resource_version(r->attempt, item);
+		OWN_BUF members = { 0 };
 		struct err why = { 0 };
 
-		if (name != NULL && kind->write(r, item, &body) && patch(r, kind->patch_type, path_of(r, kind->path, name), &body, &why) != CODE_OK &&
+		if (name == NULL || !kind->write(r, item, &members))
+			continue;
+		TRY(publish_confirm(r->attempt, err));
+		if (patch(r, kind->patch_type, path_of(r, kind->path, name), version, &members, &why) != CODE_OK &&
 		    first.code == CODE_OK)
 			first = why;
 	}
@@ -170,15 +189,14 @@ static enum code put_labelled(const struct round *r, const struct kind *kind, co
 
 /* --- a place --- */
 
-static enum code put(struct fetcher *fetcher, const void *at, struct span document, struct err *err)
+static enum code put(struct publish_attempt *attempt, const void *at, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	struct round r = { .fetcher = fetcher, .cluster = at, .arena = arena };
+	struct round r = { .attempt = attempt, .cluster = at, .arena = attempt->arena };
 	OWN_BUF base64 = { 0 };
 
-	TRY(kube_find(r.cluster->kubeconfig, arena, &r.kube, err));
-	r.pem = arena_strndup(arena, (const char *)document.data, document.len);
-	buf_base64(&base64, document.data, document.len, 0);
+	TRY(kube_find(r.cluster->kubeconfig, r.arena, &r.kube, err));
+	r.pem = span_text(attempt->document, r.arena);
+	buf_base64(&base64, attempt->document.data, attempt->document.len, 0);
 	r.base64 = buf_text(&base64);
 	TRY(put_config_map(&r, err));
 	for (size_t i = 0; r.cluster->webhook_label != NULL && i < 2; i++)

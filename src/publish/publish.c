@@ -1,7 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What all publishers share: when, what, and what is told of it. A task for each place looks once a second at a number
- * that changes with the bundle. What was published last is known to this process alone, so a start and a new leader
- * publish once more: the place's content is the same then. */
+/* Decides when to publish. Each destination has a job, which polls the bundle's version once a second.
+ *
+ * A destination converges on the current bundle, even if it has no preconditions or cannot be read:
+ *
+ *   - The leader writes each new document. A new leader writes once, because it cannot know what was published.
+ *   - A former leader replaces its own last document if that is outdated, because its write may have arrived last.
+ *   - The leader checks again when all writes that could be in flight have timed out: those of former leaders, and its
+ *     own failed ones.
+ *   - The leader checks periodically, which repairs deletions and all other changes.
+ *
+ * A check writes only if the destination differs, or cannot be read. */
 #include "publish/publish.h"
 
 #include "base/clock.h"
@@ -10,6 +18,7 @@
 #include "base/job.h"
 #include "base/log.h"
 #include "base/metric.h"
+#include "base/span_text.h"
 #include "base/task.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
@@ -20,7 +29,15 @@
 #include <string.h>
 #include <strings.h>
 
-enum { LOOK_MS = 1000, RETRY_MS = 20 * 1000 };
+enum {
+	LOOK_MS = 1000,
+	RETRY_MS = 20 * 1000,
+	CONFIRM_MS = 10 * 1000,
+	IN_FLIGHT_MS = 90 * 1000,   /* longer than the timeout of any write */
+	CHECK_MS = 60 * 1000,       /* for a destination that can be read */
+	REPEAT_MS = 10 * 60 * 1000, /* for any other: each write may store a version or trigger work */
+	CONFLICTS_MAX = 2,
+};
 
 #define SUBSYSTEM KV("subsystem_name", "bundle_publishing")
 
@@ -30,9 +47,12 @@ struct publisher {
 	struct fetcher *fetcher;
 	const struct publish_place *place;
 
-	uint64_t version; /* of the bundle that was published; 0: none by this leader */
+	bool has_led; /* and may still have to replace its last document */
+	uint64_t term;
+	uint64_t version; /* of the bundle that was published; 0: none in that term */
 	struct buf document;
-	int64_t again_ms; /* the same once more; 0: never */
+	int64_t check_at_ms;
+	int64_t in_flight_until_ms; /* 0: no write can still arrive */
 };
 
 /* --- the document --- */
@@ -59,24 +79,44 @@ enum code publish_document(const Pb__Bundle *bundle, enum publish_format format,
 	return jwks_write_compact(&shown, format == PUBLISH_JWKS ? JWKS_PLAIN : JWKS_SPIRE, out, err);
 }
 
-/* --- when --- */
+/* --- one attempt --- */
 
-/* *version 0: nothing new. */
-static enum code look(struct publisher *p, uint64_t *version, struct buf *document, struct err *err)
+static enum code read_version(const struct publisher *p, uint64_t *version, struct err *err)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(view_open(p->reader, &view, err));
+	return view_bundle_version(view, p->server->td, version, err);
+}
+
+static enum code read_document(const struct publisher *p, uint64_t *version, struct buf *document, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(view) view = NULL;
 	Pb__Bundle *bundle;
-	uint64_t now;
 
-	*version = 0;
 	TRY(view_open(p->reader, &view, err));
-	TRY(view_bundle_version(view, p->server->td, &now, err));
-	if (now == 0 || now == p->version)
-		return CODE_OK;
+	TRY(view_bundle_version(view, p->server->td, version, err));
 	TRY(view_bundle(view, p->server->td, arena, &bundle, err));
-	TRY(publish_document(bundle, p->place->format, p->place->refresh_hint_s, document, err));
-	*version = now;
+	return publish_document(bundle, p->place->format, p->place->refresh_hint_s, document, err);
+}
+
+bool publish_is_there(struct publish_attempt *attempt, struct span found)
+{
+	attempt->has_read = true;
+	return !attempt->must_write && span_equal(found, attempt->document);
+}
+
+enum code publish_confirm(struct publish_attempt *attempt, struct err *err)
+{
+	uint64_t version;
+
+	TRY(replica_barrier(attempt->publisher->server->replica, clock_mono_ms() + CONFIRM_MS, err));
+	TRY(read_version(attempt->publisher, &version, err));
+	attempt->is_outdated = version != attempt->version;
+	if (attempt->is_outdated)
+		return err_set(err, CODE_ABORTED, "the bundle has changed");
+	attempt->has_written = true;
 	return CODE_OK;
 }
 
@@ -87,49 +127,126 @@ static void count(const struct publisher *p, const char *status)
 		   1);
 }
 
-static enum code put_again(struct publisher *p, struct err *err)
+static void report_success(const struct publisher *p)
 {
-	if (p->again_ms == 0 || clock_mono_ms() < p->again_ms)
-		return CODE_OK;
-	TRY(p->place->put(p->fetcher, p->place->at, buf_span(&p->document), err));
-	p->again_ms = clock_mono_ms() + p->place->again_ms;
-	return CODE_OK;
+	if (p->place->notifies)
+		log_debug("Notifier handled event", KV("event", "bundle updated"), KV("notifier", p->place->plugin));
+	else
+		log_debug("Bundle published", SUBSYSTEM, KV("BundlePublisher", p->place->plugin));
+	count(p, "OK");
 }
 
-static enum code publish(struct publisher *p, struct err *err)
+static int64_t check_interval_ms(const struct publish_attempt *attempt)
 {
-	OWN_BUF document = { 0 };
-	uint64_t version;
+	if (attempt->publisher->place->again_ms != 0)
+		return attempt->publisher->place->again_ms;
+	return attempt->has_read ? fault_number("publish.check_ms", CHECK_MS)
+				 : fault_number("publish.repeat_ms", REPEAT_MS);
+}
 
-	TRY(look(p, &version, &document, err));
-	if (version == 0)
-		return put_again(p, err);
-	/* A taint, for one, changes the bundle and not the document. */
-	if (p->version == 0 || document.len != p->document.len ||
-	    (document.len > 0 && memcmp(document.data, p->document.data, document.len) != 0)) {
-		TRY(p->place->put(p->fetcher, p->place->at, (struct span){ document.data, document.len }, err));
-		if (p->place->notifies)
-			log_debug("Notifier handled event", KV("event", "bundle updated"), KV("notifier", p->place->plugin));
-		else
-			log_debug("Bundle published", SUBSYSTEM, KV("BundlePublisher", p->place->plugin));
-		count(p, "OK");
+static enum code try_once(struct publish_attempt *attempt, bool is_check, int conflicts, struct err *err)
+{
+	struct publisher *p = attempt->publisher;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF document = { 0 };
+	bool is_new;
+
+	TRY(read_document(p, &attempt->version, &document, err));
+	/* A taint, for example, can change the bundle but not the document. */
+	is_new = p->version == 0 || !span_equal(buf_span(&document), buf_span(&p->document));
+	if (is_new || is_check) {
+		attempt->arena = arena;
+		attempt->document = buf_span(&document);
+		/* A write of equal content still sets the metadata, and reveals a missing permission early. */
+		attempt->must_write = is_new && conflicts == 0;
+		/* Others may change the destination constantly, or it may not support preconditions. */
+		attempt->is_conditional = conflicts < CONFLICTS_MAX;
+		TRY(p->place->put(attempt, p->place->at, err));
+		if (is_new || (attempt->has_read && attempt->has_written))
+			report_success(p);
 		p->document.len = 0;
 		buf_append(&p->document, document.data, document.len);
+		p->check_at_ms = clock_mono_ms() + check_interval_ms(attempt);
 	}
-	p->version = version;
-	p->again_ms = p->place->again_ms == 0 ? 0 : clock_mono_ms() + p->place->again_ms;
+	p->version = attempt->version;
 	return CODE_OK;
 }
 
-static enum code publish_if_leader(void *arg, struct err *err)
+/* --- when --- */
+
+static void expect_late_write(struct publisher *p)
+{
+	p->in_flight_until_ms = clock_mono_ms() + fault_number("publish.in_flight_ms", IN_FLIGHT_MS);
+}
+
+/* Publishes a new document. A check also publishes an unchanged one, unless the destination has it. */
+static enum code publish(struct publisher *p, bool is_check, struct err *err)
+{
+	uint64_t version;
+
+	TRY(read_version(p, &version, err));
+	if (version == 0 || (version == p->version && !is_check))
+		return CODE_OK;
+	for (int conflicts = 0;;) {
+		struct publish_attempt attempt = { .fetcher = p->fetcher, .publisher = p };
+		enum code rc = try_once(&attempt, is_check, conflicts, err);
+
+		if (rc == CODE_OK || rc == CODE_CANCELLED)
+			return rc;
+		if (!attempt.is_outdated && !attempt.has_conflict) {
+			/* The write may have taken effect, or may still do so. */
+			p->check_at_ms = 0;
+			expect_late_write(p);
+			return rc;
+		}
+		conflicts += attempt.has_conflict;
+		is_check = true; /* a part of the destination may have the outdated document */
+	}
+}
+
+static enum code step_as_leader(struct publisher *p, struct err *err)
+{
+	int64_t now_ms = clock_mono_ms();
+	struct replica_view view;
+	bool has_waited;
+
+	/* Another node may have led between two steps. */
+	replica_view(p->server->replica, &view);
+	if (!p->has_led || p->term != view.term) {
+		p->has_led = true;
+		p->term = view.term;
+		p->version = 0;
+		expect_late_write(p);
+	}
+	has_waited = p->in_flight_until_ms != 0 && now_ms >= p->in_flight_until_ms;
+	TRY(publish(p, has_waited || now_ms >= p->check_at_ms, err));
+	if (has_waited)
+		p->in_flight_until_ms = 0;
+	return CODE_OK;
+}
+
+/* Repeats until this node's last document is current. After a failure, the repair is left to the leader. */
+static enum code step_as_former_leader(struct publisher *p, struct err *err)
+{
+	uint64_t published = p->version;
+	enum code rc;
+
+	if (replica_barrier(p->server->replica, clock_mono_ms() + CONFIRM_MS, NULL) != CODE_OK)
+		return CODE_OK;
+	rc = publish(p, false, err);
+	p->has_led = p->version != published;
+	return rc;
+}
+
+static enum code step(void *arg, struct err *err)
 {
 	struct publisher *p = arg;
 	enum code rc = CODE_OK;
 
 	if (replica_leads(p->server->replica))
-		rc = publish(p, err);
-	else
-		p->version = 0;
+		rc = step_as_leader(p, err);
+	else if (p->has_led && p->version != 0)
+		rc = step_as_former_leader(p, err);
 	if (rc != CODE_OK && rc != CODE_CANCELLED)
 		count(p, code_name(rc));
 	return rc;
@@ -160,7 +277,7 @@ void publish_run(struct server *server, struct loop *loop, struct reader *reader
 		const struct job_plan plan = {
 			.kind = JOB_PUBLISHER,
 			.subject = subject_of(server->config, place, arena),
-			.step = publish_if_leader,
+			.step = step,
 			.arg = xmemdup(&publisher, sizeof publisher),
 			.every_ms = LOOK_MS,
 			.retry_ms = fault_number("publish.retry_ms", job_time_ms(RETRY_MS)),
@@ -201,7 +318,8 @@ enum code publish_lacks(const char *what, struct err *err)
 	return WRONG(err, "configuration is missing the %s", what);
 }
 
-enum code publish_read_format(struct check *c, const char *where, const char *text, enum publish_format *out, struct err *err)
+enum code publish_read_format(struct check *c, const char *where, const char *text, enum publish_format *out,
+			      struct err *err)
 {
 	static const char *const names[] = { "spiffe", "jwks", "pem" }; /* in the order of the enum */
 

@@ -6,9 +6,9 @@
 #include "net/fetch.h"
 #include "server/server.h"
 
-/* BundlePublishers and Notifiers (spire-operation.md section 5): put the bundle of this trust domain where others can read it, when
- * it has changed. One node does it, the one that leads; another one that takes over publishes once. A failure is tried
- * again after 30 s; nothing else waits for it. */
+/* BundlePublishers and Notifiers (spire-operation.md section 5) copy this trust domain's bundle to destinations where
+ * others can read it. The leader writes after each change, and repairs a destination that has lost the bundle. A
+ * failure is retried, and blocks nothing else. */
 
 /* Starts a task for each place on `loop`, whose fetcher and reader these are. They end with the loop. */
 void publish_run(struct server *server, struct loop *loop, struct reader *reader, struct fetcher *fetcher);
@@ -25,8 +25,36 @@ void publish_close(const struct config *config);
 
 /* --- a plugin: publish_*.c, notify_*.c, one file each. Its check (config/plugin.h) adds the places that its keys name. --- */
 
-/* Puts a document where it belongs. From a task of the fetcher's loop; what is asked of others ends within a minute. */
-typedef enum code publish_put_fn(struct fetcher *fetcher, const void *at, struct span document, struct err *err);
+/* One attempt to bring a destination up to date. */
+struct publish_attempt {
+	struct fetcher *fetcher;
+	struct arena *arena; /* freed after the attempt */
+	struct span document;
+	bool is_conditional; /* the write should name the version that was read; false after repeated conflicts */
+	bool has_conflict;   /* set by the plugin if the destination rejects that precondition */
+
+	/* Private to publish.c. */
+	struct publisher *publisher;
+	uint64_t version; /* of the bundle */
+	bool must_write, has_read, has_written, is_outdated;
+};
+
+/* A read is optional, because an account may be allowed only to write. So a read must leave time for the write. */
+enum { PUBLISH_READ_MS = 10 * 1000 };
+
+/* Runs in a task of the fetcher's loop. Each request ends within a minute. The order of the steps matters:
+ *
+ *   1. Read the destination's content and version, if possible. Return if publish_is_there says so.
+ *   2. Call publish_confirm.
+ *   3. Write, with that version as the precondition.
+ *
+ * A newer document that arrives before step 1 fails step 2. One that arrives later fails step 3. */
+typedef enum code publish_put_fn(struct publish_attempt *attempt, const void *at, struct err *err);
+/* Reports a successful read. `found` has no data if the destination is missing. Returns true if no write is needed. */
+bool publish_is_there(struct publish_attempt *attempt, struct span found);
+/* Fails unless the leader confirms that the document is still current. */
+enum code publish_confirm(struct publish_attempt *attempt, struct err *err);
+
 /* Whether this node has what it would need to publish there: files that are missing or wrong. At once, from any thread. */
 typedef enum code publish_look_fn(const void *at, struct err *err);
 
@@ -38,7 +66,7 @@ struct publish_place {
 	enum publish_format format;
 	int64_t refresh_hint_s; /* 0: that of the bundle */
 	bool notifies;          /* the plugin is a Notifier, and is told so in the log */
-	int64_t again_ms;       /* so often the same is put there again, for others may have changed it; 0: never */
+	int64_t again_ms;       /* the interval between checks of the destination; 0: the default */
 	const struct config_plugin *program; /* an external plugin; NULL: it is built in. It has to be there for `put`, which finds it... */
 	struct external **running;           /* ...here */
 	struct publish_place *next;

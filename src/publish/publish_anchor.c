@@ -34,10 +34,11 @@ static const char *message_of(const char *text, struct arena *arena)
 	return message != NULL && message->kind == JSON_STRING ? message->text : text;
 }
 
-static enum code put(struct fetcher *fetcher, const void *at, struct span document, struct err *err)
+static enum code put(struct publish_attempt *attempt, const void *at, struct err *err)
 {
 	static const char *const headers[] = { "Content-Type: application/json" };
-	OWN_STRUCT(arena) arena = arena_new();
+	struct arena *arena = attempt->arena;
+	const struct span document = attempt->document;
 	const struct anchor *anchor = at;
 	const struct aws_credentials fixed = { anchor->access_key_id, anchor->secret_access_key, NULL };
 	const char *pem = arena_strndup(arena, (const char *)document.data, document.len);
@@ -53,13 +54,14 @@ static enum code put(struct fetcher *fetcher, const void *at, struct span docume
 			       "bundle too large: %zu characters; a trust anchor accepts at most %d characters and two "
 			       "CAs; use an UpstreamAuthority so that all servers share one root CA",
 			       document.len, PEM_MAX);
+	TRY(publish_confirm(attempt, err));
 	json_write_object(&body, J_OBJECT("source", J_STR("sourceType", "CERTIFICATE_BUNDLE"),
 					  J_OBJECT("sourceData", J_STR("x509CertificateData", pem))));
 	request.body = (struct span){ body.data, body.len };
 	request.url = arena_printf(arena, "https://rolesanywhere.%s.%s/trustanchor/%s", anchor->region,
 				   aws_domain(anchor->region), slash == NULL ? anchor->id : slash + 1);
-	if (aws_fetch(fetcher, anchor->access_key_id == NULL ? NULL : &fixed, anchor->region, "rolesanywhere", &request,
-		      &answer, err) != CODE_OK)
+	if (aws_fetch(attempt->fetcher, anchor->access_key_id == NULL ? NULL : &fixed, anchor->region, "rolesanywhere",
+		      &request, &answer, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to update trust anchor");
 	if (answer.status < 200 || answer.status > 299)
 		return err_set(err, CODE_INTERNAL, "failed to update trust anchor: status %d: %.*s", answer.status,

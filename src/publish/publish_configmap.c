@@ -3,9 +3,10 @@
  * key that a SPIRE server has kept goes over to this one; a key that belongs to somebody else stays his (409). */
 #include "base/fault.h"
 #include "base/json_writer.h"
+#include "base/span_text.h"
 #include "config/plugin.h"
 #include "kube/kube_check.h"
-#include "publish/publish.h"
+#include "publish/kubernetes.h"
 
 enum { APPLY_MS = 30 * 1000 };
 
@@ -66,16 +67,18 @@ static enum code find(const struct map *map, struct arena *arena, struct kube **
 }
 
 /* What is applied: the ConfigMap with nothing but this key. */
-static void write_body(const struct map *map, const char *document, struct buf *out)
+static void write_body(const struct map *map, const char *document, const char *version, struct buf *out)
 {
 	json_write_object(out, J_STR("kind", "ConfigMap"), J_STR("apiVersion", "v1"),
-			  J_OBJECT("metadata", J_STR("name", map->name), J_STR("namespace", map->namespace)),
+			  J_OBJECT("metadata", J_STR("name", map->name), J_STR("namespace", map->namespace),
+				   J_OPT("resourceVersion", version)),
 			  J_OBJECT("data", J_STR(map->key, document)));
 }
 
-static enum code apply(struct fetcher *fetcher, const struct map *map, struct span document, struct err *err)
+static enum code apply(struct publish_attempt *attempt, const struct map *map, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
+	struct arena *arena = attempt->arena;
+	const char *path = kube_path(map->namespace, "configmaps", map->name, arena), *version;
 	OWN_BUF body = { 0 };
 	struct kube_request request = {
 		.method = "PATCH",
@@ -87,10 +90,15 @@ static enum code apply(struct fetcher *fetcher, const struct map *map, struct sp
 	enum code rc;
 
 	TRY(find(map, arena, &kube, err));
-	write_body(map, arena_strndup(arena, (const char *)document.data, document.len), &body);
-	request.path = arena_printf(arena, "%s?fieldManager=" MANAGER "&force=false", kube_path(map->namespace, "configmaps", map->name, arena));
+	if (publish_is_in_config_map(attempt, kube, path, map->key, &version))
+		return CODE_OK;
+	TRY(publish_confirm(attempt, err));
+	write_body(map, span_text(attempt->document, arena), version, &body);
+	request.path = arena_printf(arena, "%s?fieldManager=" MANAGER "&force=false", path);
 	request.body = (struct span){ body.data, body.len };
-	rc = kube_ask(fetcher, kube, &request, arena, NULL, &status, err);
+	rc = kube_ask(attempt->fetcher, kube, &request, arena, NULL, &status, err);
+	/* A key of another field manager also causes a 409. The last attempt, without a version, reports that. */
+	attempt->has_conflict = status == 409 && version != NULL;
 	if (rc == CODE_OK || status <= 0)
 		return rc;
 	return err_set(err, rc, "status %d: %s%s", status, err->text, remedy(status));
@@ -108,10 +116,10 @@ static enum code look(const void *at, struct err *err)
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "cluster \"%s\"", map->cluster);
 }
 
-static enum code put(struct fetcher *fetcher, const void *at, struct span document, struct err *err)
+static enum code put(struct publish_attempt *attempt, const void *at, struct err *err)
 {
 	const struct map *map = at;
-	enum code rc = apply(fetcher, map, document, err);
+	enum code rc = apply(attempt, map, err);
 
 	if (rc == CODE_OK || rc == CODE_CANCELLED)
 		return rc;

@@ -24,25 +24,25 @@ static enum code tell(struct listener *listener, const char *method, const void 
 	return external_call(listener->plugin, method, request, &pb__empty__descriptor, arena, &ignored, clock_mono_ms() + ANSWER_MS, err);
 }
 
-static enum code publish(struct fetcher *fetcher __attribute__((unused)), const void *at, struct span document, struct err *err)
+static enum code publish(struct publish_attempt *attempt, const void *at, struct err *err)
 {
 	struct listener *listener = (void *)(uintptr_t)at;
 	Pb__PluginBundleRequest request = PB__PLUGIN_BUNDLE_REQUEST__INIT;
-	OWN_STRUCT(arena) arena = arena_new();
 
-	TRY(pb_parse(&pb__bundle__descriptor, document, arena, (void **)&request.bundle, err));
+	TRY(publish_confirm(attempt, err));
+	TRY(pb_parse(&pb__bundle__descriptor, attempt->document, attempt->arena, (void **)&request.bundle, err));
 	return tell(listener, "PublishBundle", &request, err);
 }
 
 /* SPIRE does not start if a notifier fails at the first time; here it is told again, and nothing else waits for it. */
-static enum code notify(struct fetcher *fetcher __attribute__((unused)), const void *at, struct span document, struct err *err)
+static enum code notify(struct publish_attempt *attempt, const void *at, struct err *err)
 {
 	struct listener *listener = (void *)(uintptr_t)at;
 	Pb__PluginBundleRequest event = PB__PLUGIN_BUNDLE_REQUEST__INIT;
 	Pb__PluginNotifyRequest request = PB__PLUGIN_NOTIFY_REQUEST__INIT;
-	OWN_STRUCT(arena) arena = arena_new();
 
-	TRY(pb_parse(&pb__bundle__descriptor, document, arena, (void **)&event.bundle, err));
+	TRY(publish_confirm(attempt, err));
+	TRY(pb_parse(&pb__bundle__descriptor, attempt->document, attempt->arena, (void **)&event.bundle, err));
 	request.event = &event;
 	TRY(tell(listener, atomic_load(&listener->loaded) ? "Notify" : "NotifyAndAdvise", &request, err));
 	atomic_store(&listener->loaded, true);

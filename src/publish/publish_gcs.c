@@ -49,23 +49,55 @@ static void write_upload(const struct gcs *gcs, struct span document, struct buf
 	buf_puts(out, "\r\n--" BOUNDARY "--\r\n");
 }
 
-static enum code put(struct fetcher *fetcher, const void *at, struct span document, struct err *err)
+/* Like publish_is_there, but false if the read fails. Sets *generation only after a successful read. */
+static bool is_there(struct publish_attempt *attempt, const struct gcs *gcs, const char *authorization,
+		     const char **generation)
 {
-	OWN_STRUCT(arena) arena = arena_new();
+	struct fetch_request request = { .headers = &authorization,
+					 .n_headers = 1,
+					 .max = attempt->document.len + ANSWER_MAX,
+					 .timeout_ms = PUBLISH_READ_MS };
+	OWN_FETCH_ANSWER answer = { 0 };
+	OWN_BUF url = { 0 };
+
+	buf_puts(&url, "https://storage.googleapis.com/storage/v1/b/");
+	url_escape(&url, gcs->bucket, "");
+	buf_puts(&url, "/o/");
+	url_escape(&url, gcs->object, "");
+	buf_puts(&url, "?alt=media");
+	request.url = buf_text(&url);
+	if (fetch(attempt->fetcher, &request, &answer, NULL) != CODE_OK ||
+	    (answer.status != 200 && answer.status != 404))
+		return false;
+	/* Generation 0 matches only a missing object. */
+	*generation = answer.status == 404 ? "0" : fetch_header(&answer, "x-goog-generation", attempt->arena);
+	return publish_is_there(attempt, answer.status == 404 ? (struct span){ 0 } : buf_span(&answer.body));
+}
+
+static enum code put(struct publish_attempt *attempt, const void *at, struct err *err)
+{
+	struct arena *arena = attempt->arena;
 	const struct gcs *gcs = at;
 	OWN_FETCH_ANSWER answer = { 0 };
 	OWN_BUF url = { 0 };
 	OWN_BUF upload = { 0 };
-	const char *token, *headers[2] = { "Content-Type: multipart/related; boundary=" BOUNDARY };
+	const char *token, *generation = NULL, *headers[2] = { "Content-Type: multipart/related; boundary=" BOUNDARY };
 
-	if (gcp_token(fetcher, gcs->service_account_file, arena, &token, err) != CODE_OK)
+	if (gcp_token(attempt->fetcher, gcs->service_account_file, arena, &token, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to get an access token");
 	headers[1] = arena_printf(arena, "Authorization: Bearer %s", token);
+	if (is_there(attempt, gcs, headers[1], &generation))
+		return CODE_OK;
+	TRY(publish_confirm(attempt, err));
 	buf_puts(&url, "https://storage.googleapis.com/upload/storage/v1/b/");
 	url_escape(&url, gcs->bucket, "");
 	buf_puts(&url, "/o?uploadType=multipart");
-	write_upload(gcs, document, &upload);
-	if (fetch(fetcher,
+	if (attempt->is_conditional && generation != NULL) {
+		buf_puts(&url, "&ifGenerationMatch=");
+		url_escape(&url, generation, "");
+	}
+	write_upload(gcs, attempt->document, &upload);
+	if (fetch(attempt->fetcher,
 		  &(struct fetch_request){ .url = buf_text(&url),
 					   .method = "POST",
 					   .body = { upload.data, upload.len },
@@ -75,6 +107,7 @@ static enum code put(struct fetcher *fetcher, const void *at, struct span docume
 					   .timeout_ms = PUT_MS },
 		  &answer, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to write object");
+	attempt->has_conflict = attempt->is_conditional && answer.status == 412;
 	if (answer.status < 200 || answer.status > 299)
 		return err_set(err, CODE_INTERNAL, "failed to write object: status %d: %s%s", answer.status,
 			       gcp_complaint(buf_text(&answer.body), arena), remedy(answer.status));

@@ -28,27 +28,55 @@ static const struct option options[] = {
 	END,
 };
 
-static enum code put(struct fetcher *fetcher, const void *at, struct span document, struct err *err)
+/* Like publish_is_there, but false if the read fails. Sets *precondition only after a successful read. Without
+ * s3:ListBucket, the read of a missing object fails with 403. */
+static bool is_there(struct publish_attempt *attempt, struct s3_client *client, const char *key,
+		     const char **precondition)
+{
+	const struct s3_request request = { .key = key,
+					    .max = attempt->document.len + ANSWER_MAX,
+					    .timeout_ms = PUBLISH_READ_MS };
+	OWN_FETCH_ANSWER answer = { 0 };
+	const char *etag;
+
+	if (s3_send(client, &request, &answer, NULL) != CODE_OK || (answer.status != 200 && answer.status != 404))
+		return false;
+	if (answer.status == 404) {
+		*precondition = "If-None-Match: *";
+		return publish_is_there(attempt, (struct span){ 0 });
+	}
+	etag = fetch_header(&answer, "ETag", attempt->arena);
+	*precondition = etag == NULL ? NULL : arena_printf(attempt->arena, "If-Match: %s", etag);
+	return publish_is_there(attempt, buf_span(&answer.body));
+}
+
+static enum code put(struct publish_attempt *attempt, const void *at, struct err *err)
 {
 	const struct s3 *s3 = at;
 	const struct s3_bucket bucket = { s3->region, s3->bucket, s3->endpoint, s3->access_key_id,
 					  s3->secret_access_key };
 	/* Without Cache-Control, a cache in front of the bucket keeps the object for a day. */
-	const struct s3_request request = { .method = "PUT",
-					    .key = s3->object_key,
-					    .header = "Cache-Control: no-cache",
-					    .body = document,
-					    .max = ANSWER_MAX,
-					    .timeout_ms = PUT_MS };
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(s3_client) client = s3_client_new(&bucket, fetcher);
+	struct s3_request request = { .method = "PUT",
+				      .key = s3->object_key,
+				      .header = "Cache-Control: no-cache",
+				      .body = attempt->document,
+				      .max = ANSWER_MAX,
+				      .timeout_ms = PUT_MS };
+	OWN_STRUCT(s3_client) client = s3_client_new(&bucket, attempt->fetcher);
 	OWN_FETCH_ANSWER answer = { 0 };
+	const char *precondition = NULL;
 
+	if (is_there(attempt, client, s3->object_key, &precondition))
+		return CODE_OK;
+	TRY(publish_confirm(attempt, err));
+	request.precondition = attempt->is_conditional ? precondition : NULL;
 	if (s3_send(client, &request, &answer, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to put object");
-	if (answer.status < 200 || answer.status > 299)
-		return err_set(err, CODE_INTERNAL, "failed to put object: %s", s3_error_text(client, &answer, arena));
-	return CODE_OK;
+	if (answer.status >= 200 && answer.status <= 299)
+		return CODE_OK;
+	/* AWS answers a conflict with 404, 409 or 412. Stores without conditional writes answer 501, or any 4xx. */
+	attempt->has_conflict = request.precondition != NULL && (answer.status / 100 == 4 || answer.status == 501);
+	return err_set(err, CODE_INTERNAL, "failed to put object: %s", s3_error_text(client, &answer, attempt->arena));
 }
 
 static enum code check_endpoint(struct check *c, const char *text, struct err *err)

@@ -82,7 +82,7 @@ static enum code find_credentials(struct s3_client *client, struct err *err)
 enum code s3_send(struct s3_client *client, const struct s3_request *request, struct fetch_answer *out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *headers[3];
+	const char *headers[4];
 	struct fetch_request http = { .url = s3_url(&client->bucket, request->key, arena),
 				      .method = request->method,
 				      .body = request->body,
@@ -98,6 +98,8 @@ enum code s3_send(struct s3_client *client, const struct s3_request *request, st
 		headers[http.n_headers++] = "Content-Type: binary/octet-stream";
 	if (request->header != NULL)
 		headers[http.n_headers++] = request->header;
+	if (request->precondition != NULL)
+		headers[http.n_headers++] = request->precondition;
 	SHA256(request->body.data, request->body.len, digest);
 	headers[http.n_headers++] =
 		arena_printf(arena, "x-amz-content-sha256: %s", arena_hex(arena, digest, sizeof digest));

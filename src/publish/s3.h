@@ -28,6 +28,7 @@ struct s3_request {
 	/* NULL, or the canonical form: escaped, sorted by name, and with "=" after each name. */
 	const char *query;
 	const char *header; /* NULL, or one more "Name: value" */
+	const char *precondition; /* NULL, or an If-Match or If-None-Match header */
 	struct span body;
 	size_t max; /* bytes of the response */
 	int64_t timeout_ms;

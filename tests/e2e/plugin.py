@@ -10,8 +10,9 @@ NodeAttestor: the payload is the agent's name; the challenge is its name turned 
 AgentStore about the agent, and IdentityProvider who the server is. AgentNodeAttestor is the other side of it, for an agent named "one".
 AgentWorkloadAttestor gives each process "uid:" and its user.
 KeyManager and UpstreamAuthority keep P-256 keys in FOLDER.
+BundlePublisher and Notifier post each request to the HOST:PORT in FOLDER/destination, if that file exists.
 """
-import base64, json, os, signal, socket, struct, subprocess, sys, threading, time
+import base64, http.client, json, os, signal, socket, struct, subprocess, sys, threading, time
 
 sys.dont_write_bytecode = True
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -246,7 +247,12 @@ class Plugin:
         call.send({"values": ["uid:%d" % uid]})
 
     def PublishBundle(call):
-        call.recv()
+        request = call.recv()
+        for address in found("destination"):
+            link = http.client.HTTPConnection(address)
+            link.request("POST", "/", json.dumps(request))
+            if link.getresponse().status != 200:
+                raise Refused(4, "the destination has timed out")
         call.send({})
 
     Notify = NotifyAndAdvise = PutX509SVID = DeleteX509SVID = PublishBundle

@@ -3,6 +3,7 @@
 import base64, email, http.server, json, ssl, threading, urllib.parse
 
 from fleet import in_background, listening, pump
+from late_writes import Gate, version_of
 from lib import *
 from sites import authority, web_pair
 from s3_mock import KEY, SECRET, TOKEN, signature
@@ -13,7 +14,8 @@ AUDIENCE, SCOPE = "https://oauth2.googleapis.com/token", "https://www.googleapis
 
 
 class Cloud:
-    """One HTTPS server with all these names, and the proxy that leads to it. `answer`: (method, host, path, headers in lower case, body) -> (status, object)."""
+    """One HTTPS server with all these names, and the proxy that leads to it. `answer`: (method, host, path, headers in lower case, body) -> (status, object).
+    The object may be bytes, and pairs of a header's name and value may follow it."""
 
     def __init__(self, w, names, answer):
         self.env = {"SSL_CERT_FILE": authority(w, "cloud-ca"), "AWS_EC2_METADATA_DISABLED": "true",
@@ -28,9 +30,11 @@ class Cloud:
             def any(self):
                 body = self.rfile.read(int(self.headers.get("Content-Length", "0")))
                 headers = {n.lower(): v for n, v in self.headers.items()}
-                status, out = answer(self.command, headers["host"], self.path, headers, body)
-                text = json.dumps(out).encode()
+                status, out, *more = answer(self.command, headers["host"], self.path, headers, body)
+                text = out if isinstance(out, bytes) else json.dumps(out).encode()
                 self.send_response(status)
+                for header in more:
+                    self.send_header(*header)
                 self.send_header("Content-Length", str(len(text)))
                 self.end_headers()
                 self.wfile.write(text)
@@ -76,6 +80,7 @@ class Google:
 
     def __init__(self, w):
         self.w, self.objects, self.trouble, self.tokens = w, {}, None, []
+        self.reads, self.writes, self.readable = Gate(), Gate(), True
         tool("openssl", "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", w.dir + "/account.key")
         tool("openssl", "pkey", "-in", w.dir + "/account.key", "-pubout", "-out", w.dir + "/account.pub")
         self.cloud = Cloud(w, GOOGLE, self.answer)
@@ -100,6 +105,17 @@ class Google:
             return "Invalid JWT: Token must be a short-lived token (60 minutes) and in a reasonable timeframe."
         return None if claims == {"iss": "s@p.iam.gserviceaccount.com", "aud": AUDIENCE, "scope": SCOPE} else "Invalid claims: %r" % claims
 
+    def get(self, name):
+        if name not in self.objects:
+            return 404, {}
+        return 200, self.objects[name][0].encode(), ("x-goog-generation", version_of(self.objects[name][0]))
+
+    def put(self, name, stored, generation):
+        if generation not in (None, version_of(self.objects[name][0]) if name in self.objects else "0"):
+            return 412, {"error": {"code": 412, "message": "Precondition Failed"}}
+        self.objects[name] = stored
+        return 200, {"kind": "storage#object"}
+
     def answer(self, method, host, path, headers, body):
         url = urllib.parse.urlsplit(path)
         query = {n: v[0] for n, v in urllib.parse.parse_qs(url.query).items()}
@@ -120,8 +136,14 @@ class Google:
             bucket = urllib.parse.unquote(url.path.split("/")[5])
             metadata, media = email.message_from_bytes(b"Content-Type: " + headers["content-type"].encode() + b"\r\n\r\n" + body).get_payload()
             metadata = json.loads(metadata.get_payload())
-            self.objects[bucket + "/" + metadata["name"]] = (media.get_payload(), media["content-type"], metadata.get("cacheControl"))
-            return 200, {"kind": "storage#object"}
+            name = bucket + "/" + metadata["name"]
+            stored = (media.get_payload(), media["content-type"], metadata.get("cacheControl"))
+            return self.writes.run(lambda: self.put(name, stored, query.get("ifGenerationMatch")), (504, {}))
+        elif place.startswith("GET storage.googleapis.com/storage/v1/b/") and query == {"alt": "media"}:
+            if not self.readable or headers.get("authorization") not in ["Bearer " + t for t in self.tokens]:
+                return 403, {}
+            bucket, _, name = map(urllib.parse.unquote, url.path.split("/")[4:])
+            return self.reads.run(lambda: self.get(bucket + "/" + name), (504, {}))
         else:
             return 404, {"error": {"code": 404, "message": "no %s" % place}}
         self.tokens.append("ya29.%d" % len(self.tokens))

@@ -1,14 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-"""BundlePublisher "k8s_configmap" against a small API server of our own, which takes nothing but what a server-side apply is made of."""
+"""BundlePublisher "k8s_configmap" against a small API server of our own, which checks the form of each request."""
 import base64, json, os, re, threading, urllib.parse
 
 from cluster import Cluster
+from late_writes import Gate, version_of
 from lib import *
 from mock_api import MockApi, tls_context
 from sites import authority, web_pair
 
 OURS = "spire-bundlepublisher-k8s_configmap"
 NAMESPACES = ("spire", "other")
+TIMEOUT = 504, "request did not complete within requested timeout"
 
 
 def read(path):
@@ -23,28 +25,31 @@ def caller(request):
 
 class Kubernetes:
     """tokens: of those who may patch. maps: (namespace, name) -> {key: (text, its manager)}.
-    trouble: name of a ConfigMap -> status, or an event to wait for."""
+    trouble: name of a ConfigMap -> status, or an event to wait for. readable: the account may get ConfigMaps."""
 
     def __init__(self, w, ca):
         self.ca, self.tokens, self.maps, self.trouble, self.seen = ca, set(), {}, {}, []
+        self.reads, self.writes, self.readable = Gate(), Gate(), True
         server = MockApi(self.respond, tls=tls_context(w, ca))
         self.port, self.url = server.port, server.url
 
     def respond(self, request):
-        status, answer = self.patch(request, request.body) if request.command == "PATCH" else (501, "unsupported")
+        status, answer = self.serve(request, request.body)
         failure = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": answer, "code": status}
         return status, failure if status > 299 else answer
 
-    def patch(self, request, body):
+    def serve(self, request, body):
         """-> (status, answer or message)"""
         url = urllib.parse.urlsplit(request.path)
         place = re.fullmatch("/api/v1/namespaces/([a-z0-9.-]+)/configmaps/([a-z0-9.-]+)", url.path)
         if not place:
             return 404, "the server could not find the requested resource"
         namespace, name = place.groups()
-        self.seen.append(name)
         if caller(request) not in self.tokens:
             return 401, "Unauthorized"
+        if request.command == "GET":
+            return self.reads.run(lambda: self.get(namespace, name), TIMEOUT) if self.readable else (403, "forbidden")
+        self.seen.append(name)
         trouble = self.trouble.get(name, 0)
         if isinstance(trouble, threading.Event):
             trouble.wait()
@@ -54,15 +59,31 @@ class Kubernetes:
             return 403, 'configmaps "forbidden" is forbidden: User "x" cannot patch resource "configmaps"'
         if namespace not in NAMESPACES:
             return 404, 'namespaces "%s" not found' % namespace
+        given = json.loads(body)
+        data, version = given.pop("data", None), given.get("metadata", {}).pop("resourceVersion", None)
+        if request.headers.get("Content-Type") == "application/merge-patch+json":  # from the Notifier "k8sbundle"
+            return self.writes.run(lambda: self.patch(namespace, name, data, version, creates=False), TIMEOUT)
         if request.headers.get("Content-Type") != "application/apply-patch+yaml":
             return 415, "the body of the request was in an unknown format"
         query = urllib.parse.parse_qs(url.query, strict_parsing=True)
         if query != {"fieldManager": [OURS], "force": ["false"]}:
             return 400, "options: %r" % query
-        given = json.loads(body)
-        data = given.pop("data", None)
         if given != {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": name, "namespace": namespace}} or len(data) != 1:
             return 422, "the object: %r" % given
+        return self.writes.run(lambda: self.patch(namespace, name, data, version, creates=True), TIMEOUT)
+
+    def get(self, namespace, name):
+        if (namespace, name) not in self.maps:
+            return 404, 'configmaps "%s" not found' % name
+        data = {key: text for key, (text, _) in self.maps[namespace, name].items()}
+        return 200, {"metadata": {"resourceVersion": version_of(json.dumps(data))}, "data": data}
+
+    def patch(self, namespace, name, data, version, creates):
+        status, found = self.get(namespace, name)
+        if status == 404 and not creates:
+            return status, found
+        if status == 200 and version not in (None, found["metadata"]["resourceVersion"]):
+            return 409, "the object has been modified"
         here = self.maps.setdefault((namespace, name), {})
         for key, text in data.items():
             if key in here and here[key][1] != OURS and here[key][0] != text:

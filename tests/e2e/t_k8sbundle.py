@@ -13,6 +13,13 @@ def webhook(kube, kind, name, labelled, *hooks):
     kube.call("POST", HOOKS + kind, {"metadata": {"name": name, "labels": {"spiffe.io/webhook": str(labelled).lower()}}, "webhooks": [one(h) for h in hooks]})
 
 
+def api_service(kube):
+    kube.call("POST", SERVICES, {
+        "metadata": {"name": "v1.example.org", "labels": {"spiffe.io/api": "true"}},
+        "spec": {"group": "example.org", "version": "v1", "groupPriorityMinimum": 1000, "versionPriority": 10,
+                 "service": {"namespace": "spire", "name": "x"}}})
+
+
 def bundles(kube, path):
     """caBundle of each webhook, or of the API service."""
     found = kube.call("GET", path)
@@ -30,8 +37,7 @@ def k8sbundle(w):
     maps = CORE + "namespaces/spire/configmaps"
     webhook(kube, "mutatingwebhookconfigurations", "m", True, "a.example.org", "b.example.org")
     webhook(kube, "validatingwebhookconfigurations", "other", False, "c.example.org")
-    kube.call("POST", SERVICES, {"metadata": {"name": "v1.example.org", "labels": {"spiffe.io/api": "true"}}, "spec": {
-        "group": "example.org", "version": "v1", "groupPriorityMinimum": 1000, "versionPriority": 10, "service": {"namespace": "spire", "name": "x"}}})
+    api_service(kube)
     s = w.server(plugins='Notifier "k8sbundle" { plugin_data { webhook_label = "spiffe.io/webhook" api_service_label = "spiffe.io/api" kube_config_file_path = "%s" } }' % conf)
     s.start()
     s.wait_log('configmaps \\"spire-bundle\\" not found', 30)

@@ -190,6 +190,8 @@ def writers_retry(w):
 
     def intercept(request):
         name = request.path.rpartition("/")[2]
+        if request.method == "GET" and name in ("published", "notified"):
+            return refusal(403)
         if left.get(name):
             return left[name].pop(0)
         if name in ("published", "notified"):

@@ -4,6 +4,7 @@ signatures are those of AWS's own library."""
 import hashlib, http.server, json, os, re, threading, urllib.error, urllib.parse, urllib.request
 
 from cluster import Cluster
+from late_writes import Gate, version_of
 from lib import *
 from s3_mock import KEY, QUIET, SECRET, STATIC, TOKEN, signature, signature_error
 import lib
@@ -14,11 +15,13 @@ XML = "<R><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretA
 
 
 class Store:
-    """S3, STS, and the credentials services of an instance and a container, on one port."""
+    """S3, STS, and the credentials services of an instance and a container, on one port.
+    readable: the account may get objects. preconditions: "checked", "ignored", or the status that rejects them."""
 
     def __init__(self, world):
         store = self
         self.objects, self.puts, self.asked, self.broken = {}, [], [], None
+        self.reads, self.writes, self.readable, self.preconditions = Gate(), Gate(), True, "checked"
 
         class Handler(http.server.BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
@@ -26,8 +29,10 @@ class Store:
             def log_message(self, *_):
                 pass
 
-            def reply(self, status, text=""):
+            def reply(self, status, text="", etag=None):
                 self.send_response(status)
+                if etag:
+                    self.send_header("ETag", etag)
                 self.send_header("Content-Length", str(len(text)))
                 self.end_headers()
                 self.wfile.write(text.encode())
@@ -36,6 +41,10 @@ class Store:
                 return self.rfile.read(int(self.headers.get("Content-Length", "0")))
 
             def do_GET(self):
+                if self.path.startswith("/spire-bundles/"):
+                    if store.broken or signature_error(self, b"") or not store.readable:
+                        return self.reply(403)
+                    return self.reply(*store.reads.run(lambda: store.get(self.path), (504,)))
                 store.asked.append(self.path)
                 wanted = self.headers.get("X-aws-ec2-metadata-token")
                 if self.path == "/container":
@@ -60,12 +69,26 @@ class Store:
                 why = store.broken or signature_error(self, body)
                 if why:
                     return self.reply(403, "<?xml version=\"1.0\"?><Error><Code>%s</Code><Message>No &amp; no.</Message></Error>" % why)
-                store.objects[self.path] = (body.decode(), self.headers.get("Content-Type"))
-                self.reply(200)
+                path, headers = self.path, self.headers
+                self.reply(store.writes.run(lambda: store.put(path, headers, body.decode()), 504))
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.url = "http://127.0.0.1:%d" % self.server.server_port
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
+
+    def get(self, path):
+        """-> (status, text, ETag)"""
+        text = self.objects.get(path, (None,))[0]
+        return (404, "", None) if text is None else (200, text, '"%s"' % version_of(text))
+
+    def put(self, path, headers, text):
+        if ("If-Match" in headers or "If-None-Match" in headers) and self.preconditions != "ignored":
+            if self.preconditions != "checked":
+                return self.preconditions
+            if headers.get("If-Match") != self.get(path)[2]:
+                return 412 if path in self.objects else 404
+        self.objects[path] = (text, headers.get("Content-Type"))
+        return 200
 
 
 def block(store, *more):
@@ -224,7 +247,9 @@ def publish_s3_moto(w):
         aws.iam(Action="CreateUser", UserName=name)
         aws.iam(Action="PutUserPolicy", UserName=name, PolicyName="p", PolicyDocument=rights)
     aws.iam(Action="CreateRole", RoleName="publisher", AssumeRolePolicyDocument="{}")
-    aws.iam(Action="PutRolePolicy", RoleName="publisher", PolicyName="p", PolicyDocument=MAY_PUT)
+    # The role may also read, so its writes are conditional. A refused read would cause a second request to STS.
+    aws.iam(Action="PutRolePolicy", RoleName="publisher", PolicyName="p",
+            PolicyDocument=MAY_PUT.replace('"s3:PutObject"', '["s3:PutObject","s3:GetObject"]'))
     keys = [aws.iam(Action="CreateAccessKey", UserName=name) for name in ("publisher", "reader")]
     good, reader = ((key["AccessKeyId"], key["SecretAccessKey"]) for key in keys)
     for bucket in ("spire-bundles", "spire.bundles"):

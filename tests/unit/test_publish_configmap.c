@@ -63,7 +63,7 @@ TEST(a_configmap_has_the_one_key)
 	const struct map map = { .name = "n", .namespace = "s", .key = "bundle.json" };
 	OWN_BUF out = { 0 };
 
-	write_body(&map, "{\"keys\":[]}\n", &out);
+	write_body(&map, "{\"keys\":[]}\n", NULL, &out);
 	CHECK_STR(buf_text(&out), "{\"kind\":\"ConfigMap\",\"apiVersion\":\"v1\",\"metadata\":{\"name\":\"n\","
 				  "\"namespace\":\"s\"},\"data\":{\"bundle.json\":\"{\\\"keys\\\":[]}\\n\"}}");
 }

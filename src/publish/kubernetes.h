@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PUBLISH_KUBERNETES_H
+#define PUBLISH_KUBERNETES_H
+
+#include "kube/kube.h"
+#include "publish/publish.h"
+
+/* Reads the ConfigMap at `path`, and returns publish_is_there for its `key`. Returns false if the read fails. *version
+ * receives the precondition for the write, or NULL. */
+bool publish_is_in_config_map(struct publish_attempt *attempt, const struct kube *kube, const char *path,
+			      const char *key, const char **version);
+
+/* The resourceVersion that a write to this object should name, or NULL. */
+const char *publish_resource_version(const struct publish_attempt *attempt, const struct json *object);
+
+#endif
