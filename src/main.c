@@ -43,7 +43,7 @@ static const struct command commands[] = {
 		      "agent list -banned true" },
 	{ "agent purge", "Removes expired agents that can attest again", &cmd_agent_purge,
 	  .description = "Deletes the records of agents whose SVID expired more than -expiredFor ago. Only agents "
-			 "that can attest again are deleted.",
+			 "that can attest again are deleted. Banned agents stay, so that their bans remain in force.",
 	  .examples = "# List the agents that expired more than a week ago\n"
 		      "agent purge -expiredFor 168h -dryRun" },
 	{ "agent refusals", "Shows why workloads got no identity", &cmd_agent_refusals, .ours = true,

@@ -213,7 +213,7 @@ TEST(the_digests_never_change)
 	entry.created_at = 1;
 	entry.revision_number = 2;
 	expect_also(all, &entry, TD, arena);
-	CHECK(memcmp(all->digest.data, "\x61\xa9\x96\x98", 4) == 0);                              /* SHA-256 of "1 2 e" */
+	CHECK(memcmp(all->digest.data, "\x61\xa9\x96\x98", 4) == 0); /* SHA-256 of "1 2 e" */
 	CHECK(memcmp(expect_agent(AGENT, "77", arena)->digest.data, "\xa8\x8a\x79\x02", 4) == 0); /* SHA-256 of "77" */
 }
 
