@@ -13,7 +13,7 @@ struct refresher;
 enum code refresher_new(struct server *server, struct refresher **out, struct err *err);
 void refresher_start(struct refresher *refresher);
 
-/* Answers all requests, refuses later ones, and ends the thread. Call it before the loops of the requesters are freed.
+/* Answers all requests, refuses later ones, and stops the thread. Call it before the loops of the requesters are freed.
  * Accepts NULL. */
 void refresher_stop(struct refresher *refresher);
 void refresher_free(struct refresher *refresher); /* not from a task; accepts NULL */

@@ -68,7 +68,8 @@ def purge(w):
 
 
 def paths(server):
-    return {entry["spiffe_id"]["path"] for entry in json.loads(server.cli("entry", "show", "-output", "json"))["entries"]}
+    entries = json.loads(server.cli("entry", "show", "-output", "json"))["entries"]
+    return {entry["spiffe_id"]["path"] for entry in entries}
 
 
 @test("outdated-restore")
@@ -159,7 +160,7 @@ def workload(w):
         return results
 
     def outcome(results):
-        return until("the call ends", lambda: results, 30)[0]
+        return until("the call returns", lambda: results, 30)[0]
 
     params = [{"entry_id": entry, "csr": w.csr("workload")[0]} for entry in ids[:3]]
     with holding(composer, "ComposeWorkloadX509SVID",
@@ -204,7 +205,7 @@ def authority(w):
                   call("PrepareX509Authority", {})]
         time.sleep(0.5)  # a request that arrives after the revocation is refused too, but proves nothing
         other.cli("login", "revoke", "laptop")
-    until("all calls end", lambda: all(calls), 30)
+    until("all calls return", lambda: all(calls), 30)
     same("the codes", [results[0][1] in (PERMISSION_DENIED, UNAUTHENTICATED) for results in calls], [True] * 3)
     same("the active authorities", [state(kind)["active"] for kind in ("x509", "jwt")], [s["active"] for s in before])
     check("prepared" not in state("jwt") or not state("jwt")["prepared"], "a JWT key was prepared")
@@ -225,7 +226,7 @@ def member_requests(w):
     c.settle()
 
     def roles():
-        return {member["name"]: member["voter"] for member in leader.status()["members"] if member["state"] != "removed"}
+        return {m["name"]: m["voter"] for m in leader.status()["members"] if m["state"] != "removed"}
 
     before = roles()
     cuts.off(follower)

@@ -9,7 +9,7 @@ from cluster import Cluster, one_cluster
 from fleet import Cuts, in_background
 from lib import SERVER, Process, check, free_port, has, peer_tool, same, test, until
 from sites import Site, relate
-from t_partners import said, states
+from t_partners import states
 
 TD = "partner.test"
 ENDPOINT_ID = "spiffe://%s/endpoint" % TD
@@ -96,7 +96,7 @@ class SlowPartner:
 
 @test("outdated-refresh-replace")
 def replace(w):
-    """`federation add -replace` after an impersonation neither waits for the held fetch, nor is undone by it."""
+    """`federation add -replace` after an impersonation is not undone by a fetch that began before it."""
     partner, s = SlowPartner(w), w.server().start()
     partner.federate(s, "first")
     held = partner.held_refresh(s, "impersonator")
@@ -104,11 +104,13 @@ def replace(w):
         "trustDomain": TD, "bundleEndpointURL": partner.url, "bundleEndpointProfile": "https_spiffe",
         "endpointSPIFFEID": ENDPOINT_ID, "trustDomainBundleFormat": "spiffe",
         "trustDomainBundle": partner.bundle("replacement")}]}))
-    out = said(s, "federation", "add", TD, file, "-replace", "-yes", code=2)
-    has("the result", out, "unexpected status 500")
+    add = Process(w, "add", [SERVER, "federation", "add", TD, file, "-replace", "-yes", "-socketPath", s.sock]).spawn()
+    until("the replacement is stored", lambda: partner.stored(s) == "replacement", 30)
     partner.released.set()
-    same("the exit status of the held refresh", held.exit_code(60), 1)
+    same("the exit status of the replacement", add.exit_code(60), 2)
     same("the stored bundle", partner.stored(s), "replacement")
+    has("the result", add.log(), "unexpected status 500")
+    same("the exit status of the held refresh", held.exit_code(60), 1)
 
 
 @test("outdated-refresh-changed-url")
@@ -143,7 +145,7 @@ def former_leader(w):
     until("the new leader has stored the revocation", lambda: partner.stored(new) == "current", 30)
     partner.serve(None)
     partner.released.set()
-    old.cli("federation", "refresh", "-id", TD, code=1)  # it begins after the held fetch has ended
+    old.cli("federation", "refresh", "-id", TD, code=1)  # it waits for the held fetch
     same("the stored bundle", partner.stored(new), "current")
 
 

@@ -347,6 +347,7 @@ Pb__Outcome *harness_propose(struct harness *h, Pb__Command *command)
 	Pb__Outcome *out;
 
 	command->format = 1;
+	command->unguarded_because = "a test sets up the state";
 	must(propose(h->server->replica, command, INT64_MAX, h->arena, &out, &err), &err);
 	return out;
 }

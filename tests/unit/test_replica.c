@@ -177,6 +177,7 @@ TEST(v20_a_restore_is_alone_in_its_entry)
 	restore.digest = (ProtobufCBinaryData){ sizeof about.digest, about.digest };
 	commands[1] = (Pb__Command)PB__COMMAND__INIT;
 	commands[1].kind_case = PB__COMMAND__KIND_RESTORE;
+	commands[1].unguarded_because = "a test";
 	commands[1].restore = &restore;
 	expired = arena_printf(arena, "%s-raft/restore-expired", f.path);
 	CHECK_NUM(close(creat(expired, 0600)), 0);

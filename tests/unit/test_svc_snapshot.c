@@ -194,6 +194,22 @@ TEST(v20_a_snapshot_of_another_trust_domain_is_refused)
 	harness_close(h);
 }
 
+TEST(a_restore_has_few_expectations)
+{
+	struct harness *h = harness_open();
+	Pb__SnapshotPiece piece = PB__SNAPSHOT_PIECE__INIT;
+	Pb__Expectation any = PB__EXPECTATION__INIT;
+	struct harness_replies replies;
+
+	piece.expects = (Pb__Expectation *[]){ &any, &any, &any, &any };
+	piece.n_expects = 4;
+	CHECK_CODE(
+		harness_stream(h, harness_local(), "Cluster.SnapshotRestore", (void *[]){ &piece }, 1, &replies, &err),
+		CODE_INVALID_ARGUMENT);
+	CHECK_STR(err.text, "a restore can have at most 3 expectations");
+	harness_close(h);
+}
+
 TEST(v20_only_operators_save_and_restore)
 {
 	struct harness *h = harness_open();
