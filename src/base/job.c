@@ -15,6 +15,8 @@
 #include <string.h>
 #include <sys/param.h>
 
+#define VALIDITY_GAUGE NAME "_certificate_not_after_seconds"
+
 enum {
 	GRACE_MS = 30 * 1000, /* a restart of another service or an election is shorter */
 	STEP_MS = 60 * 1000,
@@ -115,24 +117,37 @@ void job_expect(enum job_kind kind, const char *subject, int64_t within_ms)
 	leave(record);
 }
 
+/* The caller holds the lock, because job_forget may free the gauge on another thread. */
+static void export_validity(const struct record *record)
+{
+	metric_set(metric_get(METRIC_GAUGE, VALIDITY_GAUGE,
+			      METRIC_LABELS({ "code", job_kinds[record->kind].code }, { "subject", record->subject })),
+		   (double)record->until_s);
+}
+
 void job_valid(enum job_kind kind, const char *subject, int64_t from_s, int64_t until_s)
 {
 	struct record *record = enter(kind, subject);
 
 	record->from_s = from_s;
 	record->until_s = until_s;
+	export_validity(record);
 	leave(record);
-	metric_set(metric_get(METRIC_GAUGE, NAME "_certificate_not_after_seconds",
-			      METRIC_LABELS({ "code", job_kinds[kind].code }, { "subject", subject })),
-		   (double)until_s);
 }
 
 void job_forget(enum job_kind kind, const char *subject)
 {
 	struct record *record = enter(kind, subject);
+	bool has_gauge = record->until_s != 0;
 
 	record->failures = 0;
 	record->due_ms = record->until_s = 0;
+	if (has_gauge) {
+		metric_forget(VALIDITY_GAUGE); /* removes the series of all records */
+		LIST_FOR (at, &records)
+			if (LIST_ITEM(at, struct record, link)->until_s != 0)
+				export_validity(LIST_ITEM(at, struct record, link));
+	}
 	leave(record);
 }
 

@@ -3,6 +3,7 @@
 #include "api/cluster/agent_problems.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/metric.h"
 #include "lib/test.h"
 
 #include <string.h>
@@ -56,6 +57,19 @@ TEST(a_certificate_is_a_problem_after_automatic_renewals_are_due)
 		CHECK_NUM(job_has_problem(JOB_CERTIFICATE), cases[i].is_problem);
 	}
 	job_forget(JOB_CERTIFICATE, "a");
+}
+
+TEST(a_forgotten_certificate_leaves_the_metrics)
+{
+	OWN_BUF page = { 0 };
+
+	job_valid(JOB_CERTIFICATE, "removed", 1, 1000);
+	job_valid(JOB_CERTIFICATE, "kept", 1, 2000);
+	job_forget(JOB_CERTIFICATE, "removed");
+	metric_page(&(struct metric_page_options){ .prefix = "spire_server" }, &page);
+	job_forget(JOB_CERTIFICATE, "kept");
+	CHECK(strstr(buf_text(&page), "subject=\"removed\"") == NULL);
+	CHECK(strstr(buf_text(&page), "subject=\"kept\"} 2000\n") != NULL);
 }
 
 TEST(ten_thousand_agents_are_one_line_without_control_characters)
