@@ -27,6 +27,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 
 enum { WEBCERT_MS = 1000 };
@@ -34,6 +35,7 @@ enum {
 	H2_GOAWAY_MS = 60 * 1000,
 	H2_AGE_MS = 120 * 1000,
 	H2_UNREAD = 64 << 10,
+	H2_HEAD = 5, /* see h2_send */
 	SWEEP_MS = 10 * 1000,
 	EXPIRED_KEY_S = 300, /* verifiers accept a token for a short time after it has expired */
 	MANY_KEYS = 80,      /* AWS IAM and Microsoft Entra take at most 100 */
@@ -260,13 +262,15 @@ static void respond(struct h2_stream *stream, const struct page *page, bool with
 				  { page->no_cache ? &list[4] : NULL, "date", date },
 				  { NULL, "cache-control", "no-cache" } };
 	char lines[256], *line = lines;
+	size_t len = page->body.len == 0 ? 0 : MAX(page->body.len, H2_HEAD);
+	uint8_t head[H2_HEAD];
 	struct buf rest = { 0 };
 	time_t now = time(NULL);
 	struct tm tm;
 
 	snprintf(lines, sizeof lines, "%s", page->headers ?: "");
 	snprintf(status, sizeof status, "%d", page->status);
-	snprintf(length, sizeof length, "%zu", page->body.len);
+	snprintf(length, sizeof length, "%zu", len);
 	gmtime_r(&now, &tm);
 	strftime(date, sizeof date, "%a, %d %b %Y %H:%M:%S GMT", &tm);
 	for (size_t i = page->no_cache ? 5 : 4; *line != '\0' && i < sizeof list / sizeof *list; i++, line++) {
@@ -278,8 +282,12 @@ static void respond(struct h2_stream *stream, const struct page *page, bool with
 	h2_respond(stream, list, without_body);
 	if (without_body)
 		return;
-	buf_append(&rest, page->body.data + 5, page->body.len - 5); /* no page is shorter than a head */
-	h2_send(stream, page->body.data, &rest);
+	/* h2_send needs a full head. All pages are text or JSON, so newlines can pad a shorter one. */
+	memset(head, '\n', sizeof head);
+	memcpy(head, page->body.data, MIN(page->body.len, sizeof head));
+	if (len > sizeof head)
+		buf_append(&rest, page->body.data + sizeof head, len - sizeof head);
+	h2_send(stream, head, &rest);
 	h2_finish(stream, NULL);
 }
 

@@ -246,7 +246,8 @@ void federation_fill_gauges(const struct server *server, struct view *view, stru
 	Pb__ClusterFederation all = PB__CLUSTER_FEDERATION__INIT;
 
 	federation_forget_gauges();
-	if (!replica_leads(server->replica) || federation_list(server, view, NULL, arena, &all, &(struct err){ 0 }) != CODE_OK)
+	if (!replica_leads(server->replica) ||
+	    federation_list(server, view, NULL, arena, &all, &(struct err){ 0 }) != CODE_OK)
 		return;
 	for (size_t i = 0; i < all.n_domains; i++) {
 		const Pb__ClusterFederation *d = all.domains[i];

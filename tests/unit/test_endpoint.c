@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/loop.h"
 #include "federation/endpoint.h"
+#include "federation/endpoint_request.h"
 #include "lib/free_port.h"
 #include "lib/harness.h"
 #include "lib/pki.h"
@@ -262,6 +263,50 @@ TEST(http2_is_spoken_with_those_who_do)
 	BIO_get_ssl(bio, &ssl);
 	SSL_get0_alpn_selected(ssl, &name, &len);
 	CHECK(len == 8 && memcmp(name, "http/1.1", 8) == 0);
+	BIO_free_all(bio);
+	stop(&f);
+}
+
+static bool is_any_path(const char *path __attribute__((unused)))
+{
+	return true;
+}
+
+static void answer_briefly(struct endpoint_service *service __attribute__((unused)),
+			   struct endpoint_request *request __attribute__((unused)), struct http_answer *answer)
+{
+	answer->status = 200;
+	answer->content_type = "application/json";
+	buf_printf(&answer->body, "{}");
+}
+
+static void read_exactly(BIO *bio, uint8_t *out, size_t len)
+{
+	for (size_t at = 0, n; at < len; at += n)
+		CHECK(BIO_read_ex(bio, out + at, len - at, &n) == 1);
+}
+
+TEST(http2_sends_a_body_of_two_bytes)
+{
+	static const char request[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
+				      "\0\0\6\1\5\0\0\0\1\x82\x87\x84\1\1x"; /* HEADERS: GET https://x/ */
+	struct endpoint_service service = { is_any_path, answer_briefly };
+	uint8_t head[9], payload[256];
+	struct fixture f;
+	BIO *bio;
+
+	begin(&f);
+	CHECK_CODE(endpoint_bind(f.h->server, &f.endpoint, &err), CODE_OK);
+	CHECK_CODE(endpoint_start(f.endpoint, NULL, &service, &err), CODE_OK);
+	bio = dial(&f, "\2h2");
+	CHECK_NUM(BIO_write(bio, request, sizeof request - 1), sizeof request - 1);
+	do {
+		read_exactly(bio, head, sizeof head);
+		CHECK(head[0] == 0 && head[1] == 0);
+		read_exactly(bio, payload, head[2]);
+	} while (head[3] != 0); /* DATA */
+	payload[head[2]] = '\0';
+	CHECK_STR((char *)payload, "{}\n\n\n");
 	BIO_free_all(bio);
 	stop(&f);
 }
