@@ -249,6 +249,18 @@ static bool ask_leader(struct settings_task *task, const struct survey *survey)
 	return false;
 }
 
+/* A pass saves the new settings only outside a trial. If the pass fails, the trial goes on, with its fallback. */
+static enum code end_trial(struct settings_task *task, struct err *err)
+{
+	enum code rc;
+
+	task->sync.is_trial = false;
+	rc = fault_number("settings.save_fails", 0) ? err_set(err, CODE_INTERNAL, "fault settings.save_fails")
+						    : settings_sync_now(task, err);
+	task->sync.is_trial = rc != CODE_OK;
+	return rc;
+}
+
 /* One step. Sets *may_stop to the leader's answer, which is a fact of the next one. */
 static enum code take_step(struct settings_task *task, struct arena *arena, bool *may_stop, struct err *err)
 {
@@ -259,10 +271,8 @@ static enum code take_step(struct settings_task *task, struct arena *arena, bool
 	collect(task, &survey);
 	step = rollout_step(task->rollout, &survey.facts);
 	TRY(store_record(task, step.next.record, arena, err));
-	if (step.action == ROLLOUT_SAVE) {
-		task->sync.is_trial = false;
-		TRY(settings_sync_now(task, err));
-	}
+	if (step.action == ROLLOUT_SAVE)
+		TRY(end_trial(task, err));
 	task->rollout = step.next;
 	if ((reason = describe(task, &survey, &step)) != NULL)
 		err_shorten(task->reason, sizeof task->reason, reason);

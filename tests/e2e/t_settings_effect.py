@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import socket
@@ -194,6 +195,19 @@ def start_hangs(w):
     has("the failure", refused(s, "settings", "set", *("plugins.UpstreamAuthority.spire.plugin_data." + value
                                                        for value in values), code=2), "did not finish in time")
     s.serves()
+
+
+@test("settings-trial-cannot-be-saved", slow=True)
+def trial_unsaved(w):
+    """A member that cannot save its trial still falls back when it stops serving."""
+    cluster = Cluster(w, 2, cluster='max_staleness = "5s"',
+                      env={"TREFOIL_SET": "settings.save_fails=1,settings.trial_ms=20000"})
+    Process(w, "set", [SERVER, "settings", "set", "server.ca_ttl=48h", "-socketPath", cluster.nodes[0].sock]).spawn()
+    first = until("a member restarts", lambda: next((n for n in cluster.nodes if restarts(n)), None), 30)
+    until("it serves or gives up", lambda: re.search("Cluster ready|in time", first.log().split(RESTART)[1]), 60)
+    next(n for n in cluster.nodes if n is not first).kill()
+    until("it falls back", lambda: "it did not become ready in time" in first.log(), 60,
+          (lambda: not first.alive(), lambda: "it exited with %d" % first.child.returncode))
 
 
 @test("settings-absent-member-has-other-root", slow=True)
