@@ -9,7 +9,8 @@ LINE is printed in place of the handshake. With $LISTEN_ON_TCP, the plugin liste
 NodeAttestor: the payload is the agent's name; the challenge is its name turned round, and the answer has to be the name again. It asks
 AgentStore about the agent, and IdentityProvider who the server is. AgentNodeAttestor is the other side of it, for an agent named "one".
 AgentWorkloadAttestor gives each process "uid:" and its user.
-KeyManager and UpstreamAuthority keep P-256 keys in FOLDER.
+KeyManager and UpstreamAuthority keep P-256 keys in FOLDER. If FOLDER has `roots`, the UpstreamAuthority streams the PEM
+files that `roots` names as its bundle.
 """
 import base64, json, os, signal, socket, struct, subprocess, sys, threading, time
 
@@ -60,6 +61,7 @@ Sign: 1 key_id string; 2 data bytes
 Signed: 1 signature bytes; 2 key_fingerprint string
 Mint: 1 csr bytes
 Minted: 1 x509_ca_chain []X509Certificate; 2 upstream_x509_roots []X509Certificate
+Listed: 1 upstream_x509_roots []X509Certificate
 """
 for line in SCHEMA.split("\n"):
     name, _, fields = line.partition(":")
@@ -80,7 +82,8 @@ METHODS = {"Init": ("Init", "Inited"), "Deinit": ("Empty", "Empty"), "Configure"
            "ComposeWorkloadX509SVID": ("ComposeX509", "ComposeX509"),
            "ComposeWorkloadJWTSVID": ("ComposeJWT", "ComposeJWT"),
            "GenerateKey": ("PublicKey", "Generated"), "GetPublicKeys": ("Empty", "PublicKeys"),
-           "SignData": ("Sign", "Signed"), "MintX509CAAndSubscribe": ("Mint", "Minted")}
+           "SignData": ("Sign", "Signed"), "MintX509CAAndSubscribe": ("Mint", "Minted"),
+           "SubscribeToLocalBundle": ("Empty", "Listed")}
 SIDE, TYPE, FOLDER = "agent" if sys.argv[1].startswith("Agent") else "server", sys.argv[1].replace("Agent", ""), sys.argv[2]
 
 
@@ -277,6 +280,18 @@ class Plugin:
         call.send({"x509_ca_chain": [{"asn1": ca}], "upstream_x509_roots": [{"asn1": root}]})
         call.recv()
         threading.Event().wait()  # a subscription: it stays open and silent
+
+    def SubscribeToLocalBundle(call):
+        if not found("roots"):
+            raise Refused(12, "unknown method " + call.method)
+        sent = None
+        while True:
+            names = found("roots")
+            if names != sent:
+                roots = [{"asn1": openssl("x509", "-in", name, "-outform", "DER")} for name in names]
+                call.send({"upstream_x509_roots": roots})
+                sent = names
+            time.sleep(0.05)
 
     def ComposeServerX509CA(call):
         attributes = call.recv()["attributes"]

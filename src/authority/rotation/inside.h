@@ -66,6 +66,10 @@ struct rotation {
 	int64_t mirror_ms;                      /* when it is compared next; INT64_MAX: after the next update */
 	struct arena *leaving_arena;
 	struct strings leaving; /* the IDs of the roots with TRUST_LEAVING */
+	struct arena *listed_arena;
+	struct listed_authority *listed; /* what this node's plugin has listed since the start; see mirror.c */
+	size_t n_listed;
+	bool has_baseline; /* `listed` includes what left the plugin's list before the start */
 	bool upstream_lacks_jwt;
 
 	struct buf links; /* concatenated DER, the newest first */

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps the trust bundle equal to that of an upstream server or plugin. The state records which authorities came from
  * there, so that each of them leaves, however long this node was down. Every voter does this work, because the leader
- * may be unable to reach the upstream server. */
+ * may be unable to reach the upstream server.
+ *
+ * A server's bundles have sequence numbers. A plugin's lists have none, and each member has its own plugin, so any list
+ * may be older than the bundle. A member therefore removes an authority, or lifts its revocation, only after the
+ * authority has left that member's own list. A cluster of one has only one stream of lists, and needs no such care. */
 #include "authority/rotation/inside.h"
 
 #include "base/clock.h"
@@ -9,6 +13,7 @@
 #include "base/job.h"
 #include "base/string_list.h"
 #include "bundle/bundle_conv.h"
+#include "ca/x509.h"
 #include "proto/pb.h"
 #include "store/codec.h"
 #include "store/revocations.h"
@@ -19,6 +24,13 @@
 
 enum { AGAIN_MS = 5000, PROPOSE_MS = 10 * 1000, PREPARE_MS = 30 * 1000 };
 
+struct listed_authority {
+	enum authority_kind kind;
+	const char *id;
+	int64_t expires_at_s;
+	bool has_left; /* until the list has it again, and the bundle trusts it */
+};
+
 struct plan {
 	struct rotation *r;
 	struct arena *arena;
@@ -27,12 +39,14 @@ struct plan {
 	struct anchors upstream;
 	Pb__UpstreamRecord *record;
 	Pb__Revocations *revocations;
+	bool may_lag; /* the list is a plugin's, and other members have their own */
 
 	Pb__Command **commands; /* the first one adds authorities */
 	size_t n;
 	struct strings ids[2]; /* for the new record */
 	struct strings leaving;
 	int64_t expires_at_s;
+	const char *refused_id, *kept_id; /* authorities in which the list and the bundle still differ, or NULL */
 };
 
 static const char *root_in_use(struct rotation *r)
@@ -54,8 +68,6 @@ void rotate_receive_bundle(void *rotation, struct span bundle)
 	wait_done(&r->wake);
 }
 
-/* --- the plan --- */
-
 static struct strings recorded(const struct plan *plan, enum authority_kind kind)
 {
 	return kind == AUTHORITY_X509 ? (struct strings){ plan->record->x509_ids, plan->record->n_x509_ids }
@@ -66,6 +78,115 @@ static bool is_recorded(const struct plan *plan, enum authority_kind kind, const
 {
 	return strings_sorted_have(recorded(plan, kind).items, recorded(plan, kind).n, id);
 }
+
+/* --- the order of a plugin's lists --- */
+
+static struct listed_authority *find_listed(const struct rotation *r, enum authority_kind kind, const char *id)
+{
+	for (size_t i = 0; i < r->n_listed; i++)
+		if (r->listed[i].kind == kind && strcmp(r->listed[i].id, id) == 0)
+			return &r->listed[i];
+	return NULL;
+}
+
+static void add_listed(struct rotation *r, struct listed_authority added)
+{
+	if (find_listed(r, added.kind, added.id) != NULL)
+		return;
+	added.id = arena_strdup(r->listed_arena, added.id);
+	ARENA_PUSH(r->listed_arena, r->listed, r->n_listed, added);
+}
+
+/* Whether the list may remove this authority from the bundle, or lift its revocation. */
+static bool may_overrule(const struct plan *plan, enum authority_kind kind, const char *id)
+{
+	const struct listed_authority *listed = plan->may_lag ? find_listed(plan->r, kind, id) : NULL;
+
+	return !plan->may_lag || (listed != NULL && listed->has_left);
+}
+
+/* Whether the list is from before another member revoked this authority. */
+static bool predates_revocation(const struct plan *plan, enum authority_kind kind, const struct anchor *theirs)
+{
+	const Pb__Revocations__Authority *revoked = revocations_find(plan->revocations, theirs->cert, theirs->key);
+
+	return revoked != NULL && revoked->mirrored && !may_overrule(plan, kind, theirs->id);
+}
+
+/* A JWT key has no other date than its expiry. */
+static int64_t date_s(const struct anchor *anchor, struct arena *arena)
+{
+	struct x509_facts facts = { .not_before_s = anchor->expires_at_s };
+
+	if (anchor->cert != NULL)
+		x509_read(pb_span(anchor->cert->asn1), arena, &facts, NULL);
+	return facts.not_before_s;
+}
+
+/* The first list has no predecessor. If it has a younger authority than a recorded one, it is newer than that one's
+ * arrival, so the plugin has listed that one too. The plugin has also named the root of this node's CA. */
+static void assume_listed(const struct plan *plan, enum authority_kind kind)
+{
+	struct rotation *r = plan->r;
+	int64_t youngest_s = INT64_MIN;
+
+	for (size_t i = 0; i < plan->upstream.n[kind] && !r->has_baseline; i++)
+		youngest_s = MAX(youngest_s, date_s(&plan->upstream.items[kind][i], plan->arena));
+	for (size_t i = 0; i < r->anchors.n[kind]; i++) {
+		const struct anchor *ours = &r->anchors.items[kind][i];
+
+		if (strcmp(ours->id, r->upstream_anchor) == 0 ||
+		    (is_recorded(plan, kind, ours->id) && date_s(ours, plan->arena) < youngest_s))
+			add_listed(r, (struct listed_authority){ kind, ours->id, ours->expires_at_s });
+	}
+}
+
+/* Notes what has left the list or returned, and forgets what has expired and left the bundle. */
+static void update_listed(const struct plan *plan)
+{
+	struct rotation *r = plan->r;
+	OWN_STRUCT(arena) old_arena = r->listed_arena;
+	const struct listed_authority *old = r->listed;
+	size_t n_old = r->n_listed;
+
+	r->listed_arena = arena_new();
+	r->listed = NULL;
+	r->n_listed = 0;
+	for (size_t i = 0; i < n_old; i++) {
+		struct listed_authority listed = old[i];
+		const struct anchor *ours = anchors_find(&r->anchors, listed.kind, listed.id);
+
+		if (anchors_find(&plan->upstream, listed.kind, listed.id) == NULL)
+			listed.has_left |= plan->upstream.n[listed.kind] > 0;
+		else if (ours != NULL && ours->trust == TRUST_GOOD)
+			listed.has_left = false;
+		if (ours != NULL || listed.expires_at_s > rotate_now_s(r))
+			add_listed(r, listed);
+	}
+}
+
+static void follow_list(const struct plan *plan)
+{
+	struct rotation *r = plan->r;
+	bool lags = false;
+
+	r->listed_arena = r->listed_arena ?: arena_new();
+	for (enum authority_kind kind = AUTHORITY_X509; kind <= AUTHORITY_JWT; kind++)
+		for (size_t i = 0; i < plan->upstream.n[kind]; i++) {
+			const struct anchor *theirs = &plan->upstream.items[kind][i];
+
+			lags |= predates_revocation(plan, kind, theirs);
+			add_listed(r, (struct listed_authority){ kind, theirs->id, theirs->expires_at_s });
+		}
+	if (!lags) {
+		assume_listed(plan, AUTHORITY_X509);
+		assume_listed(plan, AUTHORITY_JWT);
+		r->has_baseline = true;
+	}
+	update_listed(plan);
+}
+
+/* --- the plan --- */
 
 /* A lower sequence number comes from a member that lags, unless a new authority shows that the server was restored. */
 static bool is_outdated(const struct plan *plan)
@@ -92,7 +213,8 @@ static void retire(struct plan *plan, enum authority_kind kind, const char *id, 
 	ARENA_PUSH(plan->arena, plan->commands, plan->n, command);
 }
 
-static void plan_missing(struct plan *plan, enum authority_kind kind, const struct anchor *theirs)
+/* Returns whether the plan adds the authority. */
+static bool plan_missing(struct plan *plan, enum authority_kind kind, const struct anchor *theirs)
 {
 	const Pb__Revocations__Authority *revoked = revocations_find(plan->revocations, theirs->cert, theirs->key);
 	const struct mirror_facts facts = { TRUST_ABSENT, theirs->trust,
@@ -102,7 +224,11 @@ static void plan_missing(struct plan *plan, enum authority_kind kind, const stru
 	Pb__JWTKey *key;
 
 	if (mirror_decide(&facts) != MIRROR_ADD)
-		return;
+		return false;
+	if (predates_revocation(plan, kind, theirs)) {
+		plan->refused_id = theirs->id;
+		return false;
+	}
 	if (kind == AUTHORITY_X509)
 		ARENA_PUSH(plan->arena, append->x509_authorities, append->n_x509_authorities, theirs->cert);
 	else if (jwt_authority_from_proto(plan->arena, theirs->key, &key, NULL) == CODE_OK)
@@ -111,6 +237,7 @@ static void plan_missing(struct plan *plan, enum authority_kind kind, const stru
 		append->reinstates = PB__BUNDLE_APPEND__REINSTATES__MIRRORED;
 	if (theirs->trust == TRUST_TAINTED)
 		retire(plan, kind, theirs->id, false);
+	return true;
 }
 
 /* The record lacks the roots from before an upgrade, and those that a plugin has named only with a new CA. As in SPIRE,
@@ -121,8 +248,8 @@ static bool came_from_upstream(const struct plan *plan, enum authority_kind kind
 	bool has_gaps = plan->record->n_x509_ids == 0 || !r->server->config->upstream->is_server;
 
 	if (is_recorded(plan, kind, ours->id) || kind == AUTHORITY_JWT)
-		return is_recorded(plan, kind, ours->id);
-	return (has_gaps && strcmp(ours->id, r->upstream_anchor) == 0) ||
+		return is_recorded(plan, kind, ours->id) && may_overrule(plan, kind, ours->id);
+	return (has_gaps && strcmp(ours->id, r->upstream_anchor) == 0 && may_overrule(plan, kind, ours->id)) ||
 	       (ours->trust == TRUST_TAINTED && !rotate_is_being_rotated(r, ours->id));
 }
 
@@ -137,6 +264,11 @@ static void plan_present(struct plan *plan, enum authority_kind kind, const stru
 
 	if (kind == AUTHORITY_X509 && (verb == MIRROR_WAIT || verb == MIRROR_TAINT))
 		ARENA_PUSH(plan->arena, plan->leaving.items, plan->leaving.n, id);
+	if (verb == MIRROR_NOTHING && theirs == NULL && is_recorded(plan, kind, id)) {
+		ARENA_PUSH(plan->arena, plan->ids[kind].items, plan->ids[kind].n, id);
+		plan->expires_at_s = MAX(plan->expires_at_s, ours->expires_at_s);
+		plan->kept_id = id;
+	}
 	if (verb != MIRROR_TAINT && verb != MIRROR_REVOKE)
 		return;
 	ARENA_PUSH(plan->arena, plan->ids[kind].items, plan->ids[kind].n, id); /* recorded until it has left */
@@ -158,12 +290,14 @@ static void plan_kind(struct plan *plan, enum authority_kind kind)
 	}
 	for (size_t i = 0; i < plan->upstream.n[kind]; i++) {
 		const struct anchor *theirs = &plan->upstream.items[kind][i];
+		bool is_absent = anchors_find(here, kind, theirs->id) == NULL;
+		bool is_missing = kind == AUTHORITY_X509 ? !publishes_cert(plan->ours, &theirs->cert->asn1) : is_absent;
 
+		/* If late lists recorded what the bundle lacks, the members would rewrite the record in turns. */
+		if (is_missing && !plan_missing(plan, kind, theirs) && is_absent && plan->may_lag)
+			continue;
 		ARENA_PUSH(plan->arena, plan->ids[kind].items, plan->ids[kind].n, theirs->id);
 		plan->expires_at_s = MAX(plan->expires_at_s, theirs->expires_at_s);
-		if (kind == AUTHORITY_X509 ? !publishes_cert(plan->ours, &theirs->cert->asn1)
-					   : anchors_find(here, kind, theirs->id) == NULL)
-			plan_missing(plan, kind, theirs);
 	}
 	for (size_t i = 0; i < here->n[kind]; i++)
 		if (anchors_find(here, kind, here->items[kind][i].id) == &here->items[kind][i])
@@ -196,6 +330,7 @@ static enum code make_plan(struct plan *plan, struct err *err)
 	struct span bytes = { arena_memdup(plan->arena, r->upstream_bundle.data, r->upstream_bundle.len),
 			      r->upstream_bundle.len };
 	OWN_STRUCT(view) view = NULL;
+	struct replica_member *members;
 
 	TRY(pb_parse(&pb__bundle__descriptor, bytes, plan->arena, (void **)&plan->theirs, err));
 	if (plan->theirs->n_x509_authorities == 0)
@@ -210,6 +345,10 @@ static enum code make_plan(struct plan *plan, struct err *err)
 	view_close(TAKE(view));
 	if (is_outdated(plan))
 		return CODE_OK;
+	if (!r->server->config->upstream->is_server) {
+		plan->may_lag = replica_members(r->server->replica, plan->arena, &members) > 1;
+		follow_list(plan);
+	}
 	ARENA_PUSH(plan->arena, plan->commands, plan->n, rotate_append_command(r, plan->arena));
 	plan_kind(plan, AUTHORITY_X509);
 	plan_kind(plan, AUTHORITY_JWT);
@@ -281,6 +420,18 @@ enum code rotate_mirror_additions(struct rotation *r, const Pb__Bundle *theirs, 
 	return rc == CODE_RESOURCE_EXHAUSTED ? CODE_OK : rc; /* a full bundle must not prevent a new CA */
 }
 
+static void warn_of_differences(const struct plan *plan)
+{
+	if (plan->refused_id != NULL)
+		log_warn("The UpstreamAuthority lists a revoked authority, so its list may be outdated; to trust the "
+			 "authority again, use `trefoil bundle append`",
+			 CA_MANAGER, KV("authority_id", plan->refused_id));
+	if (plan->kept_id != NULL)
+		log_warn("The UpstreamAuthority does not list an authority that it has listed for another member or "
+			 "before a restart; the authority stays trusted, because the list may be outdated",
+			 CA_MANAGER, KV("authority_id", plan->kept_id));
+}
+
 void rotate_mirror(struct rotation *r)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -297,5 +448,7 @@ void rotate_mirror(struct rotation *r)
 	else if (rc == CODE_OK && plan.n > 0 && (rc = carry_out(&plan, PROPOSE_MS, &err)) != CODE_OK)
 		log_error("Failed to apply a bundle update from the upstream server", CA_MANAGER,
 			  KV("error", err.text));
+	if (rc == CODE_OK)
+		warn_of_differences(&plan);
 	job_report(JOB_MAINTENANCE, "apply the upstream bundle", rc, err.text);
 }

@@ -61,6 +61,7 @@ void rotation_free(struct rotation *r)
 	arena_free(r->server_arena);
 	arena_free(r->bundle_arena);
 	arena_free(r->leaving_arena);
+	arena_free(r->listed_arena);
 	buf_done(&r->upstream_bundle);
 	buf_done(&r->links);
 	free(r);
