@@ -64,3 +64,15 @@ func enter(space string) error {
 
 // AtEnd has something done when the cluster is closed, before its nodes end.
 func (c *Cluster) AtEnd(do func()) { c.ends = append(c.ends, do) }
+
+// Listen opens a port on the switch, which all nodes reach. The port is closed with the cluster.
+func (c *Cluster) Listen() (listener net.Listener, err error) {
+	err = c.inHub(func() (err error) {
+		listener, err = net.Listen("tcp", net.JoinHostPort(hubHost, "0"))
+		return err
+	})
+	if err == nil {
+		c.AtEnd(func() { listener.Close() })
+	}
+	return listener, err
+}

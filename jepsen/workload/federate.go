@@ -14,11 +14,13 @@ import (
 )
 
 // partners: the cluster and a server of another trust domain revoke their CAs in turns, and fetch each other's
-// bundles. Afterward, each side must hold the other's current bundle, or report a problem.
+// bundles. Afterward, each side must hold the other's current bundle, or report a problem. Meanwhile, a third,
+// simulated partner answers late, and none of its removed CAs may return.
 type partners struct {
 	cluster *cluster.Cluster
 	sides   [2]side
 	rounds  int
+	late    lateAnswers
 }
 
 type side struct {
@@ -26,7 +28,7 @@ type side struct {
 	nodes  []*cluster.Node
 }
 
-func (*partners) needs() string { return "followed" }
+func (*partners) needs() string { return "followed late-revoke late-replace late-set late-delete" }
 
 func (p *partners) Prepare(c *cluster.Cluster) error {
 	if err := new(bundles).Prepare(c); err != nil {
@@ -45,7 +47,9 @@ func (p *partners) Prepare(c *cluster.Cluster) error {
 			return errors.Join(err, failed, errors.New(exit.Stderr))
 		}
 	}
-	return nil
+	p.late.cluster = c
+	p.late.endpoint, err = startSlowEndpoint(c)
+	return err
 }
 
 // holds refreshes at a node, and compares the result with the other side's bundle.
@@ -63,8 +67,12 @@ func (p *partners) Work(w *Worker) error {
 		}
 		w.history.Add(op)
 	}
-	if w.Number > 0 {
+	if w.Number == 1 {
+		return p.late.round(w)
+	}
+	if w.Number > 1 {
 		time.Sleep(longestRest)
+		readSlowBundle(w)
 		n := pick(w.Dice, slices.Concat(p.sides[0].nodes, p.sides[1].nodes))
 		op := history.Op{Worker: w.Number, Node: n.Name, Kind: "status", Begin: w.history.Now()}
 		op.Value, _ = n.Command("federation", "status")
@@ -84,12 +92,14 @@ func (p *partners) Work(w *Worker) error {
 	return err
 }
 
-func (p *partners) Check(*cluster.Cluster, []history.Op) (wrong []string, _ error) {
+func (p *partners) Check(c *cluster.Cluster, ops []history.Op) ([]string, error) {
+	wrong := judgeRemovals(ops)
 	for i, own := range p.sides {
 		for _, n := range own.nodes {
 			var held bool
 			var problem error
 			if !eventually(mustHappen, func() bool {
+				deleteSlowPartner(c.Nodes[0], c.Nodes[0]) // the status must concern only the other side
 				held = holds(n, p.sides[1-i])
 				_, problem = n.Command("federation", "status", "-check")
 				return held && problem == nil ||

@@ -37,21 +37,22 @@ func First(load Workload, server string, seed uint64) (string, error) {
 
 // Lacks says why there is too little in these operations to judge by; "" if there is enough.
 func Lacks(load Workload, ops []history.Op) string {
-	needed, done, ok := "", false, 0
+	var needed []string // beginnings of kinds
 	if one, is := load.(interface{ needs() string }); is {
-		needed = one.needs()
+		needed = strings.Fields(one.needs())
 	}
+	ok := 0
 	for _, op := range ops {
 		if op.Outcome == history.OK {
 			ok++
-			done = done || strings.HasPrefix(op.Kind, needed)
+			needed = slices.DeleteFunc(needed, func(kind string) bool { return strings.HasPrefix(op.Kind, kind) })
 		}
 	}
 	if ok < 100 || ok < len(ops)/20 {
 		return fmt.Sprintf("too little was acknowledged to judge by: %d of %d operations", ok, len(ops))
 	}
-	if !done {
-		return fmt.Sprintf("no %q was acknowledged", needed)
+	if len(needed) > 0 {
+		return fmt.Sprintf("no %q was acknowledged", needed[0])
 	}
 	return ""
 }
