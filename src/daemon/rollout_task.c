@@ -249,7 +249,7 @@ static bool ask_leader(struct settings_task *task, const struct survey *survey)
 	return false;
 }
 
-/* A pass saves the new settings only outside a trial. If the pass fails, the trial goes on, with its fallback. */
+/* A pass saves the new settings only outside a trial. If the pass fails, the trial keeps its fallback. */
 static enum code end_trial(struct settings_task *task, struct err *err)
 {
 	enum code rc;
