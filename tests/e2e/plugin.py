@@ -11,8 +11,9 @@ AgentStore about the agent, and IdentityProvider who the server is. AgentNodeAtt
 AgentWorkloadAttestor gives each process "uid:" and its user.
 KeyManager and UpstreamAuthority keep P-256 keys in FOLDER. If FOLDER has `roots`, the UpstreamAuthority streams the PEM
 files that `roots` names as its bundle.
+BundlePublisher and Notifier post each request to the HOST:PORT in FOLDER/destination, if that file exists.
 """
-import base64, json, os, signal, socket, struct, subprocess, sys, threading, time
+import base64, http.client, json, os, signal, socket, struct, subprocess, sys, threading, time
 
 sys.dont_write_bytecode = True
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -108,6 +109,8 @@ def go_wrong(kind):
         os.kill(os.getpid(), signal.SIGKILL)
     if kind == "hang":
         time.sleep(10000)
+    while kind == "hold" and found("fault")[:1] == ["hold"]:
+        time.sleep(0.02)
     if kind.startswith("slow"):
         time.sleep(float(kind[4:]))
     if kind == "unavailable":
@@ -249,7 +252,12 @@ class Plugin:
         call.send({"values": ["uid:%d" % uid]})
 
     def PublishBundle(call):
-        call.recv()
+        request = call.recv()
+        for address in found("destination"):
+            link = http.client.HTTPConnection(address)
+            link.request("POST", "/", json.dumps(request))
+            if link.getresponse().status != 200:
+                raise Refused(4, "the destination has timed out")
         call.send({})
 
     Notify = NotifyAndAdvise = PutX509SVID = DeleteX509SVID = PublishBundle
