@@ -292,7 +292,8 @@ enum code svid_sign_jwt(struct call *call, const struct spiffe_id *id, const cha
 	TRY(call_may_sign(call));
 	TRY(call_check_fail_closed(call, id->text, id->path, call->err));
 	keyring = sign_own(call->server, AUTHORITY_JWT);
-	if (sign_jwt(call->server, keyring, &request, call_sign_until_ms(call), call->arena, &svid, call->err) != CODE_OK)
+	if (sign_jwt(call->server, keyring, &request, call_sign_until_ms(call), call->arena, &svid, call->err) !=
+	    CODE_OK)
 		return call_sign_failed(call, "failed to sign JWT-SVID");
 	*out = pb_new(&pb__jwtsvid__descriptor, call->arena);
 	(*out)->token = svid.token;
@@ -483,8 +484,8 @@ enum code svid_new_downstream_ca(struct call *call, const void *request, void *r
 	if (csr_verify(&csr, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "invalid CSR signature");
 	TRY(call_keyring(call, &keyring));
-	if (sign_downstream(call->server, keyring, csr.spki, ttl_s, call_sign_until_ms(call), call->arena, &ca, call->err) !=
-	    CODE_OK)
+	if (sign_downstream(call->server, keyring, csr.spki, ttl_s, call_sign_until_ms(call), call->arena, &ca,
+			    call->err) != CODE_OK)
 		return call_sign_failed(call, "failed to sign downstream X.509 CA");
 	TRY(call_view(call, &view));
 	TRY(view_bundle(view, call->server->td, call->arena, &bundle, call->err));
