@@ -14,7 +14,8 @@ AUDIENCE, SCOPE = "https://oauth2.googleapis.com/token", "https://www.googleapis
 
 
 class Cloud:
-    """One HTTPS server with all these names, and the proxy that leads to it. `answer`: (method, host, path, headers in lower case, body) -> (status, object).
+    """One HTTPS server with all these names, and the proxy that leads to it.
+    `answer`: (method, host, path, headers in lower case, body) -> (status, object).
     The object may be bytes, and pairs of a header's name and value may follow it."""
 
     def __init__(self, w, names, answer):
