@@ -5,6 +5,7 @@
 #include "base/url.h"
 #include "config/config_raw.h"
 #include "config/oidc.h"
+#include "config/settings.h"
 
 #include <string.h>
 
@@ -19,6 +20,8 @@ static const struct option issuer_options[] = {
 	    "`{ repository_owner_id = [\"4711\"] }`. Required, unless `single_tenant` is set"),
 	OPT(BOOL, config_issuer, single_tenant, "single_tenant", NULL,
 	    "Only your own organization can get tokens from this issuer"),
+	OPT(STRING, config_issuer, customer_claim, "customer_claim", NULL,
+	    "For a shared issuer that Trefoil does not know: the claim in `require` that names your organization"),
 	OPT(STRING, config_issuer, path, "path", NULL,
 	    "Template for the path of the SPIFFE ID, such as `/github/{repository_id}`. The exchange uses it only if "
 	    "no entry matches. For a claim that is no valid path segment, write `{sha256:CLAIM}`"),
@@ -110,17 +113,44 @@ static bool limits_tenants(const struct claim_list *require)
 	return require != NULL;
 }
 
+/* A token needs only one of the values, so each value must name a customer. */
+static bool rule_names_customer(const struct config_issuer *issuer, const struct claim_list *rule, struct arena *arena)
+{
+	for (size_t i = 0; i < rule->values.n; i++)
+		if (!issuer_claim_names_customer(issuer, rule->claim, rule->values.items[i], arena))
+			return false;
+	return true;
+}
+
 static const char *find_flaw(const struct config_issuer *issuer, struct arena *arena)
 {
-	const char *const *claims = issuer_customer_claims(issuer);
+	const char *claim = issuer_recommended_claim(issuer, arena);
 
+	if (claim == NULL)
+		return NULL;
 	for (const struct claim_list *rule = issuer->require; rule != NULL; rule = rule->next)
-		if (issuer_claim_names_customer(issuer, rule->claim))
+		if (rule_names_customer(issuer, rule, arena))
 			return NULL;
-	return claims == NULL
-		       ? NULL
-		       : arena_printf(arena, "all customers of %s share this issuer, so require must name your %s",
-				      issuer->url, claims[0]);
+	return arena_printf(arena, "all customers of %s share this issuer, so require must name your %s", issuer->url,
+			    claim);
+}
+
+/* The claim must stay in `require`, so that no later change removes the rule on which the user has relied. */
+static enum code check_customer_claim(struct check *c, struct config_issuer *issuer, struct err *err)
+{
+	const struct claim_list *rule = issuer->require;
+
+	if (issuer->customer_claim == NULL) {
+		issuer->is_unconfirmed =
+			issuer->single_tenant != TRI_TRUE && issuer_recommended_claim(issuer, c->arena) == NULL;
+		return CODE_OK;
+	}
+	while (rule != NULL && strcmp(rule->claim, issuer->customer_claim) != 0)
+		rule = rule->next;
+	if (rule == NULL)
+		return INVALID(err, "customer_claim is %s, so require must list your values of that claim",
+			       go_quoted(c->arena, issuer->customer_claim));
+	return CODE_OK;
 }
 
 bool issuer_template_covers(const char *template, const char *path)
@@ -148,6 +178,7 @@ static enum code check_issuer(struct check *c, struct config_issuer *issuer, str
 		return INVALID(err, "audience is required; choose a value that no other service accepts");
 	TRY(read_map(c, "require", &issuer->raw_require, &issuer->require, err));
 	TRY(read_map(c, "claims", &issuer->raw_claims, &issuer->claims, err));
+	TRY(check_customer_claim(c, issuer, err));
 	issuer->flaw = find_flaw(issuer, c->arena);
 	if (!limits_tenants(issuer->require) && issuer->single_tenant != TRI_TRUE && issuer->flaw != NULL)
 		return INVALID(err, "%s", issuer->flaw);
@@ -161,7 +192,7 @@ static enum code check_issuer(struct check *c, struct config_issuer *issuer, str
 	return issuer->path != NULL ? read_template(c, issuer, err) : CODE_OK;
 }
 
-enum code check_issuers(struct check *c, struct blocks *issuers, struct err *err)
+enum code check_issuers(struct check *c, const char *key, struct blocks *issuers, struct err *err)
 {
 	struct config_issuer *all = issuers->items;
 
@@ -170,6 +201,7 @@ enum code check_issuers(struct check *c, struct blocks *issuers, struct err *err
 	for (size_t i = 0; i < issuers->n; i++) {
 		if (check_issuer(c, &all[i], err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "issuer %s", go_quoted(c->arena, all[i].name));
+		all[i].key = setting_labelled(key, all[i].name, c->arena);
 		for (size_t k = 0; k < i; k++)
 			if (strcmp(all[k].name, all[i].name) == 0 ||
 			    (strcmp(all[k].url, all[i].url) == 0 && strcmp(all[k].audience, all[i].audience) == 0))
@@ -218,7 +250,8 @@ enum code check_exchange(struct check *c, struct err *err)
 		return CODE_OK;
 	TRY(decode_items(&c->decoder, &section_exchange, "exchange", node->items, &block, err));
 	TRY(check_unknown(c, err));
-	if (check_issuers(c, &block.issuers, err) != CODE_OK || check_templates(&block.issuers, err) != CODE_OK)
+	if (check_issuers(c, "exchange.issuer", &block.issuers, err) != CODE_OK ||
+	    check_templates(&block.issuers, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "exchange");
 	if (!c->out->bundle_endpoint.enabled || c->out->bundle_endpoint.profile != ENDPOINT_HTTPS_WEB)
 		return INVALID(err, "exchange needs server.federation.bundle_endpoint with the profile https_web");
@@ -256,4 +289,48 @@ const char *issuers_summary(const struct blocks *issuers, struct arena *arena)
 const struct blocks *exchange_issuers(const struct config *config)
 {
 	return config->exchange != NULL ? &config->exchange->issuers : NULL;
+}
+
+/* Counts through the issuers of the exchange, and then through those of the attestor. NULL after the last one. */
+static const struct config_issuer *nth_issuer(const struct config *config, size_t index)
+{
+	const struct blocks *lists[] = { exchange_issuers(config), config->attestor_issuers };
+
+	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
+		size_t n = lists[i] != NULL ? lists[i]->n : 0;
+
+		if (index < n)
+			return (const struct config_issuer *)lists[i]->items + index;
+		index -= n;
+	}
+	return NULL;
+}
+
+struct strings unconfirmed_issuers(const struct config *config, struct arena *arena)
+{
+	const struct config_issuer *issuer;
+	struct strings keys = { 0 };
+
+	for (size_t i = 0; (issuer = nth_issuer(config, i)) != NULL; i++)
+		if (issuer->is_unconfirmed)
+			ARENA_PUSH(arena, keys.items, keys.n, arena_strdup(arena, issuer->key));
+	return keys;
+}
+
+/* The lines have the form of preflight_warn, because the same commands print both. */
+struct strings issuer_warnings(const struct config *config, struct arena *arena)
+{
+	const struct config_issuer *issuer;
+	struct strings lines = { 0 };
+
+	for (size_t i = 0; (issuer = nth_issuer(config, i)) != NULL; i++) {
+		if (issuer->flaw != NULL)
+			ARENA_PUSH(arena, lines.items, lines.n,
+				   arena_printf(arena, UNSAFE_ISSUER " (issuer %s): %s", issuer->name, issuer->flaw));
+		if (issuer->is_unconfirmed)
+			ARENA_PUSH(arena, lines.items, lines.n,
+				   arena_printf(arena, UNCONFIRMED_ISSUER " (issuer %s): " UNCONFIRMED_REMEDY,
+						issuer->key));
+	}
+	return lines;
 }

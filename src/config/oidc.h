@@ -11,6 +11,14 @@
 #define OIDC_SELECTOR "oidc"
 #define HASHED_CLAIM "{sha256:" /* in a path, for a value such as an ARN */
 
+/* The notice for an issuer that `is_unconfirmed`. It changes no decision and no exit code. */
+#define UNCONFIRMED_ISSUER "Trefoil cannot tell whether an issuer's rules name a customer"
+#define UNCONFIRMED_REMEDY                                                                                             \
+	"If others can get tokens from the issuer, set its customer_claim to the claim in require that names your "    \
+	"organization. Otherwise set its single_tenant to true. Set the key where the issuer is defined: in the "      \
+	"file, or with `" NAME " settings set`."
+#define UNSAFE_ISSUER "An issuer has unsafe rules, so its tokens may be refused"
+
 /* A map from the names of claims to lists. */
 struct claim_list {
 	const char *claim;
@@ -21,18 +29,20 @@ struct claim_list {
 struct config_issuer {
 	bool there;
 	const char *name, *url, *audience;
-	const char *path, *ca_file, *jwks_file; /* may be NULL */
+	const char *path, *ca_file, *jwks_file, *customer_claim; /* may be NULL */
 	const char *max_token_age;
 	enum tri single_tenant;
 	struct raw_node raw_require, raw_claims;
 
 	/* Derived values. */
+	const char *key; /* of the block, as in the shared settings */
 	const struct claim_list *require, *claims;
 	struct strings segments; /* of `path`; one that begins with '{' is a placeholder without its '}' */
 	int64_t max_age_s;
-	/* Why the rules are unsafe, or NULL. Release 0.4.0 accepted such rules, so the server still starts. But a token
-	 * then gets an SVID only through an entry that names the customer. */
+	/* Why the rules are unsafe, or NULL. Earlier releases accepted such rules, so the server still starts. But a
+	 * token then gets an SVID only through an entry that names the customer. */
 	const char *flaw;
+	bool is_unconfirmed; /* no known shared issuer, and the user has set neither customer_claim nor single_tenant */
 };
 
 struct config_exchange {
@@ -42,18 +52,25 @@ struct config_exchange {
 
 extern const struct section section_issuer, section_exchange; /* the first is for an OPTION_LABELLED */
 
-/* Validates the blocks, and sets their derived values. An error begins with "issuer". */
-enum code check_issuers(struct check *c, struct blocks *issuers, struct err *err);
+/* Validates the blocks, and sets their derived values. `key` is the blocks' key without a label. An error begins
+ * with "issuer". */
+enum code check_issuers(struct check *c, const char *key, struct blocks *issuers, struct err *err);
 enum code check_exchange(struct check *c, struct err *err);
 
-/* The claims that identify a customer of a known shared issuer, followed by NULL. NULL for other issuers. */
-const char *const *issuer_customer_claims(const struct config_issuer *issuer);
+/* The claim that best identifies a customer of a known shared issuer. NULL for other issuers. */
+const char *issuer_recommended_claim(const struct config_issuer *issuer, struct arena *arena);
 const char *issuer_claim_key(const struct config_issuer *issuer, const char *name); /* resolves a name of `claims` */
-bool issuer_claim_names_customer(const struct config_issuer *issuer, const char *name);
+/* Whether only one customer of a known shared issuer can get a token whose claim has exactly this value. */
+bool issuer_claim_names_customer(const struct config_issuer *issuer, const char *name, const char *value,
+				 struct arena *arena);
 bool issuer_template_covers(const char *template, const char *path); /* can an issuer's `path` produce this path? */
 
 /* The names and a checksum of the rules, in no order and without the paths of files. `issuers` may be NULL. */
 const char *issuers_summary(const struct blocks *issuers, struct arena *arena);
 const struct blocks *exchange_issuers(const struct config *config); /* or NULL */
+
+/* These cover the exchange and the attestor. */
+struct strings unconfirmed_issuers(const struct config *config, struct arena *arena); /* their keys */
+struct strings issuer_warnings(const struct config *config, struct arena *arena);     /* unsafe or unconfirmed */
 
 #endif

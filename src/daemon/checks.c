@@ -320,32 +320,31 @@ static enum code check_upstream(struct preflight *preflight, struct err *err)
 	return rc;
 }
 
-static enum code check_issuers_of(struct preflight *preflight, const char *block, const struct blocks *issuers,
-				  struct err *err)
+static enum code check_issuers_of(struct preflight *preflight, const struct blocks *issuers, struct err *err)
 {
 	OWN_STRUCT(oidc) oidc = oidc_new(issuers, "");
 
 	for (size_t i = 0; issuers != NULL && i < issuers->n; i++) {
 		const struct config_issuer *issuer = (const struct config_issuer *)issuers->items + i;
-		const char *key = setting_labelled(block, issuer->name, preflight->arena);
 
-		TRY(preflight_feature(preflight, key, oidc_read_files(oidc, i, err), err));
+		TRY(preflight_feature(preflight, issuer->key, oidc_read_files(oidc, i, err), err));
+		if (issuer->is_unconfirmed)
+			preflight_warn(preflight, PREFLIGHT_MINOR, UNCONFIRMED_ISSUER, "issuer", issuer->key,
+				       UNCONFIRMED_REMEDY);
 		if (issuer->flaw == NULL)
 			continue;
 		if (preflight->old_settings != NULL &&
-		    settings_differ_in(preflight->old_settings, preflight->config->settings, key))
+		    settings_differ_in(preflight->old_settings, preflight->config->settings, issuer->key))
 			return err_set(err, CODE_INVALID_ARGUMENT, "issuer \"%s\": %s", issuer->name, issuer->flaw);
-		preflight_warn(preflight, PREFLIGHT_MINOR, "An issuer has unsafe rules, so its tokens may be refused",
-			       "issuer", issuer->name, issuer->flaw);
+		preflight_warn(preflight, PREFLIGHT_MINOR, UNSAFE_ISSUER, "issuer", issuer->name, issuer->flaw);
 	}
 	return CODE_OK;
 }
 
 static enum code check_issuer_files(struct preflight *preflight, struct err *err)
 {
-	TRY(check_issuers_of(preflight, "exchange.issuer", exchange_issuers(preflight->config), err));
-	return check_issuers_of(preflight, "plugins.NodeAttestor.oidc.plugin_data.issuer",
-				preflight->config->attestor_issuers, err);
+	TRY(check_issuers_of(preflight, exchange_issuers(preflight->config), err));
+	return check_issuers_of(preflight, preflight->config->attestor_issuers, err);
 }
 
 static const struct preflight_step steps[] = {

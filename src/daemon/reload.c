@@ -353,21 +353,31 @@ enum code reloader_use_settings(struct reloader *reloader, const char *settings,
 	return perform_in_arena(reloader, NULL, settings, &report, err);
 }
 
-enum code reloader_try_settings(const struct reloader *reloader, const char *settings, bool *needs_restart,
-				struct err *err)
+enum code reloader_parse_settings(const struct reloader *reloader, const char *settings, struct arena *arena,
+				  const struct config **out, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	struct reload *reload = arena_zalloc(arena, sizeof *reload);
-	const struct server *server = reloader->server;
 
-	*needs_restart = false;
-	if (strcmp(settings, server_loaded(server)->settings) == 0)
-		return CODE_OK;
 	reload->reloader = reloader;
 	reload->settings = settings;
 	reload->arena = arena;
 	TRY(offload_call(load, reload, err));
-	*needs_restart = settings_need_restart(server->config, server_loaded(server)->settings, &reload->config);
+	*out = &reload->config;
+	return CODE_OK;
+}
+
+enum code reloader_try_settings(const struct reloader *reloader, const char *settings, bool *needs_restart,
+				struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct server *server = reloader->server;
+	const struct config *config;
+
+	*needs_restart = false;
+	if (strcmp(settings, server_loaded(server)->settings) == 0)
+		return CODE_OK;
+	TRY(reloader_parse_settings(reloader, settings, arena, &config, err));
+	*needs_restart = settings_need_restart(server->config, server_loaded(server)->settings, config);
 	return CODE_OK;
 }
 

@@ -5,6 +5,7 @@
 #include "authority/upstream.h"
 #include "base/clock.h"
 #include "ca/key_manager.h"
+#include "config/oidc.h"
 #include "config/settings_effect.h"
 #include "daemon/settings_check.h"
 #include "keys/client.h"
@@ -51,6 +52,22 @@ static void compare(const struct settings_task *task, const char *text, struct s
 	}
 }
 
+/* A change of an issuer's rules skips the preflight, which would have warned of them. */
+static enum code only_parse(const struct settings_task *task, const char *text, struct arena *arena,
+			    Pb__SettingsChecked *out, struct err *err)
+{
+	OWN_STRUCT(arena) scratch = arena_new();
+	const struct config *config = server_loaded(task->server);
+	struct strings warnings;
+
+	if (strcmp(text, config->settings) != 0)
+		TRY(reloader_parse_settings(task->reloader, text, scratch, &config, err));
+	warnings = issuer_warnings(config, arena);
+	out->warnings = warnings.items;
+	out->n_warnings = warnings.n;
+	return CODE_OK;
+}
+
 enum code settings_handle(void *arg, const Pb__SettingsCheckRequest *request, struct arena *arena,
 			  Pb__SettingsChecked *out, struct err *err)
 {
@@ -64,7 +81,7 @@ enum code settings_handle(void *arg, const Pb__SettingsCheckRequest *request, st
 		return CODE_OK;
 	}
 	if (request->only_parse)
-		return reloader_try_settings(task->reloader, text, &(bool){ false }, err);
+		return only_parse(task, text, arena, out, err);
 	if (!request->retry)
 		return settings_check_text(task, HANDOVER_PROPOSAL, text, arena, out, err);
 	task->must_retry = true;

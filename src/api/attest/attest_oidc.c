@@ -125,7 +125,7 @@ static enum code check_keys(struct check *c, void *data, struct err *err)
 				     .attest = attest,
 				     .run = refresh_keys };
 
-	TRY(check_issuers(c, issuers, err));
+	TRY(check_issuers(c, "plugins.NodeAttestor.oidc.plugin_data.issuer", issuers, err));
 	attestor.files.items = arena_alloc(c->arena, 2 * issuers->n * sizeof *attestor.files.items);
 	for (size_t i = 0; i < issuers->n; i++) {
 		struct config_issuer *issuer = (struct config_issuer *)issuers->items + i;

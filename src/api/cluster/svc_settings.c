@@ -8,6 +8,7 @@
 #include "api/handlers/svc.h"
 #include "base/cond.h"
 #include "base/string_list.h"
+#include "config/oidc.h"
 #include "config/settings.h"
 #include "server/settings_report.h"
 #include "store/shared_settings.h"
@@ -129,6 +130,7 @@ enum code cluster_settings(struct call *call, const void *request, void *reply)
 	struct replica_cluster cluster;
 	Pb__Settings *out = reply;
 	struct settings settings;
+	struct strings warnings;
 	const char *text;
 
 	replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, &cluster, NULL); /* new reports */
@@ -142,6 +144,9 @@ enum code cluster_settings(struct call *call, const void *request, void *reply)
 		setting->value = settings.items[i].value;
 		out->settings[out->n_settings++] = setting;
 	}
+	warnings = issuer_warnings(server_loaded(call->server), call->arena);
+	out->warnings = warnings.items;
+	out->n_warnings = warnings.n;
 	return add_members(call, request, text, out);
 }
 
@@ -250,6 +255,10 @@ static enum code check_versions(struct call *call, const struct settings *settin
 					       "nothing was changed, because the release of %s cannot read the key "
 					       "%.200s; upgrade that member first",
 					       round->members[i].name, settings->items[k].key);
+	/* An older member could load neither this key nor any later change. Release 0.6.0 added the key and the bit. */
+	for (size_t k = 0; k < settings->n; k++)
+		if (fnmatch("*.issuer.*.customer_claim", settings->items[k].key, 0) == 0)
+			return call_require_features(call, FEATURE_EXPECTATIONS, "customer_claim");
 	return CODE_OK;
 }
 

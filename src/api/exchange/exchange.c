@@ -40,9 +40,10 @@ struct matches {
 static bool names_customer(const struct config_issuer *issuer, const Pb__Entry *entry, struct arena *arena)
 {
 	for (size_t i = 0; i < entry->n_selectors; i++) {
-		const char *value = entry->selectors[i]->value;
+		char *value = arena_strdup(arena, entry->selectors[i]->value);
+		const char *claim = strsep(&value, ":");
 
-		if (issuer_claim_names_customer(issuer, arena_strndup(arena, value, strcspn(value, ":"))))
+		if (value != NULL && issuer_claim_names_customer(issuer, claim, value, arena))
 			return true;
 	}
 	return false;

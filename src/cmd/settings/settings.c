@@ -20,6 +20,8 @@ static enum code run_show(struct cli *cli, const void *options __attribute__((un
 		printf("%s = %s\n", printable(settings->settings[i]->key), printable(settings->settings[i]->value));
 	if (settings->n_settings == 0)
 		printf("There are no shared settings.\n");
+	for (size_t i = 0; i < settings->n_warnings; i++)
+		terminal_say("Warning: %s", printable(settings->warnings[i]));
 	change_warn_of_members(settings, cli->arena);
 	return CODE_OK;
 }

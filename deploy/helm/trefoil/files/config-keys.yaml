@@ -54,7 +54,8 @@ server:
   "pod_certificates": [signer_name, federated_bundles, clusters]
   "pod_certificates.clusters": [namespaces, kube_config_file]
   "exchange": [issuer]
-  "exchange.issuer": [url, audience, require, single_tenant, path, claims, max_token_age, ca_file, jwks_file]
+  "exchange.issuer": [url, audience, require, single_tenant, customer_claim, path, claims, max_token_age, ca_file,
+    jwks_file]
   "backup": [interval, keep, keep_daily, recipients, encrypt, include_keys, directory, s3]
   "backup.s3": [region, bucket, prefix, endpoint, access_key_id, secret_access_key]
 agent:
