@@ -26,13 +26,13 @@ static void begin_of(const char *authority_id, uint8_t out[AUTHORITY_LEN])
 	out[1] = (uint8_t)number;
 }
 
-static void bind_key(int64_t not_before_s, struct span spki, uint8_t serial[SERIAL_LEN])
+static void bind_key(int64_t not_before_s, const uint8_t key[SERIAL_KEY_LEN], uint8_t serial[SERIAL_LEN])
 {
-	uint8_t all[HEAD_LEN + 8 + SHA256_DIGEST_LENGTH], hash[SHA256_DIGEST_LENGTH];
+	uint8_t all[HEAD_LEN + 8 + SERIAL_KEY_LEN], hash[SHA256_DIGEST_LENGTH];
 
 	memcpy(all, serial, HEAD_LEN);
 	le_put64(all + HEAD_LEN, (uint64_t)not_before_s);
-	digest_of(DIGEST_SHA256, spki.data, spki.len, all + HEAD_LEN + 8);
+	memcpy(all + HEAD_LEN + 8, key, SERIAL_KEY_LEN);
 	digest_of(DIGEST_SHA256, all, sizeof all, hash);
 	memcpy(serial + HEAD_LEN, hash, SERIAL_LEN - HEAD_LEN);
 }
@@ -52,6 +52,7 @@ void serial_make(const char *authority_id, uint16_t tag, int64_t not_before_s, s
 		 uint8_t out[SERIAL_LEN])
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	uint8_t key[SERIAL_KEY_LEN];
 	unsigned n;
 
 	pthread_once(&once, begin_to_count);
@@ -59,7 +60,8 @@ void serial_make(const char *authority_id, uint16_t tag, int64_t not_before_s, s
 	begin_of(authority_id, out);
 	out[AUTHORITY_LEN] = (uint8_t)(n >> 8);
 	out[AUTHORITY_LEN + 1] = (uint8_t)n;
-	bind_key(not_before_s, spki, out);
+	digest_of(DIGEST_SHA256, spki.data, spki.len, key);
+	bind_key(not_before_s, key, out);
 }
 
 bool serial_of_certificate(struct span der, uint8_t out[SERIAL_LEN])
@@ -98,15 +100,23 @@ static bool read_decimal(const char *text, uint8_t out[SERIAL_LEN])
 	return true;
 }
 
-bool serial_is_for(const char *serial, int64_t not_before_s, struct span spki)
+bool serial_is_for_digest(const char *serial, int64_t not_before_s, const uint8_t key[SERIAL_KEY_LEN])
 {
 	uint8_t have[SERIAL_LEN], want[SERIAL_LEN];
 
 	if (!read_decimal(serial, have))
 		return false;
 	memcpy(want, have, HEAD_LEN);
-	bind_key(not_before_s, spki, want);
+	bind_key(not_before_s, key, want);
 	return memcmp(have, want, SERIAL_LEN) == 0;
+}
+
+bool serial_is_for(const char *serial, int64_t not_before_s, struct span spki)
+{
+	uint8_t key[SERIAL_KEY_LEN];
+
+	digest_of(DIGEST_SHA256, spki.data, spki.len, key);
+	return serial_is_for_digest(serial, not_before_s, key);
 }
 
 bool serial_is_by(const char *serial, const char *authority_id)

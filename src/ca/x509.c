@@ -19,7 +19,6 @@
 #include <string.h>
 
 enum {
-	BACKDATE_S = 10, /* notBefore lies that much before now */
 	FIXED_MAX = 512, /* version, serial, validity, extensions without the SAN's names, headers */
 };
 
@@ -236,7 +235,7 @@ static enum code finish(const struct draft *draft, struct arena *arena, struct x
 static void set_lifetime(struct draft *draft, int64_t ttl_s, int64_t now_s, int64_t cap_s)
 {
 	assert(ttl_s > 0); /* the defaults are the caller's */
-	draft->not_before_s = now_s - BACKDATE_S;
+	draft->not_before_s = now_s - X509_BACKDATE_S;
 	draft->not_after_s = now_s + ttl_s < cap_s ? now_s + ttl_s : cap_s;
 }
 

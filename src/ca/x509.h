@@ -12,6 +12,7 @@
  */
 
 enum { SERIAL_TEXT_MAX = 64 }; /* 20 octets are up to 49 digits (RFC 5280); some have more */
+enum { X509_BACKDATE_S = 10 }; /* a new certificate's notBefore lies that much before now */
 
 struct x509_svid {
 	struct span cert;             /* DER, in the arena */

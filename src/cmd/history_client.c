@@ -164,6 +164,8 @@ static const struct {
 	[PB__OBJECT_KIND__LOGIN] = { "login", "logins", "created", "revoked" },
 	[PB__OBJECT_KIND__SETTING] = { "setting", "settings", "added", "removed" },
 	[PB__OBJECT_KIND__ROTATION] = { "CA rotation", "CA rotations", "started", "deleted" },
+	[PB__OBJECT_KIND__ADOPTION] = { "agent", "agents", "adopted", "deleted" },
+	[PB__OBJECT_KIND__AUTHORITY] = { "authority", "authorities", "appended", "deleted" },
 };
 
 static bool is_known(Pb__ObjectKind kind)

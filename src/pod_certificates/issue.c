@@ -22,8 +22,6 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { BACKDATE_S = 10 }; /* see x509_request; Kubernetes counts it as lifetime */
-
 struct issuance {
 	struct call *call;
 	const struct signer_cluster *cluster;
@@ -267,7 +265,8 @@ static enum code issue(struct issuance *is, struct span public_key)
 		request.n_dns_names = is->entry->n_dns_names;
 		request.ttl_s = is->entry->x509_svid_ttl > 0 ? is->entry->x509_svid_ttl : request.ttl_s;
 	}
-	request.ttl_s = MIN(request.ttl_s, MAX(is->request->max_lifetime_s, POD_CERTIFICATE_MIN_S) - BACKDATE_S);
+	/* Kubernetes counts the backdating as lifetime. */
+	request.ttl_s = MIN(request.ttl_s, MAX(is->request->max_lifetime_s, POD_CERTIFICATE_MIN_S) - X509_BACKDATE_S);
 	TRY(call_keyring(call, &keyring));
 	request.now_s = call_now_s(call);
 	TRY(sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, &chain, call->err));

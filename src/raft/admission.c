@@ -62,6 +62,14 @@ void admission_enable_features(struct replica *r, Pb__Command *command)
 	case PB__COMMAND__KIND_AUTHORITY_REVOKE:
 		command->remembers_revocation = admission_has_feature(r, FEATURE_REVOCATIONS);
 		break;
+	case PB__COMMAND__KIND_AGENT_ATTEST:
+	case PB__COMMAND__KIND_AGENT_RENEW:
+	case PB__COMMAND__KIND_AGENT_REPLAY:
+	case PB__COMMAND__KIND_AGENT_ADOPT:
+	case PB__COMMAND__KIND_MEMBER_REMOVE:
+	case PB__COMMAND__KIND_BUNDLE_APPEND:
+		command->records_trust = admission_has_feature(r, FEATURE_TRUST_RECORDS);
+		break;
 	case PB__COMMAND__KIND_JOURNAL_SET: /* a rotation must not wait for an upgrade */
 		if (command->rotation[0] != '\0' && !admission_has_feature(r, FEATURE_ROTATION_HISTORY))
 			command->rotation = "";

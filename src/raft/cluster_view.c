@@ -16,6 +16,7 @@ enum { LASTING_MS = 10 * 1000 }; /* no request waits for a member that has been 
 static void copy_report(const struct member_report *report, struct arena *arena, struct replica_member *to)
 {
 	to->heard_ms = report->heard_ms;
+	to->led_ms = report->led_ms;
 	to->has_reported = report->connected;
 	to->dead = report->dead && !to->up;
 	to->applied = report->applied;

@@ -308,7 +308,7 @@ enum code offline_recover(const char *data_dir, struct arena *arena, struct rest
 {
 	OWN_DIRECTORY dir = { 0 };
 	struct offline_about about = { 0 };
-	struct restore_place place = { 0 };
+	struct restore_place place = { .now_s = clock_wall_s() };
 	struct store_position copied;
 	const char *copy;
 
@@ -449,7 +449,7 @@ static uint64_t sequence_step(const Pb__SnapshotHead *head)
 static enum code make_data(const char *data_dir, struct node *node, const struct record_source *source, const Pb__Member *member,
 			   struct arena *arena, struct offline_restored *out, struct err *err)
 {
-	struct restore_place place = { 0 };
+	struct restore_place place = { .now_s = clock_wall_s() };
 	OWN_BUF conf = { 0 };
 	char cluster[37];
 

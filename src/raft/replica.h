@@ -162,6 +162,7 @@ struct replica_member {
 
 	/* from its last report, which is requested four times a second */
 	int64_t heard_ms;  /* clock_mono_ms; 0: none since this node started. For this node: now. */
+	int64_t led_ms;    /* the same, of the last report in which it may have followed this node's leader */
 	bool has_reported; /* on its current connection */
 	bool answered;     /* the report is an answer to this replica_survey */
 	uint64_t applied, disk_free_mb;

@@ -104,7 +104,7 @@ uint64_t store_features(void)
 {
 	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | FEATURE_SETTINGS |
 	       FEATURE_ROTATION_HISTORY | FEATURE_REVOCATIONS | FEATURE_HINT_AGE | FEATURE_EXPECTATIONS |
-	       field_features(NULL);
+	       FEATURE_TRUST_RECORDS | field_features(NULL);
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
@@ -138,6 +138,7 @@ uint64_t command_needs(const Pb__Command *command)
 	const Pb__Entry *entry = NULL;
 
 	features |= command->resets_hint_age ? FEATURE_HINT_AGE : 0;
+	features |= command->records_trust ? FEATURE_TRUST_RECORDS : 0;
 	features |= command->n_expects > 0 ? FEATURE_EXPECTATIONS : 0;
 	if (command->kind_case == PB__COMMAND__KIND_RESTORE) /* the entries of the snapshot may set any field */
 		return features | field_features(NULL);

@@ -33,6 +33,8 @@ void agent_read(const struct query *q, struct arena *arena, struct agent_record 
 		.new_not_after = column_int(q, 9),
 		.can_reattest = (column_int(q, 10) & AGENT_CAN_REATTEST) != 0,
 		.brought_back = (column_int(q, 10) & AGENT_BROUGHT_BACK) != 0,
+		.is_bound = (column_int(q, 10) & AGENT_IS_BOUND) != 0,
+		.renewed_once = (column_int(q, 10) & AGENT_RENEWED_ONCE) != 0,
 		.incarnation = (uint64_t)column_int(q, 11),
 	};
 }
@@ -49,7 +51,8 @@ static enum code agent_get(struct apply *a, const char *id, bool *found, struct 
 
 static enum code agent_write(struct store *store, const struct agent_record *agent, struct err *err)
 {
-	int flags = (agent->can_reattest ? AGENT_CAN_REATTEST : 0) | (agent->brought_back ? AGENT_BROUGHT_BACK : 0);
+	int flags = (agent->can_reattest ? AGENT_CAN_REATTEST : 0) | (agent->brought_back ? AGENT_BROUGHT_BACK : 0) |
+		    (agent->is_bound ? AGENT_IS_BOUND : 0) | (agent->renewed_once ? AGENT_RENEWED_ONCE : 0);
 
 	return row_replace(store, TABLE_AGENT,
 			   CELLS(TEXT(agent->id), INT(agent->seq), TEXT(agent->attestation_type),
@@ -148,6 +151,7 @@ enum code apply_agent_attest(struct apply *a, struct err *err)
 	agent_set_renewed(&agent, NULL);
 	agent.can_reattest = in->can_reattest;
 	agent.brought_back = false;
+	agent.is_bound = a->command->records_trust;
 	agent.incarnation++;
 	TRY(selectors_put(a, agent.seq, err));
 	return agent_set(a, &agent, err);
@@ -167,7 +171,7 @@ enum code apply_agent_renew(struct apply *a, struct err *err)
 {
 	const Pb__AgentRenew *in = a->command->agent_renew;
 	struct agent_record agent;
-	bool ok;
+	bool ok, is_first;
 
 	TRY(agent_in_force(a, in->id, &ok, &agent, err));
 	if (!ok)
@@ -183,7 +187,12 @@ enum code apply_agent_renew(struct apply *a, struct err *err)
 		return outcome_refuse_reason(a, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE,
 					     "agent is not active");
 	agent.brought_back = false;
+	is_first = agent.new_serial[0] == '\0';
 	agent_set_renewed(&agent, in->svid);
+	if (a->command->records_trust) {
+		agent.renewed_once = is_first;
+		agent.is_bound |= in->presented_is_bound;
+	}
 	return agent_set(a, &agent, err);
 }
 
@@ -210,6 +219,14 @@ static bool is_serial(const Pb__AgentSvid *svid, const char *serial)
 	return strcmp(svid == NULL ? "" : svid->serial, serial) == 0;
 }
 
+/* Only the adoption of a new key has an author, so the history lists nothing else. */
+static enum code record_adoption(struct apply *a, const char *id, struct err *err)
+{
+	if (!a->command->records_trust)
+		return CODE_OK;
+	return history_event(a->store, PB__OBJECT_KIND__ADOPTION, PB__HISTORY_ACTION__CREATED, id, err);
+}
+
 enum code apply_agent_replay(struct apply *a, struct err *err)
 {
 	const Pb__AgentReplay *in = a->command->agent_replay;
@@ -233,6 +250,7 @@ enum code apply_agent_replay(struct apply *a, struct err *err)
 		agent_set_current(&agent, in->current);
 	if (in->current != NULL || in->renewed != NULL)
 		agent_set_renewed(&agent, in->renewed);
+	TRY(record_adoption(a, in->id, err));
 	return agent_set(a, &agent, err);
 }
 
@@ -255,6 +273,7 @@ enum code apply_agent_adopt(struct apply *a, struct err *err)
 	agent.brought_back = false;
 	agent_set_current(&agent, in->svid);
 	agent_set_renewed(&agent, NULL);
+	TRY(record_adoption(a, in->id, err));
 	return agent_set(a, &agent, err);
 }
 

@@ -158,6 +158,8 @@ enum code apply_member_remove(struct apply *a, struct err *err)
 		return outcome_refuse(a, CODE_NOT_FOUND, "no member has ID %llu", (unsigned long long)id);
 	member->removed = true;
 	member->lost = false; /* not its own to say */
+	if (a->command->records_trust)
+		member->removed_at = a->store->now_ms / 1000;
 	return member_write_listed(a, member, PB__HISTORY_ACTION__DELETED, err);
 }
 

@@ -8,4 +8,7 @@
 #define AUTHOR_CLUSTER(reason)                                                                                         \
 	(&(const Pb__Author){ PROTOBUF_C_MESSAGE_INIT(&pb__author__descriptor), .by = "the cluster", .note = (reason) })
 
+/* The author of each adoption of an agent's SVID for a new key (api/auth/auth_late.h). */
+#define AUTHOR_ADOPTION "adoption"
+
 #endif

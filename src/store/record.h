@@ -9,6 +9,7 @@
  * release can therefore store it, snapshots include it, and it is pruned like any journal whose entries have
  * expired. */
 
+#define RECORD_OF_RESTORE "restore"          /* Pb__RestoreRecord */
 #define RECORD_OF_REVOCATIONS "revocations"  /* Pb__Revocations */
 #define RECORD_OF_UPSTREAM "upstream-bundle" /* Pb__UpstreamRecord */
 

@@ -2,9 +2,11 @@
 /* A new epoch: see restore.h. Rows go through row_put and row_drop like any others, so the digest is kept. */
 #include "store/restore.h"
 
+#include "store/record.h"
 #include "store/role_inside.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 /* --- both --- */
 
@@ -22,6 +24,18 @@ static enum code member_put(struct store *store, const Pb__Member *member, struc
 	struct span blob = message_pack_arena(member, store->arena);
 
 	return row_replace(store, TABLE_MEMBER, CELLS(INT(member->id), BLOB(blob)), err);
+}
+
+/* Restored records adopt only SVIDs of CAs that existed by then. The state's own time guards against a slow clock. */
+static enum code record_restore(struct store *store, const struct restore_place *place, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__RestoreRecord record = PB__RESTORE_RECORD__INIT;
+	struct span blob;
+
+	record.restored_at = MAX(place->now_s, store->now_ms / 1000);
+	blob = message_pack_arena(record_write(RECORD_OF_RESTORE, &record, INT64_MAX, arena)->journal, arena);
+	return row_replace(store, TABLE_JOURNAL, CELLS(TEXT(RECORD_OF_RESTORE), BLOB(blob)), err);
 }
 
 static struct store_step step_at(const struct store *store, const struct restore_place *place)
@@ -90,6 +104,7 @@ static enum code recover(struct store *store, void *ctx, struct err *err)
 	TRY(drop_all(store, TABLE_JOIN, "join_secret", &joins, err));
 	TRY(logins_drop_unused(store, err));
 	TRY(agents_bring_back(store, &r->report->marked, err));
+	TRY(record_restore(store, r->place, err));
 	r->report->entries = store->numbers[N_ENTRIES];
 	r->report->agents = store->numbers[N_AGENTS];
 	r->report->bundles = store->numbers[N_BUNDLES];
@@ -248,6 +263,7 @@ static enum code restore(struct store *store, void *ctx, struct err *err)
 	struct restoring *r = ctx;
 
 	TRY(r->source->read(r->source, &(struct record_sink){ put_record, r }, err));
+	TRY(record_restore(store, r->place, err));
 	r->report->entries = store->numbers[N_ENTRIES];
 	r->report->agents = store->numbers[N_AGENTS];
 	r->report->bundles = store->numbers[N_BUNDLES];

@@ -19,6 +19,7 @@ struct restore_place { /* where the new state stands */
 	uint64_t index, term; /* above what the state, or the snapshot, stands at */
 	struct span conf;     /* a cluster of one: */
 	uint64_t member;      /* this one */
+	int64_t now_s;
 	uint64_t sequence_step; /* store_restore adds it to the sequence number of the local trust bundle */
 };
 

@@ -191,9 +191,11 @@ bool roles_restrict_record(const struct roles *roles, Pb__HistoryRecord *record,
 	case PB__OBJECT_KIND__BUNDLE:
 		return roles_see(roles, PERMIT_FEDERATION_READ, record->name);
 	case PB__OBJECT_KIND__AGENT:
+	case PB__OBJECT_KIND__ADOPTION:
 		return roles_see(roles, PERMIT_AGENTS_READ, record->name);
 	case PB__OBJECT_KIND__MEMBER:
 	case PB__OBJECT_KIND__ROTATION:
+	case PB__OBJECT_KIND__AUTHORITY:
 		return roles_have(roles, PERMIT_CLUSTER_READ);
 	default: /* roles, logins and settings */
 		return false;

@@ -207,7 +207,8 @@ enum code logins_drop_unused(struct store *store, struct err *err); /* within a 
 /* For a role that is deleted, so that a later role with its name gives its logins no rights. */
 enum code logins_revoke_role(struct apply *a, const char *role, struct err *err);
 
-enum { AGENT_CAN_REATTEST = 1, AGENT_BROUGHT_BACK = 2 }; /* bits of the column `can_reattest` */
+/* Bits of the column `can_reattest`. */
+enum { AGENT_CAN_REATTEST = 1, AGENT_BROUGHT_BACK = 2, AGENT_IS_BOUND = 4, AGENT_RENEWED_ONCE = 8 };
 
 /* Reads a row of `agent` (apply_agent.c). The strings are copied into the arena; if the arena is NULL, they
  * live until the query's next step. */
@@ -247,6 +248,7 @@ enum code requests_expire(struct store *store, struct err *err);
 /* Certificates (cert.c): pure functions of the bytes. False for what is no certificate. `chain` may hold several, one
  * after another. */
 bool cert_all_active(struct span chain, int64_t now_s);
+const char *cert_subject_key_id(struct span chain, struct arena *arena); /* in hex; "": it has none */
 bool cert_has_subject_key_id(struct span chain, const char *hex);
 struct span cert_public_key(struct span chain, struct arena *arena, int64_t *end_s); /* or else all the bytes */
 

@@ -94,6 +94,7 @@ enum {
 	FEATURE_REVOCATIONS = 1 << 7,
 	FEATURE_HINT_AGE = 1 << 8,
 	FEATURE_EXPECTATIONS = 1 << 9,
+	FEATURE_TRUST_RECORDS = 1 << 10,
 };
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);

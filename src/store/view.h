@@ -84,6 +84,8 @@ struct agent_record {
 	int64_t new_not_before, new_not_after;
 	bool can_reattest;
 	bool brought_back;    /* from a copy: it may adopt a later SVID, once (AgentAdopt) */
+	bool is_bound;        /* both serial numbers are known to be bound to their keys (ca/serial.h) */
+	bool renewed_once;    /* new_serial is known to have replaced no other unused renewal */
 	uint64_t incarnation; /* +1 at each attestation */
 };
 
@@ -102,6 +104,7 @@ static inline void agent_set_current(struct agent_record *agent, const Pb__Agent
 /* NULL: none waits for its first use. */
 static inline void agent_set_renewed(struct agent_record *agent, const Pb__AgentSvid *svid)
 {
+	agent->renewed_once = false;
 	agent->new_serial = svid == NULL ? "" : svid->serial;
 	agent->new_not_before = svid == NULL ? 0 : svid->not_before;
 	agent->new_not_after = svid == NULL ? 0 : svid->not_after;

@@ -130,7 +130,7 @@ static bool subject_matches(struct history_scan *s, const Pb__HistoryRecord *rec
 {
 	struct spiffe_id agent;
 
-	if (record->kind != PB__OBJECT_KIND__AGENT)
+	if (record->kind != PB__OBJECT_KIND__AGENT && record->kind != PB__OBJECT_KIND__ADOPTION)
 		return entry_matches(s, record->before) || entry_matches(s, record->after);
 	return id_parse(record->name, s->scratch, &agent, NULL) == CODE_OK &&
 	       id_matches(s->filter, agent.text, agent.path);

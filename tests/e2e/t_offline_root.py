@@ -431,22 +431,26 @@ def restore_adoption(w):
     rotate(node)
     next_second()
     second, later = renewed(w, node, svids["second"], "second-1"), renewed(w, node, twice, "twice-2")
-    lose_and_restore(node, w.dir + "/backup")
-    pki.renew()
-    node.start()
-
     sibling = openssl_ca(w, "sibling", issuer=root)
-    for what, who in {
+    namesake = openssl_ca(w, "namesake", subject=TD + " intermediate CA", issuer=sibling)
+    refused = {
         "a banned agent": banned,
         "a downstream CA from a known CA": signed(w, "a", ids["absent"], known_downstream),
         "a downstream CA from a lost CA": signed(w, "b", ids["absent"], lost_downstream),
         "the intermediate CA itself": signed(w, "c", ids["absent"], intermediate),
         "another intermediate CA": signed(w, "d", ids["absent"], openssl_ca(w, "d-ca", issuer=sibling), sibling[0]),
-    }.items():
+        "the intermediate CA's subject at another place":
+            signed(w, "e", ids["absent"], openssl_ca(w, "e-ca", issuer=namesake), namesake[0], sibling[0]),
+    }
+    lose_and_restore(node, w.dir + "/backup")
+    pki.renew()
+    node.start()
+
+    next_second()
+    refused["a CA from after the restore"] = signed(w, "f", ids["absent"], openssl_ca(w, "f-ca", issuer=intermediate),
+                                                    intermediate[0])
+    for what, who in refused.items():
         same(what, status_of(node, who), DENIED)
-    namesake = openssl_ca(w, "namesake", subject=TD + " intermediate CA", issuer=sibling)
-    below = signed(w, "e", ids["absent"], openssl_ca(w, "e-ca", issuer=namesake), namesake[0], sibling[0])
-    same("the intermediate CA's subject at another place", status_of(node, below), DENIED)
     check(ADOPTED not in node.log(), "an SVID was adopted")
 
     for what, who in ("the backup's intermediate CA", first), ("a lost intermediate CA", second), ("twice", twice):

@@ -99,6 +99,9 @@ static enum code check_agent(struct call *call, struct view **view, struct verdi
 		return err_wrap(call->err, CODE_INTERNAL, "unable to look up agent information");
 	if (agent.serial[0] == '\0')
 		return deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED, "Agent is banned");
+	if (agent.is_bound && caller->peer != NULL && !caller->peer->bound) /* such as a copied serial number */
+		return deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE,
+				  "Agent SVID is not the one that was issued to this agent");
 	verdict->record = agent;
 	verdict->moved_on = renewals_overlay(call->server->renewals, &agent, call->arena);
 	if (strcmp(agent.serial, caller->serial) == 0 || strcmp(agent.new_serial, caller->serial) == 0) {
@@ -219,50 +222,13 @@ static enum code activate(struct call *call, bool *again)
 	return err_wrap(call->err, rc, "unable to activate the new agent SVID");
 }
 
-/* The record takes over the SVID that its agent has shown: as one that was brought back, or from the serial number that
- * it has on. */
-static enum code adopt(struct call *call, const struct verdict *verdict, bool *again)
-{
-	Pb__Command command = PB__COMMAND__INIT;
-	Pb__AgentAdopt what = PB__AGENT_ADOPT__INIT;
-	Pb__AgentReplay replay = PB__AGENT_REPLAY__INIT;
-	Pb__AgentSvid svid = PB__AGENT_SVID__INIT;
-	Pb__Outcome *outcome = NULL;
-	enum code rc;
-
-	svid.serial = call->caller->serial;
-	svid.not_before = call->caller->not_before_s;
-	svid.not_after = call->caller->not_after_s;
-	what.id = replay.id = call->caller->id;
-	what.incarnation = replay.incarnation = verdict->record.incarnation;
-	what.svid = replay.current = &svid;
-	replay.parent = verdict->record.serial;
-	command.kind_case = verdict->late.adopt ? PB__COMMAND__KIND_AGENT_ADOPT : PB__COMMAND__KIND_AGENT_REPLAY;
-	if (verdict->late.adopt)
-		command.agent_adopt = &what;
-	else
-		command.agent_replay = &replay;
-	rc = call_propose(call, &command, &outcome);
-	if (outcome == NULL)
-		return rc;
-	*again = rc == CODE_OK;
-	if (*again)
-		CALL_LOG(call, LOG_INFO, "Agent presented an SVID that is newer than its record; updated the record",
-			 KV("svid_serial_num", call->caller->serial),
-			 KV("reason", verdict->late.went_back    ? "the data directory was restored from an older copy"
-				      : verdict->late.leaderless ? "a member renewed it without a leader"
-				      : verdict->late.overtaken  ? "an abandoned renewal was committed later"
-				      : verdict->late.lost_ca    ? "the upstream CA issued its CA after the backup"
-								 : NULL));
-	return CODE_OK;
-}
-
 /* A no that the leader has confirmed. */
 static enum code late_or_denied(struct call *call, const struct verdict *verdict, const char *elsewhere, bool *again)
 {
-	if (verdict->late.adopt || verdict->late.leaderless || verdict->late.went_back ||
-	    (verdict->late.overtaken && elsewhere == NULL))
-		TRY(adopt(call, verdict, again));
+	enum late_rule rule = verdict->late.rule;
+
+	if (rule != LATE_NONE && (rule != LATE_OVERTAKEN || elsewhere == NULL))
+		TRY(auth_adopt(call, &verdict->record, rule, again));
 	if (*again || elsewhere == NULL)
 		return CODE_OK;
 	return err_set(call->err, CODE_UNAVAILABLE,
@@ -355,11 +321,11 @@ static enum code by_state(struct call *call)
 		admit(call, WHO_ANY, "");
 		if (n == 0) {
 			elsewhere = verdict.late.elsewhere;
-			call->confirmed = call->confirmed && !verdict.late.possible;
+			call->confirmed = call->confirmed && !late_is_possible(&verdict.late);
 		}
 		if (!again && verdict.answer == NO_BY_STATE)
 			TRY(call_confirm(call, &again));
-		if (!again && verdict.late.possible)
+		if (!again && late_is_possible(&verdict.late))
 			TRY(late_or_denied(call, &verdict, elsewhere, &again));
 		if (!again)
 			return deny(call, &verdict);

@@ -25,6 +25,7 @@ struct auth_peer {                    /* of an accepted client certificate */
 	const char *id;               /* its SPIFFE ID or "login:NAME/ID", in the arena given */
 	char serial[SERIAL_TEXT_MAX]; /* decimal */
 	int64_t not_before_s, not_after_s;
+	uint8_t key[AUTH_KEY_LEN]; /* SHA-256 of its SubjectPublicKeyInfo */
 	/* SHA-256 of the public keys that stand above it: of who has signed it first, of the authority in the bundle last */
 	uint8_t signers[LIMIT_CHAIN + 1][AUTH_KEY_LEN];
 	size_t n_signers;

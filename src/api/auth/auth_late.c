@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* SVIDs of agents that are later than the record: see auth_late.h. What members say of themselves is as of their last
- * answer; one that has not answered for a while may have heard no leader since, and renewed for agents. (It does so
- * only when it has heard none for 10 s, so an answer that is younger is good.) */
+/* What members say of themselves is as of their last report. A member renews without a leader only after 10 s, so a
+ * younger report shows that it has not done so. */
 #include "api/auth/auth_late.h"
 
 #include "api/auth/auth_upstream.h"
@@ -10,22 +9,30 @@
 #include "availability/availability.h"
 #include "availability/renewals.h"
 #include "base/clock.h"
+#include "base/fault.h"
+#include "ca/serial.h"
 #include "ca/x509.h"
+#include "proto/pb.h"
 #include "server/server.h"
+#include "store/author.h"
+#include "store/record.h"
 
 #include <string.h>
+#include <sys/param.h>
 
-enum { SILENT_MS = 4000 };
+enum {
+	SILENT_MS = 4000,
+	CLOCKS_S = 60,   /* allows for the difference between two nodes' clocks */
+	CHANGE_S = 3600, /* the history groups the adoptions of this period */
+};
 
-static bool is_cut_off(const struct server *server, uint64_t member, struct arena *arena)
+bool auth_has_recorded_key(const struct agent_record *record, const struct auth_peer *peer)
 {
-	const struct replica_member *known = replica_member(server->replica, member, arena);
-
-	if (known != NULL && known->self)
-		return renewals_pending(server->renewals);
-	return known == NULL || known->journal_pending || known->heard_ms == 0 ||
-	       clock_mono_ms() - known->heard_ms > SILENT_MS;
+	return serial_is_for_digest(record->serial, record->not_before, peer->key) ||
+	       serial_is_for_digest(record->new_serial, record->new_not_before, peer->key);
 }
+
+/* --- the issuer --- */
 
 /* *out: the node's authority that has signed the caller's certificate; NULL: none. */
 static enum code has_signed(struct call *call, struct view *view, const char *node,
@@ -99,37 +106,185 @@ static enum code whose(struct call *call, struct view *view, struct whose *out)
 	return out->signer != NULL ? CODE_OK : has_signed(call, view, JOURNAL_OF_SPIRE, &out->signer);
 }
 
+/* The time of an event on this node, by the clock that dates the SVIDs. */
+static int64_t wall_s_of(const struct server *server, int64_t mono_ms)
+{
+	return (replica_now_ms(server->replica) - (clock_mono_ms() - mono_ms)) / 1000;
+}
+
+/* What this node knows about the member that has signed the SVID. */
+struct issuer {
+	bool is_other;       /* a present member other than this node */
+	bool may_replay;     /* it may have renewals that the state lacks */
+	bool cannot_replay;  /* it is removed, or has had no leader for a while, or has not got its renewals through */
+	int64_t led_until_s; /* it knows no record that is newer; 0: unknown */
+};
+
+static struct issuer issuer_of(struct call *call, const Pb__Member *member, int64_t restored_s)
+{
+	const struct server *server = call->server;
+	const struct replica_member *known;
+	int64_t now_ms = clock_mono_ms(), led_ms;
+
+	if (member != NULL && member->removed)
+		return (struct issuer){ .cannot_replay = true,
+					.led_until_s = member->lost ? restored_s : member->removed_at };
+	if (member == NULL || has_no_cluster(server->availability))
+		return (struct issuer){ 0 };
+	known = replica_member(server->replica, member->id, call->arena);
+	if (known == NULL)
+		return (struct issuer){ .is_other = true, .may_replay = true };
+	if (known->self)
+		return (struct issuer){ .may_replay = renewals_pending(server->renewals) };
+	led_ms = MAX(known->led_ms, server->started_ms);
+	return (struct issuer){
+		.is_other = true,
+		.may_replay = known->journal_pending || known->heard_ms == 0 || now_ms - known->heard_ms > SILENT_MS,
+		.cannot_replay = known->journal_pending || now_ms - led_ms > SILENT_MS,
+		.led_until_s = wall_s_of(server, led_ms),
+	};
+}
+
+/* --- the rules --- */
+
+/* The issuer must also have known the recorded SVID. So a member that stays away cannot claim later renewals. */
+static bool may_have_renewed_alone(const struct issuer *issuer, const struct agent_record *record)
+{
+	int64_t known_until_s = issuer->led_until_s + fault_number("adoption.clocks_s", CLOCKS_S);
+
+	return issuer->cannot_replay &&
+	       (issuer->led_until_s == 0 || record->not_before + X509_BACKDATE_S <= known_until_s);
+}
+
+/* A data directory is replaced only while the server is stopped. So the SVID and its CA must be from before this
+ * start, which excludes each record that this process has written. */
+static bool is_from_before_start(const struct call *call, const struct agent_record *record,
+				 const Pb__Journal__X509Authority *ca)
+{
+	const struct caller *caller = call->caller;
+	int64_t started_s = wall_s_of(call->server, call->server->started_ms);
+	int64_t lifetime_s = MAX(call->server->config->agent_ttl_s, record->not_after - record->not_before);
+
+	return ca->issued_at <= started_s && caller->not_before_s > MAX(record->not_before, record->new_not_before) &&
+	       caller->not_before_s + X509_BACKDATE_S <= started_s && caller->not_after_s <= started_s + lifetime_s &&
+	       !renewals_pending(call->server->renewals);
+}
+
+/* A CA that was created after the restore has signed nothing that the state lacks. 0: an older release restored. */
+static bool is_from_before_restore(int64_t created_s, int64_t restored_s)
+{
+	return restored_s == 0 || created_s <= restored_s;
+}
+
+static enum code check_lost_ca(struct call *call, struct view *view, const struct agent_record *record,
+			       int64_t restored_s, struct late *out)
+{
+	bool is_lost = false;
+
+	if (record->brought_back && is_from_before_restore(call->caller->peer->signer_not_before_s, restored_s))
+		TRY(auth_is_from_lost_ca(call, view, record, &is_lost));
+	if (is_lost)
+		out->rule = LATE_LOST_CA;
+	return CODE_OK;
+}
+
+/* For an SVID of an untainted CA in a journal. `fits`: see leaderless_svid_fits. */
+static struct late choose_rule(struct call *call, const struct agent_record *record, const struct whose *signed_by,
+			       int64_t restored_s, bool fits)
+{
+	const struct issuer issuer = issuer_of(call, signed_by->member, restored_s);
+	bool is_present = signed_by->member != NULL && !signed_by->member->removed;
+	struct late late = { LATE_NONE };
+
+	if (record->brought_back && is_from_before_restore(signed_by->signer->issued_at, restored_s))
+		late.rule = LATE_RESTORED;
+	else if (fits && signed_by->member != NULL &&
+		 (auth_has_recorded_key(record, call->caller->peer) || may_have_renewed_alone(&issuer, record)))
+		late.rule = LATE_LEADERLESS;
+	else if (signed_by->own && signed_by->alone && is_from_before_start(call, record, signed_by->signer))
+		late.rule = LATE_OLD_DISK;
+	else if (is_present && !issuer.may_replay && record->new_serial[0] != '\0' && !record->renewed_once)
+		late.rule = LATE_OVERTAKEN;
+	/* The report of a renewal can arrive after the agent. */
+	if (is_present && (issuer.may_replay || (fits && issuer.is_other && late.rule == LATE_NONE)))
+		late.elsewhere = signed_by->member->name;
+	return late;
+}
+
 enum code auth_late(struct call *call, struct view *view, const struct agent_record *record, struct late *out)
 {
 	const struct caller *caller = call->caller;
-	int64_t latest_s = record->new_not_before > record->not_before ? record->new_not_before : record->not_before;
-	struct whose whose_is;
 	bool tainted, fits = caller->peer != NULL && leaderless_svid_fits(call->server, record, caller->peer);
+	Pb__RestoreRecord *restore;
+	struct whose signed_by;
 
-	*out = (struct late){ 0 };
-	out->possible = out->leaderless = fits && caller->peer->has_recorded_key;
+	*out = (struct late){ fits && caller->peer->has_recorded_key ? LATE_LEADERLESS : LATE_NONE };
 	if (caller->peer == NULL || caller->peer->n_signers == 0 || caller->not_before_s <= record->not_before ||
 	    caller->tainted)
 		return CODE_OK;
-	TRY(whose(call, view, &whose_is));
-	if (whose_is.signer == NULL) {
-		if (record->brought_back)
-			TRY(auth_is_from_lost_ca(call, view, record, &out->lost_ca));
-		out->possible = out->adopt = out->lost_ca;
-		return CODE_OK;
+	TRY(view_record(view, RECORD_OF_RESTORE, &pb__restore_record__descriptor, call->arena, &restore, call->err));
+	TRY(whose(call, view, &signed_by));
+	if (signed_by.signer == NULL)
+		return check_lost_ca(call, view, record, restore->restored_at, out);
+	TRY(is_tainted(call, view, signed_by.signer, &tainted));
+	if (!tainted)
+		*out = choose_rule(call, record, &signed_by, restore->restored_at, fits);
+	return CODE_OK;
+}
+
+/* --- the adoption --- */
+
+static const char *const reasons[] = {
+	[LATE_LEADERLESS] = "a member renewed it without a leader",
+	[LATE_OVERTAKEN] = "an abandoned renewal was committed later",
+	[LATE_OLD_DISK] = "the data directory was restored from an older copy",
+	[LATE_RESTORED] = "the record was restored",
+	[LATE_LOST_CA] = "the upstream CA issued its CA after the backup",
+};
+
+static Pb__Author *author_of(struct call *call, enum late_rule rule)
+{
+	Pb__Author *author = pb_new(&pb__author__descriptor, call->arena);
+
+	author->by = AUTHOR_ADOPTION;
+	author->note = arena_printf(call->arena, "an SVID for a new key, as if %s", reasons[rule]);
+	author->change = (uint64_t)(call_now_s(call) / CHANGE_S) << 8 | rule;
+	return author;
+}
+
+enum code auth_adopt(struct call *call, const struct agent_record *record, enum late_rule rule, bool *is_adopted)
+{
+	const struct caller *caller = call->caller;
+	bool has_new_key = !auth_has_recorded_key(record, caller->peer);
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__AgentAdopt adopt = PB__AGENT_ADOPT__INIT;
+	Pb__AgentReplay replay = PB__AGENT_REPLAY__INIT;
+	Pb__AgentSvid svid = PB__AGENT_SVID__INIT;
+	Pb__Outcome *outcome = NULL;
+	enum code rc;
+
+	svid.serial = caller->serial;
+	svid.not_before = caller->not_before_s;
+	svid.not_after = caller->not_after_s;
+	adopt.id = replay.id = caller->id;
+	adopt.incarnation = replay.incarnation = record->incarnation;
+	adopt.svid = replay.current = &svid;
+	replay.parent = record->serial;
+	if (rule == LATE_RESTORED || rule == LATE_LOST_CA) {
+		command.kind_case = PB__COMMAND__KIND_AGENT_ADOPT;
+		command.agent_adopt = &adopt;
+	} else {
+		command.kind_case = PB__COMMAND__KIND_AGENT_REPLAY;
+		command.agent_replay = &replay;
 	}
-	TRY(is_tainted(call, view, whose_is.signer, &tainted));
-	if (tainted)
-		return CODE_OK;
-	out->adopt = record->brought_back;
-	out->went_back = !out->adopt && whose_is.own && whose_is.alone && caller->not_before_s > latest_s &&
-			 !renewals_pending(call->server->renewals);
-	if (whose_is.member != NULL && !whose_is.member->removed && !has_no_cluster(call->server->availability) &&
-	    is_cut_off(call->server, whose_is.member->id, call->arena))
-		out->elsewhere = whose_is.member->name;
-	out->overtaken = record->new_serial[0] != '\0' && whose_is.member != NULL && !whose_is.member->removed &&
-			 out->elsewhere == NULL;
-	out->leaderless = fits && whose_is.member != NULL;
-	out->possible = out->adopt || out->leaderless || out->went_back || out->overtaken || out->elsewhere != NULL;
+	command.author = has_new_key ? author_of(call, rule) : NULL;
+	rc = call_propose(call, &command, &outcome);
+	if (outcome == NULL)
+		return rc;
+	*is_adopted = rc == CODE_OK;
+	if (*is_adopted)
+		CALL_LOG(call, LOG_INFO, "Agent presented an SVID that is newer than its record; updated the record",
+			 KV("svid_serial_num", caller->serial), KV_BOOL("new_key", has_new_key),
+			 KV("reason", reasons[rule]));
 	return CODE_OK;
 }

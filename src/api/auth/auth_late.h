@@ -5,19 +5,32 @@
 #include "api/call/call.h"
 #include "store/view.h"
 
-/* An agent presents an SVID that its record does not know, but that is later than the record (availability.md V4): was
- * it given out by a member that could not tell the others? */
+/* The rules by which a record adopts an SVID that it does not name (availability.md V4). The thief of a CA key can
+ * forge such an SVID, so each rule applies only while its cause exists. The security model states each of them. */
+enum late_rule {
+	LATE_NONE,
+	LATE_LEADERLESS, /* a member has renewed it without a leader, and cannot replay the renewal */
+	LATE_OVERTAKEN,  /* a renewal that the agent had abandoned was committed later, and has replaced it */
+	LATE_OLD_DISK,   /* the only server has issued it before this start, and its data directory is an older copy */
+	LATE_RESTORED,   /* the record was restored, and is older than the SVID */
+	LATE_LOST_CA,    /* the same, and the SVID's CA is in no journal (auth_upstream.h) */
+};
+
 struct late {
-	bool possible;         /* later than the record, and signed directly by a member's untainted CA, or lost_ca */
-	const char *elsewhere; /* that member, if it is cut off or has renewals to replay: it may know the SVID; NULL:
-				  not so */
-	bool adopt;            /* the record was brought back from a copy: it may take the SVID over, once */
-	bool leaderless;       /* a leaderless member has issued it (leaderless_svid.h): the record may adopt it */
-	bool lost_ca;          /* with `adopt`: its CA is in no journal (auth_upstream.h) */
-	bool went_back;        /* this server alone gives out SVIDs, and notes them first: its disk is an older copy */
-	bool overtaken;        /* an unused renewal has replaced it in the record: a slow node can sign and commit a
-				  request after the agent has given it up and has renewed at another node */
+	enum late_rule rule;
+	const char *elsewhere; /* the issuer, if it may still replay the renewal: the caller must not be denied */
 };
 enum code auth_late(struct call *call, struct view *view, const struct agent_record *record, struct late *out);
+
+static inline bool late_is_possible(const struct late *late)
+{
+	return late->rule != LATE_NONE || late->elsewhere != NULL;
+}
+
+/* Makes the record adopt the caller's SVID. *is_adopted is false if the record has changed since it was read. */
+enum code auth_adopt(struct call *call, const struct agent_record *record, enum late_rule rule, bool *is_adopted);
+
+/* Whether the peer has the key of one of the record's SVIDs. A CA key alone cannot forge that. */
+bool auth_has_recorded_key(const struct agent_record *record, const struct auth_peer *peer);
 
 #endif

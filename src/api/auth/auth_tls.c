@@ -295,14 +295,15 @@ static enum code check_chain(X509_STORE_CTX *verify, const struct trust *trust, 
 
 /* --- all together --- */
 
-static bool is_bound(X509 *leaf, const struct auth_peer *peer)
+static void read_key(X509 *leaf, struct auth_peer *peer)
 {
 	uint8_t *der = NULL;
 	int len = i2d_X509_PUBKEY(X509_get_X509_PUBKEY(leaf), &der);
-	bool bound = len > 0 && serial_is_for(peer->serial, peer->not_before_s, (struct span){ der, (size_t)len });
 
+	if (len > 0)
+		digest_of(DIGEST_SHA256, der, (size_t)len, peer->key);
+	peer->bound = len > 0 && serial_is_for_digest(peer->serial, peer->not_before_s, peer->key);
 	OPENSSL_free(der);
-	return bound;
 }
 
 static enum code read_leaf(X509 *leaf, struct auth_peer *out, struct err *err)
@@ -319,7 +320,7 @@ static enum code read_leaf(X509 *leaf, struct auth_peer *out, struct err *err)
 	OPENSSL_free(text);
 	out->not_before_s = cert_time(X509_get0_notBefore(leaf));
 	out->not_after_s = cert_time(X509_get0_notAfter(leaf));
-	out->bound = is_bound(leaf, out);
+	read_key(leaf, out);
 	return CODE_OK;
 }
 

@@ -8,12 +8,11 @@
 #include "authority/upstream_chain.h"
 #include "ca/chain.h"
 #include "ca/crypto.h"
+#include "ca/x509.h"
 #include "proto/pb.h"
 #include "server/server.h"
 
 #include <string.h>
-
-enum { SVID_BACKDATE_S = 10 }; /* see x509_request */
 
 OWNABLE(X509, X509_free)
 
@@ -79,7 +78,7 @@ static enum code compare_journal(struct call *call, struct view *view, const cha
 enum code auth_is_from_lost_ca(struct call *call, struct view *view, const struct agent_record *record, bool *out)
 {
 	const struct upstream *upstream = call->server->config->upstream;
-	struct comparison c = { .peer = call->caller->peer, .record_s = record->not_before + SVID_BACKDATE_S };
+	struct comparison c = { .peer = call->caller->peer, .record_s = record->not_before + X509_BACKDATE_S };
 	Pb__Member **members;
 	size_t n;
 

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A connected agent renews at half of its SVID's lifetime. So no SVID fits the record of such an agent, and a stolen CA
- * key cannot take over its identity. */
+/* A connected agent renews at half of its SVID's lifetime, so no SVID fits the record of such an agent. The tag is not
+ * a secret: auth_late.c decides whether the issuer can have made such a renewal. */
 #include "api/auth/leaderless_svid.h"
 
+#include "api/auth/auth_late.h"
 #include "ca/serial.h"
+#include "ca/x509.h"
 #include "server/server.h"
 
 #include <openssl/err.h>
 #include <sys/param.h>
 
 OWNABLE(X509, X509_free)
-
-enum { BACKDATED_S = 10 }; /* see x509_request */
 
 uint16_t leaderless_tag(const struct agent_record *record)
 {
@@ -25,19 +25,8 @@ bool leaderless_svid_fits(const struct server *server, const struct agent_record
 
 	return peer->bound && !agent_is_banned(record) && !record->can_reattest &&
 	       serial_has_tag(peer->serial, leaderless_tag(record)) && peer->not_before_s > record->not_before &&
-	       peer->not_before_s + BACKDATED_S >= due_s && peer->not_after_s <= last_s + server->config->agent_ttl_s;
-}
-
-static bool has_recorded_key(const struct agent_record *record, X509 *leaf)
-{
-	uint8_t *der = NULL;
-	int len = i2d_X509_PUBKEY(X509_get_X509_PUBKEY(leaf), &der);
-	struct span key = { der, (size_t)len };
-	bool has = len > 0 && (serial_is_for(record->serial, record->not_before, key) ||
-			       serial_is_for(record->new_serial, record->new_not_before, key));
-
-	OPENSSL_free(der);
-	return has;
+	       peer->not_before_s + X509_BACKDATE_S >= due_s &&
+	       peer->not_after_s <= last_s + server->config->agent_ttl_s;
 }
 
 static bool is_signed_by(X509 *leaf, const Pb__Journal__X509Authority *authority)
@@ -61,7 +50,7 @@ bool leaderless_svid_has_recorded_key(struct api_loop *api, const char *id, X509
 
 	if (auth_is_over(api->server, peer->not_after_s) || view_open(api->reader, &view, NULL) != CODE_OK ||
 	    view_agent(view, id, arena, &record, NULL) != CODE_OK ||
-	    !leaderless_svid_fits(api->server, &record, peer) || !has_recorded_key(&record, leaf) ||
+	    !leaderless_svid_fits(api->server, &record, peer) || !auth_has_recorded_key(&record, peer) ||
 	    view_members(view, arena, &members, &n, NULL) != CODE_OK)
 		return false;
 	for (size_t i = 0; i < n; i++) {

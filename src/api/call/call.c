@@ -333,7 +333,7 @@ enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, 
 	Pb__Author *author;
 
 	TRY(call_author(call, n, &author));
-	for (size_t i = 0; i < n; i++)
+	for (size_t i = 0; author != NULL && i < n; i++)
 		commands[i]->author = author;
 	for (size_t done = 0, part; done < n; done += part) {
 		enum code rc;

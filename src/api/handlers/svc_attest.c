@@ -67,6 +67,8 @@ static enum code write_renewal(struct call *call, const char *id, const char *pr
 
 	renew.id = id;
 	renew.presented = presented;
+	renew.presented_is_bound =
+		call->caller->as == WHO_AGENT && call->caller->peer != NULL && call->caller->peer->bound;
 	renew.svid = (Pb__AgentSvid *)svid;
 	command.kind_case = PB__COMMAND__KIND_AGENT_RENEW;
 	command.agent_renew = &renew;

@@ -4,7 +4,9 @@
 #include "cli/listing.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
+#include "cmd/history_client.h"
 #include "config/oidc.h"
+#include "store/author.h"
 
 #include "agent.pb-c.h"
 #include "entry.pb-c.h"
@@ -93,4 +95,43 @@ enum code rotation_longest_ttls(struct cli *cli, int64_t *jwt_s, int64_t *exchan
 			*exchange_s = entry->x509_svid_ttl;
 	}
 	return listing_end(&list);
+}
+
+static enum code read_adopted(struct cli *cli, int64_t now_s, struct adopted_agents *out, struct err *err)
+{
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	struct rotation_agents agents;
+	Pb__HistoryRecords *records;
+	bool *is_listed;
+
+	TRY(rotation_agents_fetch(cli, now_s, &(struct rotation_agents){ 0 }, &agents, err));
+	if (agents.n == 0)
+		return CODE_OK;
+	filter.caller = AUTHOR_ADOPTION;
+	request.filter = &filter;
+	TRY(history_fetch_records(cli, &request, &records, err));
+	is_listed = arena_zalloc(cli->arena, agents.n);
+	for (size_t i = 0; i < records->n_records; i++) {
+		const struct rotation_agent wanted = { records->records[i]->name };
+		const struct rotation_agent *agent = bsearch(&wanted, agents.items, agents.n, sizeof wanted, by_id);
+
+		if (agent == NULL || is_listed[agent - agents.items])
+			continue;
+		is_listed[agent - agents.items] = true;
+		ARENA_PUSH(cli->arena, out->ids, out->n, agent->id);
+	}
+	if (!records->status->recording)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the history is off");
+	return CODE_OK;
+}
+
+struct adopted_agents rotation_adopted_agents(struct cli *cli, int64_t now_s)
+{
+	struct adopted_agents adopted = { 0 };
+	struct err err = { 0 };
+
+	if (read_adopted(cli, now_s, &adopted, &err) != CODE_OK)
+		adopted.unknown = arena_strdup(cli->arena, cli_reason(&err));
+	return adopted;
 }

@@ -34,4 +34,13 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
  * entry for the token exchange. */
 enum code rotation_longest_ttls(struct cli *cli, int64_t *jwt_s, int64_t *exchange_s, struct err *err);
 
+/* The IDs of the agents whose records have adopted an SVID for a new key, as far as the history knows. A thief of a CA
+ * key may have these identities, and a rotation does not take them back. Leaves out the agents that no longer count. */
+struct adopted_agents {
+	const char **ids;
+	size_t n;
+	const char *unknown; /* why the list may lack agents; NULL: no cause is known */
+};
+struct adopted_agents rotation_adopted_agents(struct cli *cli, int64_t now_s);
+
 #endif

@@ -6,6 +6,7 @@
 #include "base/gotime.h"
 #include "cli/terminal.h"
 #include "cmd/ca/authorities.h"
+#include "store/author.h"
 
 #include <sys/param.h>
 
@@ -15,7 +16,7 @@ enum {
 	SYNCS_PER_S = 2000,   /* of agents; the servers pace a large fleet (api/handlers/news_pace.h) */
 	RENEWALS_PER_S = 200, /* of agents, each with its workloads */
 	PROBLEMS_MAX = 20,
-	LINES_MAX = 10 + PROBLEMS_MAX,
+	LINES_MAX = 20 + PROBLEMS_MAX,
 };
 
 const char *rotation_kind_label(bool jwt)
@@ -163,6 +164,7 @@ static void warn_of_remainder(struct lines *warnings, const struct rotation_plan
 	const Pb__Authorities *all = plan->all;
 	int64_t valid_until_s[2] = { 0 };
 	struct name_list foreign = { 0 };
+	bool lacks_id = false;
 	char when[GO_TIME_MAX];
 
 	for (size_t i = 0; i < all->n_authorities; i++) {
@@ -170,7 +172,9 @@ static void warn_of_remainder(struct lines *warnings, const struct rotation_plan
 
 		if (!plan->kinds[a->jwt] || (a->expires_at != 0 && a->expires_at <= all->now))
 			continue;
-		if (a->state == PB__AUTHORITY__STATE__FOREIGN && !a->replace)
+		if (a->state == PB__AUTHORITY__STATE__FOREIGN && !a->revocable)
+			lacks_id = true;
+		else if (a->state == PB__AUTHORITY__STATE__FOREIGN && !a->replace)
 			name_list_add(&foreign, a->id, warnings->arena);
 		else if ((!a->revocable || (a->jwt && inventory_has_upstream_keys(all))) &&
 			 a->state != PB__AUTHORITY__STATE__UPSTREAM && (a->replace || !authority_is_in_use(a)))
@@ -192,6 +196,10 @@ static void warn_of_remainder(struct lines *warnings, const struct rotation_plan
 			 "authorities too, pass -foreign",
 			 foreign.n, cli_plural(foreign.n, "authority", "authorities"),
 			 name_list_text(&foreign, warnings->arena));
+	if (lacks_id)
+		ADD_LINE(warnings,
+			 "the trust bundle keeps an authority without an ID, such as a CA without a subject key "
+			 "identifier. It cannot be revoked, and stays until it expires");
 	if (all->truncated)
 		ADD_LINE(warnings,
 			 "the trust bundle has more foreign authorities than one rotation can cover. To revoke "
@@ -352,27 +360,50 @@ static bool revokes_cas(const struct rotation_plan *plan)
 	return plan->kinds[false] && count_work(plan, false).revoke > 0;
 }
 
-void rotation_print_result(const struct rotation_plan *plan, const Pb__Authorities *after, int64_t elapsed_s,
-			   const char *skipped, bool json, struct arena *arena)
+static void warn_of_adoptions(struct lines *warnings, const struct adopted_agents *adopted)
 {
+	struct name_list ids = { 0 };
+
+	for (size_t i = 0; i < adopted->n; i++)
+		name_list_add(&ids, adopted->ids[i], warnings->arena);
+	if (adopted->n > 0)
+		ADD_LINE(warnings,
+			 "these agents were adopted with a new key, which a stolen CA key can also cause: %s. The "
+			 "rotation does not undo that. `" NAME " history -caller " AUTHOR_ADOPTION
+			 "` has the times. Run `" NAME
+			 "-agent status` on their machines, and ban each agent that the servers deny there",
+			 name_list_text(&ids, warnings->arena));
+	if (adopted->unknown != NULL)
+		ADD_LINE(warnings,
+			 "cannot tell whether a stolen CA key has taken over agents: %s. Search the logs of all "
+			 "nodes for \"newer than its record\"",
+			 adopted->unknown);
+}
+
+void rotation_print_result(const struct rotation_plan *plan, const struct rotation_result *result, bool json,
+			   struct arena *arena)
+{
+	const Pb__Authorities *after = result->after;
 	struct lines warnings = { .arena = arena };
 	OWN_BUF replaced = { 0 }, authorities = { 0 };
 
 	warn_of_remainder(&warnings, plan);
-	if (skipped != NULL)
+	warn_of_adoptions(&warnings, &result->adopted);
+	if (result->skipped != NULL)
 		ADD_LINE(&warnings, "these agents did not sync in time, and may need a new trust bundle and token: %s",
-			 skipped);
+			 result->skipped);
 	if (json) {
 		put_replaced(&replaced, plan);
 		for (size_t i = 0; i < after->n_authorities; i++)
 			authority_put_json(&authorities, after->authorities[i]);
 		print_object(stdout, J_BOOL("dry_run", false), J_BOOL("resumed", plan->resumes),
-			     J_NUM("elapsed_s", elapsed_s), J_ARRAY("replaced", J_FROM(&replaced)),
+			     J_NUM("elapsed_s", result->elapsed_s), J_ARRAY("replaced", J_FROM(&replaced)),
 			     J_ARRAY("authorities", J_FROM(&authorities)),
+			     J_STRINGS("adopted_agents", result->adopted.ids, result->adopted.n),
 			     J_STRINGS("warnings", warnings.items, warnings.n));
 		return;
 	}
-	printf("Rotated %s in %s.\n", subject(plan, arena), duration_rounded(elapsed_s, arena));
+	printf("Rotated %s in %s.\n", subject(plan, arena), duration_rounded(result->elapsed_s, arena));
 	printf("Earlier backups have the old keys. Nodes with a backup block take a new backup now.\n"
 	       "Without that block, run `" NAME " snapshot save`.\n");
 	if (revokes_cas(plan))

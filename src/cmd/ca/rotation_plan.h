@@ -20,9 +20,14 @@ struct rotation_plan {
 void rotation_print_plan(const struct rotation_plan *plan, FILE *out, struct arena *arena);
 void rotation_print_plan_json(const struct rotation_plan *plan, struct arena *arena);
 
-/* `after`: the authorities at the end. `skipped`: the agents that the rotation did not wait for, or NULL. */
-void rotation_print_result(const struct rotation_plan *plan, const Pb__Authorities *after, int64_t elapsed_s,
-			   const char *skipped, bool json, struct arena *arena);
+struct rotation_result {
+	const Pb__Authorities *after;
+	int64_t elapsed_s;
+	const char *skipped;           /* the agents that the rotation did not wait for, or NULL */
+	struct adopted_agents adopted; /* only after an emergency rotation of the CAs */
+};
+void rotation_print_result(const struct rotation_plan *plan, const struct rotation_result *result, bool json,
+			   struct arena *arena);
 
 const char *rotation_kind_label(bool jwt);                           /* "X.509" or "JWT" */
 const char *rotation_count(size_t n, bool jwt, struct arena *arena); /* "3 CAs", "1 JWT key" */

@@ -362,6 +362,17 @@ static enum code run_rounds(struct run *run, const Pb__BeginRotationRequest *beg
 	return err_set(err, CODE_CANCELLED, "interrupted");
 }
 
+/* Adoptions are read last, because the old CAs can cause one until they are tainted. */
+static void print_result(const struct run *run, const Pb__Authorities *after)
+{
+	const struct rotation_plan *plan = run->plan;
+	struct rotation_result result = { after, (clock_mono_ms() - run->began_ms) / 1000, run->skipped };
+
+	if (plan->policy->emergency && plan->kinds[false])
+		result.adopted = rotation_adopted_agents(run->cli, after->now);
+	rotation_print_result(plan, &result, cli_json(run->cli), run->cli->arena);
+}
+
 enum code rotation_carry_out(struct cli *cli, const struct rotation_plan *plan, const Pb__BeginRotationRequest *begin,
 			     struct err *err)
 {
@@ -378,8 +389,7 @@ enum code rotation_carry_out(struct cli *cli, const struct rotation_plan *plan, 
 	cli->replies = NULL;
 	rc = BUSY("Rotating", run_rounds(&run, begin, &after, err));
 	if (rc == CODE_OK)
-		rotation_print_result(plan, after, (clock_mono_ms() - run.began_ms) / 1000, run.skipped, cli_json(cli),
-				      cli->arena);
+		print_result(&run, after);
 	else
 		say_member_problems(&run);
 	arena_free(cli->replies);

@@ -147,6 +147,10 @@ static const char *advice_for(Pb__ObjectKind kind, Pb__HistoryAction action)
 			       : "`" NAME " history show` has the earlier value. Set it with `" NAME " settings set`.";
 	case PB__OBJECT_KIND__ROTATION:
 		return "Replaced keys never sign again. `" NAME " ca list` shows whether the rotation is finished.";
+	case PB__OBJECT_KIND__ADOPTION:
+		return "If another party has the agent's identity, run `" NAME " agent ban`.";
+	case PB__OBJECT_KIND__AUTHORITY:
+		return "Revoke the authority with `" NAME " ca rotate -foreign`.";
 	default:
 		return "Upgrade this program, which does not know this kind of object.";
 	}
