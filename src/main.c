@@ -81,10 +81,11 @@ static const struct command commands[] = {
 			 "requests as fast as the server answers, so it slows down other clients. It deletes the "
 			 "entries and agents that it creates.",
 	  .examples = "bench -load x509,entry -clients 16 -for 10s" },
-	{ "bundle append", "Trusts a root CA, even if it was revoked", &cmd_bundle_append, .ours = true,
+	{ "bundle append", "Trusts another root CA", &cmd_bundle_append, .ours = true,
 	  .description =
-		  "Adds root CAs to the local trust bundle. Their owners can then issue any identity. Use it only "
-		  "to undo a revocation that was a mistake; the cluster refuses a revoked CA from all other sources.",
+		  "Adds root CAs to the local trust bundle. Their owners can then issue any identity. Use it to "
+		  "distribute a new root, or to undo a revocation that was a mistake; the cluster refuses a revoked "
+		  "CA from all other sources. To remove a CA again, run `" NAME " ca rotate -foreign`.",
 	  .examples = "bundle append -path root.crt" },
 	{ "bundle count", "Counts trust bundles", &cmd_bundle_count,
 	  .description = "Prints the number of trust bundles, including the local one.", .examples = "bundle count" },

@@ -7,7 +7,7 @@
 #include "store/view.h"
 
 /* Lists all authorities, from the CA journals, the trust bundle and the record of the last rotation. It sets every
- * field of `out` except `nodes` and `has_downstream`. */
+ * field of `out` except `nodes`, `has_downstream` and `revoked_keys`. */
 enum code inventory_read(const struct server *server, struct view *view, struct arena *arena, Pb__Authorities *out,
 			 struct err *err);
 

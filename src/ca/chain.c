@@ -129,18 +129,23 @@ enum code certs_read(struct span pem, const char *name, struct certs *out, struc
 	return CODE_OK;
 }
 
-enum code certs_load(const char *path, struct certs *out, struct err *err)
+enum code certs_load_within(const char *path, size_t max_bytes, struct certs *out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct err why = { 0 };
 	struct span text;
 	enum code rc;
 
-	if (text_file_read(path, LIMIT_INPUT, arena, &text, &why) != CODE_OK)
+	if (text_file_read(path, max_bytes, arena, &text, &why) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", why.text);
 	rc = certs_read(text, path, out, err);
 	OPENSSL_cleanse((void *)text.data, text.len); /* the file may also hold the private key */
 	return rc;
+}
+
+enum code certs_load(const char *path, struct certs *out, struct err *err)
+{
+	return certs_load_within(path, LIMIT_INPUT, out, err);
 }
 
 /* ---- the search ---- */

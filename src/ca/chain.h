@@ -26,6 +26,7 @@ enum code certs_parse(const struct span *ders, size_t n, struct certs *out, stru
 /* Adds the certificates of a file (ca/pem_file.h), which must have at least one. Private keys are ignored. A damaged or
  * unexpected block is skipped with a warning that names the file, the line and the cause. INVALID_ARGUMENT. */
 enum code certs_load(const char *path, struct certs *out, struct err *err); /* a task waits for a worker thread */
+enum code certs_load_within(const char *path, size_t max_bytes, struct certs *out, struct err *err);
 /* The same of a text; `name` says whose it is. */
 enum code certs_read(struct span text, const char *name, struct certs *out, struct err *err);
 

@@ -263,6 +263,7 @@ static enum code attempt(struct client *client, struct reach_call *call, struct 
 
 	client_metadata(client, METADATA_NODE, cli->node);
 	client_metadata(client, METADATA_IF_SERIAL, cli->if_serial);
+	client_metadata(client, METADATA_REINSTATE, cli->reinstates ? "true" : NULL);
 	cli->sent = true;
 	rc = client_rpc(client, unary->rpc, cli_replies(cli), err);
 	if (rc != CODE_OK && reach_was_lost(cli->client))

@@ -141,6 +141,7 @@ struct cli {
 	struct client *client; /* NULL until the first call */
 	const char *node;      /* the member that is to do what is asked; NULL: the one that is asked */
 	const char *if_serial; /* METADATA_IF_SERIAL for the next calls; NULL: none */
+	bool reinstates;       /* the same for METADATA_REINSTATE */
 	int exit_code;         /* of a failure, if not 0; else 1 */
 	bool sent, lost;       /* of the last call: it left this process; of (one of) its attempts nobody knows the outcome */
 	bool said_stale;       /* the warning about it is out */

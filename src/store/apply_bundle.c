@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Bundles: the own one (append, prune, taint, revoke: each raises its sequence number by one) and federated ones (kept
  * as they were given, without taint marks). One table; the row's version is the index of its last change. */
+#include "proto/pb.h"
 #include "store/history.h"
 #include "store/revocations.h"
 #include "store/state.h"
@@ -159,10 +160,26 @@ static void bundle_grow(Pb__Bundle *bundle, size_t certs, size_t keys, struct ar
 	bundle->jwt_authorities = jwt;
 }
 
+/* Records the authorities from these positions on. Only an administrator's command has an author, so the history omits
+ * the authorities of rotations and of nested servers. */
+static enum code record_appended(struct apply *a, const Pb__Bundle *bundle, size_t certs, size_t keys, struct err *err)
+{
+	if (!a->command->records_trust || !history_is_recording(a->store))
+		return CODE_OK;
+	for (size_t i = certs; i < bundle->n_x509_authorities; i++)
+		TRY(history_event(a->store, PB__OBJECT_KIND__AUTHORITY, PB__HISTORY_ACTION__CREATED,
+				  cert_subject_key_id(pb_span(bundle->x509_authorities[i]->asn1), a->arena), err));
+	for (size_t i = keys; i < bundle->n_jwt_authorities; i++)
+		TRY(history_event(a->store, PB__OBJECT_KIND__AUTHORITY, PB__HISTORY_ACTION__CREATED,
+				  bundle->jwt_authorities[i]->key_id, err));
+	return CODE_OK;
+}
+
 enum code apply_bundle_append(struct apply *a, struct err *err)
 {
 	Pb__BundleAppend *in = arena_memdup(a->arena, a->command->bundle_append, sizeof *in);
 	Pb__Bundle *bundle;
+	size_t had_certs, had_keys, given = in->n_x509_authorities + in->n_jwt_authorities;
 	bool is_new, added;
 
 	if (in->trust_domain[0] == '\0')
@@ -172,6 +189,10 @@ enum code apply_bundle_append(struct apply *a, struct err *err)
 	if (is_new)
 		bundle = bundle_new(a, in->trust_domain);
 	TRY(revocations_filter(a, in, err));
+	if (a->command->records_trust)
+		a->out->count = (uint32_t)(given - in->n_x509_authorities - in->n_jwt_authorities);
+	had_certs = bundle->n_x509_authorities;
+	had_keys = bundle->n_jwt_authorities;
 	bundle_grow(bundle, in->n_x509_authorities, in->n_jwt_authorities, a->arena);
 	added = add_missing(bundle, in, a->arena);
 	a->out->bundle = bundle;
@@ -179,6 +200,7 @@ enum code apply_bundle_append(struct apply *a, struct err *err)
 		return CODE_OK;
 	if (!is_new)
 		bundle->sequence_number++;
+	TRY(record_appended(a, bundle, had_certs, had_keys, err));
 	return changed(a, bundle, err);
 }
 

@@ -52,6 +52,14 @@ bool cert_all_active(struct span chain, int64_t now_s)
 	return true;
 }
 
+const char *cert_subject_key_id(struct span chain, struct arena *arena)
+{
+	OWN(X509) cert = cert_next(&chain);
+	const ASN1_OCTET_STRING *id = cert == NULL ? NULL : X509_get0_subject_key_id(cert);
+
+	return id == NULL ? "" : arena_hex(arena, ASN1_STRING_get0_data(id), (size_t)ASN1_STRING_length(id));
+}
+
 bool cert_has_subject_key_id(struct span chain, const char *hex)
 {
 	OWN(X509) cert = cert_next(&chain);

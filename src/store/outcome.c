@@ -10,7 +10,7 @@ enum {
 	HELD_MAX = 8 << 20,
 	ADDED_MAX = 64, /* bytes that an applier adds to the object of a command, such as a revision number */
 };
-#define ABRIDGED UINT32_MAX /* in `count`, which an outcome with an object does not use */
+#define ABRIDGED UINT32_MAX /* in `count`, which is far lower in an outcome with an object */
 
 static bool must_abridge(const Pb__Outcome *outcome, const Pb__Command *command, size_t held)
 {

@@ -132,7 +132,7 @@ def frozen_member(w):
     n4 = c.join()  # it has the old files, and no journal that could show the revocation
     n4.wait_log("which is revoked", 20)
     same("the roots", ids(n1, state="upstream"), {c.new.root_id})
-    has("bundle append", n1.cli("bundle", "append", "-path", c.old.bundle), "has 2 CAs")
+    has("bundle append", n1.cli("bundle", "append", "-path", c.old.bundle, "-yes"), "has 2 CAs")
     n4.wait_log("X509 CA prepared", 20)
 
 

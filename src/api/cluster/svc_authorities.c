@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "proto/pb.h"
+#include "store/record.h"
 
 #include "peer.pb-c.h"
 
@@ -39,6 +40,18 @@ static enum code find_downstream(struct call *call, Pb__Authorities *out)
 
 	TRY(call_view(call, &view));
 	return view_entries(view, &filter, 0, 1, found_entry, &out->has_downstream, call->err);
+}
+
+static enum code list_revoked(struct call *call, Pb__Authorities *out)
+{
+	OWN_STRUCT(view) view = NULL;
+	Pb__Revocations *all;
+
+	TRY(call_view(call, &view));
+	TRY(view_record(view, RECORD_OF_REVOCATIONS, &pb__revocations__descriptor, call->arena, &all, call->err));
+	for (size_t i = 0; i < all->n_authorities; i++)
+		ARENA_PUSH(call->arena, out->revoked_keys, out->n_revoked_keys, all->authorities[i]->key_digest);
+	return CODE_OK;
 }
 
 static Pb__AuthorityNode *report_of(struct call *call, const struct replica_member *member,
@@ -92,6 +105,8 @@ enum code cluster_list_authorities(struct call *call, const void *request, void 
 	TRY(read_inventory(call, reply));
 	if (in->find_downstream)
 		TRY(find_downstream(call, reply));
+	if (in->list_revoked)
+		TRY(list_revoked(call, reply));
 	return add_reports(call, reply);
 }
 

@@ -3,6 +3,7 @@
  * (spire-api.md 4.6). What happens is rotation/requests.c's. */
 #include "api/handlers/svc.h"
 #include "authority/answer_members.h"
+#include "authority/inventory.h"
 #include "authority/sign.h"
 #include "authority/upstream.h"
 #include "grpc/metadata.h"
@@ -31,16 +32,41 @@ static const char *node_of(struct call *call)
 	return node == NULL ? "" : node;
 }
 
+/* SPIRE's refusals do not say how to remove a CA that `bundle append` has added. */
+static enum code explain_foreign(struct call *call, const char *id, enum code rc)
+{
+	Pb__Authorities all = PB__AUTHORITIES__INIT;
+	OWN_STRUCT(view) view = NULL;
+
+	if ((rc != CODE_INVALID_ARGUMENT && rc != CODE_FAILED_PRECONDITION) ||
+	    view_open(call->api->reader, &view, NULL) != CODE_OK ||
+	    inventory_read(call->server, view, call->arena, &all, NULL) != CODE_OK)
+		return rc;
+	for (size_t i = 0; i < all.n_authorities; i++) {
+		const Pb__Authority *a = all.authorities[i];
+
+		if (!a->jwt && a->state == PB__AUTHORITY__STATE__FOREIGN && a->revocable && strcmp(a->id, id) == 0)
+			return err_set(call->err, rc,
+				       "%s: no node has created this CA; `" NAME " ca rotate -foreign` revokes it",
+				       arena_strdup(call->arena, call->err->text));
+	}
+	return rc;
+}
+
 static enum code ask(struct call *call, enum authority_kind kind, enum authority_op op, const char *id,
 		     struct authority_answer *out)
 {
+	enum code rc;
+
 	if (id[0] != '\0')
 		CALL_AUDIT_ADD(call, KV("local_authority_id", id));
 	if (kind == AUTHORITY_JWT)
 		TRY(sign_check_jwt(call->server, call->err));
 	if (op != AUTHORITY_STATE && op != AUTHORITY_ACTIVATE) /* they change the bundle: without a leader nothing is begun */
 		TRY(call_confirm(call, NULL));
-	TRY(deputy_ask(call->server, node_of(call), kind, op, id, call_right(call), call->deadline_ms, out, call->err));
+	rc = deputy_ask(call->server, node_of(call), kind, op, id, call_right(call), call->deadline_ms, out, call->err);
+	if (rc != CODE_OK)
+		return op == AUTHORITY_ACTIVATE ? rc : explain_foreign(call, id, rc);
 	return op == AUTHORITY_TAINT || op == AUTHORITY_REVOKE ? call_await_members(call) : CODE_OK;
 }
 
@@ -185,14 +211,15 @@ static enum code ask_above(struct call *call, enum authority_op op, const char *
 {
 	char *lower = arena_strdup(call->arena, given);
 	struct authority_answer answer;
+	enum code rc;
 
 	for (char *at = lower; *at != '\0'; at++)
 		*at = (char)tolower((unsigned char)*at);
 	*id = lower;
 	CALL_AUDIT_ADD(call, KV("subject_key_id", given));
-	TRY(deputy_ask(call->server, node_of(call), AUTHORITY_X509, op, lower, call_right(call), call->deadline_ms,
-		       &answer, call->err));
-	return call_await_members(call);
+	rc = deputy_ask(call->server, node_of(call), AUTHORITY_X509, op, lower, call_right(call), call->deadline_ms,
+			&answer, call->err);
+	return rc == CODE_OK ? call_await_members(call) : explain_foreign(call, lower, rc);
 }
 
 enum code authority_taint_x509_upstream(struct call *call, const void *request, void *reply)

@@ -12,6 +12,7 @@
 #include "base/limits.h"
 #include "bundle/bundle_conv.h"
 #include "federation/emptied.h"
+#include "grpc/metadata.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
 #include "server/server.h"
@@ -138,16 +139,23 @@ static enum code check_room(struct call *call, const Pb__BundleAppend *append)
 	return CODE_OK;
 }
 
-static enum code append(struct call *call, Pb__BundleAppend *append, Pb__Bundle **out)
+static enum code append(struct call *call, Pb__BundleAppend *append, Pb__Outcome **out)
 {
 	Pb__Command *command = call_command(call, PB__COMMAND__KIND_BUNDLE_APPEND);
-	Pb__Outcome *outcome;
 
 	append->trust_domain = call->server->td;
 	command->bundle_append = append;
-	TRY(call_propose(call, command, &outcome));
-	*out = outcome->bundle;
-	return CODE_OK;
+	return call_propose(call, command, out);
+}
+
+/* The call succeeds, so that a script which still has a revoked root in its file adds the other roots. */
+static void warn_of_revoked(struct call *call, const Pb__Outcome *outcome)
+{
+	if (outcome->count == 0)
+		return;
+	CALL_LOG(call, LOG_WARN, "Left revoked authorities out of the trust bundle", KV_NUM("count", outcome->count));
+	call_trailer(call, TRAILER_WARNING,
+		     "revoked authorities were left out; only `" NAME " bundle append` adds them");
 }
 
 enum code bundle_append(struct call *call, const void *request, void *reply)
@@ -155,6 +163,7 @@ enum code bundle_append(struct call *call, const void *request, void *reply)
 	const Pb__AppendBundleRequest *req = request;
 	Pb__BundleAppend *what = pb_new(&pb__bundle_append__descriptor, call->arena);
 	struct pairs audit;
+	Pb__Outcome *outcome;
 	Pb__Bundle *bundle;
 	enum code rc;
 
@@ -176,11 +185,18 @@ enum code bundle_append(struct call *call, const void *request, void *reply)
 	rc = check_room(call, what);
 	if (rc != CODE_OK)
 		return err_wrap(call->err, rc, "failed to append bundle");
-	if (!replica_is_signer(call->server->replica))
+	if (strcmp(call_metadata(call, METADATA_REINSTATE) ?: "", "true") == 0) {
+		CALL_AUDIT_ADD(call, KV_BOOL("reinstate", true));
+		if (replica_is_signer(call->server->replica))
+			return err_set(call->err, CODE_FAILED_PRECONDITION,
+				       "a signer cannot add a revoked CA; run this command on a voter");
 		what->reinstates = PB__BUNDLE_APPEND__REINSTATES__ALL;
-	rc = append(call, what, &bundle);
+	}
+	rc = append(call, what, &outcome);
 	if (rc != CODE_OK)
 		return call_failed(call, rc, "failed to append bundle");
+	bundle = outcome->bundle;
+	warn_of_revoked(call, outcome);
 	mask_message(bundle, mask_of_bundle(req->output_mask));
 	*(Pb__Bundle *)reply = *bundle;
 	return call_await_members(call);
@@ -253,6 +269,7 @@ static enum code publish_above(struct call *call, Pb__BundleAppend *what)
 static enum code append_missing_keys(struct call *call, Pb__BundleAppend *what, Pb__Bundle **out)
 {
 	OWN_STRUCT(view) view = NULL;
+	Pb__Outcome *outcome;
 	size_t n_missing;
 
 	TRY(call_confirm(call, NULL));
@@ -260,7 +277,11 @@ static enum code append_missing_keys(struct call *call, Pb__BundleAppend *what, 
 	TRY(view_bundle(view, call->server->td, call->arena, out, call->err));
 	view_close(TAKE(view));
 	jwt_keys_missing(*out, what->jwt_authorities, what->n_jwt_authorities, call->arena, &n_missing);
-	return n_missing == 0 ? CODE_OK : append(call, what, out);
+	if (n_missing == 0)
+		return CODE_OK;
+	TRY(append(call, what, &outcome));
+	*out = outcome->bundle;
+	return CODE_OK;
 }
 
 enum code bundle_publish_jwt(struct call *call, const void *request, void *reply)

@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "authority/slots.h"
 #include "base/own.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
@@ -276,40 +275,3 @@ const struct cli_command cmd_bundle_set = { { "bundle set", set_flags }, sizeof(
 const struct cli_command cmd_bundle_delete = { { "bundle delete", delete_flags },
 					       sizeof(struct bundle_options),
 					       run_delete };
-
-static enum code run_append(struct cli *cli, const void *arg, struct err *err)
-{
-	const struct bundle_options *options = arg;
-	Pb__AppendBundleRequest request = PB__APPEND_BUNDLE_REQUEST__INIT;
-	OWN_CERTS certs = { 0 };
-	Pb__Bundle *bundle;
-
-	if (options->path[0] == '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT, "pass the PEM file with the root CAs as -path");
-	TRY(certs_load(options->path, &certs, err));
-	for (size_t i = 0; i < certs.n; i++) {
-		Pb__X509Certificate *root = pb_new(&pb__x509_certificate__descriptor, cli->arena);
-
-		root->asn1 = pb_bytes(cert_der(certs.list[i], cli->arena));
-		ARENA_PUSH(cli->arena, request.x509_authorities, request.n_x509_authorities, root);
-	}
-	TRY(cli_call(cli, RPC(AppendBundle, &request, &bundle), err));
-	for (size_t i = 0; i < certs.n; i++)
-		if (!publishes_cert(bundle, &request.x509_authorities[i]->asn1))
-			return err_set(err, CODE_FAILED_PRECONDITION,
-				       "a signer cannot add a revoked CA; run this command on a voter");
-	if (cli_json(cli))
-		return cli_print_json(bundle, err);
-	printf("The trust bundle now has %zu %s.\n", bundle->n_x509_authorities,
-	       cli_plural(bundle->n_x509_authorities, "CA", "CAs"));
-	return CODE_OK;
-}
-
-static const struct flag append_flags[] = {
-	CLI_FLAGS(struct bundle_options),
-	FLAG_STRING(struct bundle_options, path, "path", "", "PEM file with the root CAs"),
-	FLAG_END,
-};
-const struct cli_command cmd_bundle_append = { { "bundle append", append_flags },
-					       sizeof(struct bundle_options),
-					       run_append };
