@@ -281,6 +281,22 @@ static bool repeats_keys(const struct json *doc)
 	return n > 1;
 }
 
+/* Any other use may be a future kind of SVID (SPIFFE Trust Domain and Bundle 4.1.3). */
+static bool are_oidc_keys(const struct json *keys)
+{
+	if (keys == NULL || keys->kind != JSON_ARRAY || keys->n == 0)
+		return false;
+	for (const struct json *entry = keys->first; entry != NULL; entry = entry->next) {
+		const char *use = "";
+
+		if (entry->kind == JSON_OBJECT && jwk_string(entry, "use", &use, NULL) != CODE_OK)
+			return false;
+		if (use[0] != '\0' && strcmp(use, "sig") != 0 && strcmp(use, "enc") != 0)
+			return false;
+	}
+	return true;
+}
+
 enum code jwks_read_json(const struct json *doc, enum jwks_rules rules, const char *trust_domain, struct arena *arena,
 			 Pb__Bundle **out, struct jwks_passed *passed, struct err *err)
 {
@@ -297,6 +313,7 @@ enum code jwks_read_json(const struct json *doc, enum jwks_rules rules, const ch
 	    read_numbers(doc, rules, bundle, &passed->error_offset, err) != CODE_OK)
 		return unreadable(rules, err);
 	TRY(read_keys(json_find(doc, "keys"), rules, bundle, arena, passed, err));
+	passed->is_oidc = are_oidc_keys(json_find(doc, "keys"));
 	*out = bundle;
 	return CODE_OK;
 }

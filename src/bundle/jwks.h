@@ -32,6 +32,7 @@ struct jwks_passed {
 	size_t n_damaged;     /* for SVIDs, but unusable */
 	const char *why;      /* the first that is damaged: "entry 2: ..."; "" */
 	const char *warnings; /* the cause for each kind of skipped key, joined by "; "; "" */
+	bool is_oidc;         /* there are keys, and all have a use of RFC 7517 or none, as an OIDC provider's do */
 	size_t error_offset;  /* after an error: where its key or value is in the document */
 };
 
@@ -42,7 +43,8 @@ struct jwks_passed {
  *
  * Beside usable keys, all rules skip null and keys of an unknown use (RFC 7517, section 5). JWKS_FETCHED skips
  * every key that cannot be used (SPIFFE Trust Domain and Bundle 4.2, X509-SVID 6.2), and of several certificates in x5c
- * takes the first. So a fetched bundle without an authority says that all were revoked only if nothing was damaged. */
+ * takes the first. So a bundle without an authority says that all were revoked only if nothing was damaged, and if
+ * the document is not a set of OIDC keys. */
 enum code jwks_read(struct span text, const char *name, enum jwks_rules rules, const char *trust_domain,
 		    struct arena *arena, Pb__Bundle **out, struct jwks_passed *passed, struct err *err);
 enum code jwks_read_json(const struct json *doc, enum jwks_rules rules, const char *trust_domain, struct arena *arena,

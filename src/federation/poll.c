@@ -227,7 +227,7 @@ static bool is_empty(const Pb__Bundle *bundle)
 }
 
 /* A partner publishes no usable key after it has revoked all keys, or has moved to unsupported ones. Nothing of it may
- * be trusted then. But a damaged document, or a first poll of a wrong URL, looks the same. */
+ * be trusted then. But a damaged document, or the keys at a wrong URL, give an empty bundle too. */
 static enum code check_empty(const Pb__Bundle *stored, const struct jwks_passed *passed, struct err *err)
 {
 	if (passed->n_damaged > 0)
@@ -235,6 +235,10 @@ static enum code check_empty(const Pb__Bundle *stored, const struct jwks_passed 
 			       "keeping the stored bundle because none of the %zu SVID keys in the fetched document is "
 			       "usable: %s",
 			       passed->n_damaged, passed->why);
+	if (passed->is_oidc)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "the fetched document has OIDC keys, and no key for SVIDs; check that the URL is a "
+			       "SPIFFE bundle endpoint");
 	if (passed->n_others > 0 && stored == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "none of the %zu keys in the fetched document is an SVID key; check that the URL is a "

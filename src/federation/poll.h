@@ -41,7 +41,8 @@ struct poll {
 };
 
 /* Accepts only a document that is authentic, undamaged, and not older than the stored bundle. A document without any
- * key revokes all keys (SPIFFE Trust Domain and Bundle 4.1.3). Errors have SPIRE's texts. From a task. */
+ * usable key revokes all keys (SPIFFE Trust Domain and Bundle 4.1.3), unless it has only OIDC keys. Errors have SPIRE's
+ * texts. From a task. */
 enum code poll_fetch(struct poll *poll, struct err *err);
 /* Stores `update`, unless the relationship or one of the two bundles has changed since the facts were read. */
 enum code poll_store(const struct poll *poll, struct err *err);

@@ -105,6 +105,11 @@ static enum code report_jwks(enum code rc, const struct jwks_passed *passed, con
 {
 	if (rc != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, JWKS_ERROR);
+	if (passed->is_oidc && !flags_are_spires())
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "%s has OIDC keys, and no key for SVIDs; ask the partner for the output of "
+			       "`bundle show -format spiffe`",
+			       name);
 	if (passed->warnings[0] != '\0')
 		fprintf(stderr, "Warning: skipped keys in %s: %s\n", name, passed->warnings);
 	return CODE_OK;

@@ -33,8 +33,9 @@ enum bundle_format {
 	BUNDLE_SPIFFE,
 	BUNDLE_ANY, /* what begins with '{' is SPIFFE, or Consul's list of its roots; the rest PEM */
 };
-/* `name` says where `text` is from. Skipped keys draw a warning on standard error. A damaged PEM block is an error,
- * because the rest would replace a complete bundle; under SPIRE's name it is a warning, as SPIRE stores the rest. */
+/* `name` says where `text` is from. Skipped keys draw a warning on standard error. A damaged PEM block and a set of
+ * OIDC keys are errors, because the rest would replace a complete bundle. Under SPIRE's name they are warnings, as
+ * SPIRE stores the rest. */
 enum code convert_bundle(struct span text, const char *name, enum bundle_format format, const char *id,
 			 struct arena *arena, Pb__Bundle **out, struct err *err);
 /* The same for a SPIFFE bundle that is already parsed. `td` is a trust domain's name. */
