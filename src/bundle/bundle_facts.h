@@ -6,13 +6,18 @@
 
 #include "types.pb-c.h"
 
+#include <stdbool.h>
+
 /* What the X.509 authorities of a bundle say about it. */
 struct bundle_facts {
 	int64_t expires_at_s; /* of the last one; 0: there is none */
 	const char *other_td; /* a trust domain other than `td` that one of them names; NULL: none */
+	bool is_foreign;      /* there are some, and each names a trust domain other than `td` */
 };
 
 /* If several other trust domains are named, `own_td` is preferred. It may be NULL. */
 struct bundle_facts bundle_facts(const Pb__Bundle *bundle, const char *td, const char *own_td, struct arena *arena);
+
+bool bundle_has_keys(const Pb__Bundle *bundle); /* of either kind */
 
 #endif

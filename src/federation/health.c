@@ -5,6 +5,7 @@
 #include "base/gotime.h"
 #include "base/job.h"
 #include "base/metric.h"
+#include "base/span_text.h"
 #include "base/string_list.h"
 #include "bundle/bundle_facts.h"
 #include "federation/poll.h"
@@ -31,7 +32,8 @@ static const char *describe(Pb__ClusterFederation *d, int64_t now_s, struct aren
 	}
 	if (d->x509_authorities + d->jwt_authorities == 0) {
 		d->state = "revoked";
-		return "the partner has revoked all its keys";
+		return arena_printf(arena, "the partner has revoked all its keys%s%s", d->failed_at != 0 ? "; " : "",
+				    error);
 	}
 	if (d->expires_at != 0 && d->expires_at <= now_s) {
 		d->state = "expired";
@@ -43,27 +45,60 @@ static const char *describe(Pb__ClusterFederation *d, int64_t now_s, struct aren
 				    d->untrusted ? "the endpoint failed authentication" : "the last refresh failed",
 				    error);
 	}
+	/* With https_spiffe, the stored bundle verifies the partner's endpoint, so the URL cannot be a stranger's. */
+	if (d->is_web && d->is_foreign) {
+		d->state = "foreign";
+		return arena_printf(arena, "the stored bundle has only CAs of %s, so the URL is probably wrong",
+				    d->other_trust_domain);
+	}
 	d->state = !d->related ? "manual" : d->current_at == 0 ? "unknown" : "ok";
 	if (!d->related && d->expires_at != 0 && d->expires_at - now_s < EXPIRES_SOON_S)
 		return arena_printf(arena, "nothing refreshes this bundle, and its last CA expires at %s", time);
 	return "";
 }
 
+static const char *url_remedy(const Pb__ClusterFederation *d, struct arena *arena)
+{
+	static const char reconfigure[] = "correct federates_with in the configuration, and restart the nodes";
+	const char *td = d->trust_domain;
+
+	/* The bundle from a wrong URL may have a higher sequence number than the right one, and so must be replaced. */
+	if (d->configured && d->is_foreign)
+		return arena_printf(arena, "%s. Then store the partner's bundle with `" NAME " bundle set -id %s`",
+				    reconfigure, td);
+	if (d->configured)
+		return reconfigure;
+	return arena_printf(arena, "get a corrected file from the partner, and run `" NAME " federation add %s FILE%s`",
+			    td, d->is_foreign ? " -replace" : "");
+}
+
+static const char *remedy(const Pb__ClusterFederation *d, struct arena *arena)
+{
+	const char *refresh = arena_printf(arena, "run `" NAME " federation refresh -id %s`", d->trust_domain);
+
+	if (d->failed_at != 0 && d->other_server)
+		return arena_printf(arena,
+				    "Another server answers at %s. If a proxy terminates TLS there, make the proxy "
+				    "pass TLS through, and %s. If the URL or the endpoint's SPIFFE ID is wrong, %s",
+				    d->url, refresh, url_remedy(d, arena));
+	if (strcmp(d->state, "foreign") == 0)
+		return arena_printf(arena,
+				    "If %s is not the partner's endpoint, %s. If the partner uses that CA on purpose, "
+				    "federate with the profile https_spiffe",
+				    d->url, url_remedy(d, arena));
+	if (d->is_web || strcmp(d->state, "failing") == 0)
+		return arena_printf(arena, "Check the partner's endpoint at %s, and %s. If the URL is wrong, %s",
+				    d->url, refresh, url_remedy(d, arena));
+	return arena_printf(arena,
+			    "Get a current file from the partner over a trusted channel, and run `" NAME
+			    " federation add %s FILE`. For a plain bundle, use `bundle set`",
+			    d->trust_domain);
+}
+
 void federation_assess(Pb__ClusterFederation *domain, int64_t now_s, struct arena *arena)
 {
 	domain->problem = describe(domain, now_s, arena);
-	if (domain->problem[0] == '\0')
-		domain->remedy = "";
-	else if (domain->is_web || strcmp(domain->state, "failing") == 0)
-		domain->remedy = arena_printf(
-			arena, "Check the partner's endpoint, and run `" NAME " federation refresh -id %s`",
-			domain->trust_domain);
-	else
-		domain->remedy =
-			arena_printf(arena,
-				     "Get a current file from the partner over a trusted channel, and run `" NAME
-				     " federation add %s FILE`. For a plain bundle, use `bundle set`",
-				     domain->trust_domain);
+	domain->remedy = domain->problem[0] != '\0' ? remedy(domain, arena) : "";
 }
 
 /* --- the facts --- */
@@ -102,14 +137,24 @@ enum code federation_add_names(const struct config *config, struct view *view, s
 	return CODE_OK;
 }
 
-static enum code read_stored(const struct config *config, struct view *view, struct arena *arena,
+static bool share_a_ca(const Pb__Bundle *a, const Pb__Bundle *b)
+{
+	for (size_t i = 0; i < a->n_x509_authorities; i++)
+		for (size_t k = 0; k < b->n_x509_authorities; k++)
+			if (span_equal(pb_span(a->x509_authorities[i]->asn1), pb_span(b->x509_authorities[k]->asn1)))
+				return true;
+	return false;
+}
+
+static enum code read_stored(const struct server *server, struct view *view, struct arena *arena,
 			     Pb__ClusterFederation *d, struct err *err)
 {
 	OWN_STRUCT(arena) scratch = arena_new();
 	struct poll_facts facts;
-	const Pb__Bundle *bundle;
+	struct bundle_facts cas;
+	Pb__Bundle *bundle, *own;
 
-	TRY(poll_read_facts(config, view, d->trust_domain, scratch, &facts, err));
+	TRY(poll_read_facts(server->config, view, d->trust_domain, scratch, &facts, err));
 	d->configured = facts.configured != NULL;
 	d->related = facts.url != NULL;
 	d->url = arena_strdup(arena, facts.url ?: "");
@@ -122,7 +167,12 @@ static enum code read_stored(const struct config *config, struct view *view, str
 	d->x509_authorities = bundle->n_x509_authorities;
 	d->jwt_authorities = bundle->n_jwt_authorities;
 	d->sequence_number = bundle->sequence_number;
-	d->expires_at = bundle_facts(bundle, d->trust_domain, NULL, scratch).expires_at_s;
+	cas = bundle_facts(bundle, d->trust_domain, server->td, scratch);
+	d->expires_at = cas.expires_at_s;
+	d->other_trust_domain = arena_strdup(arena, cas.other_td ?: "");
+	/* Two trust domains may share an upstream root, which can name only one trust domain. */
+	if (cas.is_foreign && view_bundle(view, server->td, scratch, &own, &(struct err){ 0 }) == CODE_OK)
+		d->is_foreign = !share_a_ca(bundle, own);
 	return CODE_OK;
 }
 
@@ -145,7 +195,8 @@ void federation_read_fetches(const struct server *server, struct arena *arena, P
 	domain->failing_since = status.failing_ms;
 	domain->failed_at = status.failed_ms;
 	domain->error = status.error;
-	domain->untrusted = status.is_untrusted;
+	domain->untrusted = status.distrust != DISTRUST_NONE;
+	domain->other_server = status.distrust == DISTRUST_OTHER_SERVER;
 	domain->configured = poll_configured(server->config, domain->trust_domain) != NULL;
 	if (!replica_leads(server->replica))
 		return;
@@ -168,7 +219,7 @@ enum code federation_list(const struct server *server, struct view *view, const 
 		domain->trust_domain = names.items[i];
 		if (only == NULL && strcmp(domain->trust_domain, server->td) == 0)
 			continue;
-		TRY(read_stored(server->config, view, arena, domain, err));
+		TRY(read_stored(server, view, arena, domain, err));
 		if (domain->related)
 			federation_read_fetches(server, arena, domain);
 		federation_assess(domain, clock_wall_s(), arena);

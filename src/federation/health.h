@@ -19,7 +19,7 @@ enum code federation_add_names(const struct config *config, struct view *view, s
 bool federation_is_same_source(const Pb__ClusterFederation *domain, const char *source);
 /* Adds this node's fetches of domain->trust_domain. */
 void federation_read_fetches(const struct server *server, struct arena *arena, Pb__ClusterFederation *domain);
-/* Sets `state` and `problem` from the other fields. */
+/* Sets `state`, `problem` and `remedy` from the other fields. */
 void federation_assess(Pb__ClusterFederation *domain, int64_t now_s, struct arena *arena);
 Pb__ClusterFederation *federation_find(const Pb__ClusterFederation *all, const char *td); /* or NULL */
 

@@ -221,11 +221,6 @@ static bool same_bundle(const Pb__Bundle *a, const Pb__Bundle *b)
 	return true;
 }
 
-static bool is_empty(const Pb__Bundle *bundle)
-{
-	return bundle->n_x509_authorities + bundle->n_jwt_authorities == 0;
-}
-
 /* A partner publishes no usable key after it has revoked all keys, or has moved to unsupported ones. Nothing of it may
  * be trusted then. But a damaged document, or the keys at a wrong URL, give an empty bundle too. */
 static enum code check_empty(const Pb__Bundle *stored, const struct jwks_passed *passed, struct err *err)
@@ -263,22 +258,36 @@ static enum code decode_document(const struct poll *poll, const struct fetch_ans
 	return jwks_read_json(doc, JWKS_FETCHED, poll->facts.td, poll->arena, out, passed, err);
 }
 
+/* The sequence numbers of two trust domains are unrelated, so a wrong URL can give a lower number too. */
+static enum code refuse_older(const struct poll *poll, const Pb__Bundle *fetched, const Pb__Bundle *stored,
+			      struct err *err)
+{
+	const char *td = poll->facts.td;
+	const struct bundle_facts facts = bundle_facts(fetched, td, NULL, poll->arena);
+
+	if (facts.is_foreign && !same_text(facts.other_td, bundle_facts(stored, td, NULL, poll->arena).other_td))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the fetched bundle has only CAs of %s, and its sequence number is lower than the "
+			       "stored bundle's; check the URL",
+			       facts.other_td);
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "the fetched bundle has sequence number %" PRIu64
+		       ", which is lower than the stored bundle's (%" PRIu64
+		       "); the node that answered may be outdated, so check the other cluster first. Only if "
+		       "the other trust domain was reinstalled, replace the stored bundle with 'bundle set -id %s'",
+		       fetched->sequence_number, stored->sequence_number, td);
+}
+
 static enum code read_document(const struct poll *poll, const struct fetch_answer *answer, const Pb__Bundle *stored,
 			       struct jwks_passed *passed, Pb__Bundle **out, struct err *err)
 {
 	Pb__Bundle *bundle;
 
 	TRY(decode_document(poll, answer, passed, &bundle, err));
-	if (is_empty(bundle))
+	if (!bundle_has_keys(bundle))
 		TRY(check_empty(stored, passed, err));
 	if (stored != NULL && bundle->sequence_number > 0 && bundle->sequence_number < stored->sequence_number)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "the fetched bundle has sequence number %" PRIu64
-			       ", which is lower than the stored bundle's (%" PRIu64
-			       "); the node that answered may be outdated, so check the other cluster first. Only if "
-			       "the other trust domain was reinstalled, replace the stored bundle with 'bundle set -id "
-			       "%s'",
-			       bundle->sequence_number, stored->sequence_number, poll->facts.td);
+		return refuse_older(poll, bundle, stored, err);
 	*out = bundle;
 	return CODE_OK;
 }
@@ -296,8 +305,19 @@ static void warn_of_foreign_roots(const struct poll *poll, const Pb__Bundle *bun
 
 struct attempt {
 	const char *address; /* NULL: whichever accepts first, which is then stored here */
-	bool has_connected, is_untrusted;
+	bool has_connected;
+	enum poll_distrust distrust;
 };
+
+static enum poll_distrust distrust_of(const struct poll *poll, const struct fetch_answer *answer)
+{
+	const char *expected = poll->facts.endpoint_id;
+
+	if (!answer->unauthentic)
+		return DISTRUST_NONE;
+	return expected != NULL && !same_text(answer->leaf_uri, expected) ? DISTRUST_OTHER_SERVER
+									  : DISTRUST_CERTIFICATE;
+}
 
 static enum code fetch_at(struct poll *poll, struct svid_trust *trust, struct attempt *attempt, Pb__Bundle **out,
 			  struct err *err)
@@ -307,7 +327,7 @@ static enum code fetch_at(struct poll *poll, struct svid_trust *trust, struct at
 
 	attempt->address = attempt->address ?: arena_strdup(poll->arena, answer.peer);
 	attempt->has_connected = answer.peer[0] != '\0';
-	attempt->is_untrusted = answer.unauthentic;
+	attempt->distrust = distrust_of(poll, &answer);
 	return rc ?: read_document(poll, &answer, poll->facts.bundle, &poll->skipped, out, err);
 }
 
@@ -323,7 +343,7 @@ static enum code fetch_bundle(struct poll *poll, struct svid_trust *trust, Pb__B
 		all.n = fetch_addresses(poll->facts.url, CONNECT_MS, poll->arena, &all.items);
 	first.address = strings_have(&all, poll->address) ? poll->address : NULL;
 	rc = fetch_at(poll, trust, &first, out, err);
-	poll->is_untrusted = first.is_untrusted;
+	poll->distrust = first.distrust;
 	if (rc == CODE_OK || rc == CODE_CANCELLED || first.address[0] == '\0')
 		return rc;
 	all.n = all.n ?: fetch_addresses(poll->facts.url, CONNECT_MS, poll->arena, &all.items);
@@ -340,7 +360,7 @@ static enum code fetch_bundle(struct poll *poll, struct svid_trust *trust, Pb__B
 		else if (result != CODE_CANCELLED && (first.has_connected || !next.has_connected))
 			continue;
 		first.has_connected = true;
-		poll->is_untrusted = next.is_untrusted;
+		poll->distrust = next.distrust;
 		*err = *why;
 		rc = result;
 	}
@@ -401,7 +421,7 @@ enum code poll_store(const struct poll *poll, struct err *err)
 		return err_wrap(err, rc, "failed to store federated bundle");
 	warn_of_foreign_roots(poll, poll->update);
 	log_info("Bundle refreshed", SUBSYSTEM, KV("trust_domain", facts->td));
-	if (is_empty(poll->update))
+	if (!bundle_has_keys(poll->update))
 		log_warn("Federated trust domain no longer publishes any SVID keys; its SVIDs are no longer trusted",
 			 SUBSYSTEM, KV("trust_domain", facts->td), KV("bundle_endpoint_url", facts->url));
 	return CODE_OK;

@@ -27,6 +27,13 @@ enum code poll_read_facts(const struct config *config, struct view *view, const 
 const struct config_federates_with *poll_configured(const struct config *config, const char *td); /* or NULL */
 const char *poll_profile(const struct poll_facts *facts);
 
+/* Why an endpoint failed authentication. */
+enum poll_distrust {
+	DISTRUST_NONE,
+	DISTRUST_CERTIFICATE,
+	DISTRUST_OTHER_SERVER, /* its certificate lacks the expected SPIFFE ID, so no newer bundle can help */
+};
+
 struct poll {
 	struct server *server;
 	struct fetcher *fetcher;
@@ -35,8 +42,8 @@ struct poll {
 	char address[IP_PORT_TEXT]; /* the address to try first, or ""; poll_fetch sets it for the next poll */
 
 	/* results */
-	Pb__Bundle *update;         /* NULL: the stored bundle is current */
-	bool is_untrusted;          /* the endpoint failed authentication */
+	Pb__Bundle *update; /* NULL: the stored bundle is current */
+	enum poll_distrust distrust;
 	struct jwks_passed skipped; /* the keys of the document that are not in the bundle */
 };
 

@@ -309,7 +309,7 @@ static void record_result(struct partner *partner, const struct poll *poll, enum
 	} else {
 		status->failing_ms = status->failing_ms ?: now_ms;
 		status->failed_ms = now_ms;
-		status->is_untrusted = poll->is_untrusted;
+		status->distrust = poll->distrust;
 		partner->error = *err;
 	}
 	pthread_mutex_unlock(&partner->refresher->lock);

@@ -4,6 +4,7 @@
 
 #include "base/arena.h"
 #include "base/err.h"
+#include "federation/poll.h"
 #include "server/server.h"
 
 /* Keeps the bundles of federated trust domains current (spire-operation.md 4.2). The leader polls on a schedule, and
@@ -28,7 +29,7 @@ struct refresh_status {
 	int64_t current_ms;            /* the last success */
 	int64_t failing_ms, failed_ms; /* the first and the last failure since then */
 	const char *error;             /* of the last failure; "": there is none */
-	bool is_untrusted;             /* the endpoint failed authentication */
+	enum poll_distrust distrust;   /* of the last failure */
 	int64_t next_ms;               /* when the next poll is due if this node leads; 0: now */
 };
 

@@ -76,6 +76,7 @@ void federation_add(Pb__ClusterFederation *all, const Pb__ClusterFederation *one
 		all->failed_at = one->failed_at;
 		all->error = one->error;
 		all->untrusted = one->untrusted;
+		all->other_server = one->other_server;
 	}
 }
 
@@ -127,13 +128,27 @@ static enum code add_members(struct call *call, const Pb__ClusterFederationReque
 	return CODE_OK;
 }
 
-static enum code read_own(struct call *call, const char *only, Pb__ClusterFederation *all)
+static enum code count_entries(struct view *view, Pb__ClusterFederation *domain, struct err *err)
+{
+	Pb__FederatesWithMatch match = PB__FEDERATES_WITH_MATCH__INIT;
+
+	match.match = PB__FEDERATES_WITH_MATCH__MATCH_BEHAVIOR__MATCH_ANY;
+	match.trust_domains = &domain->trust_domain;
+	match.n_trust_domains = 1;
+	domain->has_entry_count = true;
+	return view_entry_count(view, &(struct entry_filter){ .federates_with = &match }, &domain->entry_count, err);
+}
+
+static enum code read_own(struct call *call, const char *only, bool with_entries, Pb__ClusterFederation *all)
 {
 	OWN_STRUCT(view) view = NULL;
 
 	add_own_endpoint(call->server->config, call->arena, all);
 	TRY(view_open(call->api->reader, &view, call->err));
-	return federation_list(call->server, view, only, call->arena, all, call->err);
+	TRY(federation_list(call->server, view, only, call->arena, all, call->err));
+	for (size_t i = 0; with_entries && i < all->n_domains; i++)
+		TRY(count_entries(view, all->domains[i], call->err));
+	return CODE_OK;
 }
 
 enum code cluster_federation(struct call *call, const void *request, void *reply)
@@ -151,7 +166,8 @@ enum code cluster_federation(struct call *call, const void *request, void *reply
 		TRY(auth_role_require(call, &(struct role_request){ PERMIT_CLUSTER_READ }));
 	if (in.all && roles != NULL && !roles_have(roles, PERMIT_FEDERATION_READ)) /* an empty list would look fine */
 		TRY(auth_role_require(call, &(struct role_request){ PERMIT_FEDERATION_READ, .name = "" }));
-	TRY(read_own(call, in.all ? NULL : in.trust_domain, &all));
+	/* A restricted role gets no count: the total would reveal hidden entries, and a partial count would mislead. */
+	TRY(read_own(call, in.all ? NULL : in.trust_domain, asked->count_entries && roles_see_all(roles), &all));
 	if (!asked->local)
 		TRY(add_members(call, &in, &all));
 	for (size_t i = 0; i < all.n_domains; i++) {
