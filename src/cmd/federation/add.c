@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores a partner's relationship and bundle, and changes entries, in one atomic change. */
+/* Stores a partner's relationship and bundle, and changes entries, in one atomic change. Then checks the first fetch.
+ * A server fetches only from a stored relationship, so a second change reverts the first if the endpoint is wrong. */
 #include "base/clock.h"
-#include "base/id.h"
 #include "base/span_text.h"
 #include "base/string_list.h"
 #include "bundle/bundle_facts.h"
 #include "cli/terminal.h"
 #include "cmd/admin/entry_edit.h"
+#include "cmd/agent_names.h"
 #include "cmd/changes/plan.h"
 #include "cmd/commands.h"
 #include "cmd/federation/partner.h"
-#include "cmd/input/desired.h"
+#include "cmd/federation/partner_file.h"
 #include "federation/health.h"
 #include "store/codec.h"
 #include "store/object.h"
@@ -18,6 +19,8 @@
 #include "bundle.pb-c.h"
 #include "trustdomain.pb-c.h"
 
+#include <ctype.h>
+#include <string.h>
 #include <strings.h>
 #include <unistd.h>
 
@@ -37,54 +40,34 @@ struct addition {
 	const Pb__FederationRelationship *relationship;
 	struct strings ids; /* of -entry, each once */
 	struct plan plan;
+	Pb__Bundle *old_bundle;       /* before the plan; NULL: none was stored */
+	const Pb__Bundle *new_bundle; /* after the plan, and before the first fetch */
 };
 
-static enum code check_bundle(const struct partner *partner, const char *own_td, struct arena *arena, struct err *err)
+/* People copy a fingerprint with other separators, or with none. */
+static const char *without_separators(const char *fingerprint, struct arena *arena)
 {
-	const struct bundle_facts facts = bundle_facts(partner->bundle, partner->td, own_td, arena);
+	char *digits = arena_zalloc(arena, strlen(fingerprint) + 1), *end = digits;
 
-	if (same_text(facts.other_td, own_td))
-		return err_set(err, CODE_INVALID_ARGUMENT, "this is your own bundle; ask the partner for its file");
-	if (facts.expires_at_s != 0 && facts.expires_at_s <= clock_wall_s())
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "all CAs in the file have expired; ask the partner for a new file");
-	if (facts.other_td != NULL)
-		terminal_say("Warning: the file has a CA of %s", facts.other_td);
-	return CODE_OK;
+	for (const char *at = fingerprint; *at != '\0'; at++)
+		if (isalnum((unsigned char)*at))
+			*end++ = *at;
+	return digits;
 }
 
-/* The operator names the trust domain. Otherwise one partner's file could replace another partner's keys. */
-static enum code read_file(struct addition *a, const char *name, const char *path, struct err *err)
+static enum code compare_fingerprints(const char *given, const char *computed, struct arena *arena, struct err *err)
 {
-	const struct desired_input input = { { &path, 1 }, "partner" };
-	struct arena *arena = a->cli->arena;
-	const char *td, *own_td;
-	struct desired file;
-	enum code rc;
-
-	if (id_parse_td(name, arena, &td, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "the first argument must be the partner's trust domain");
-	rc = desired_read(&input, arena, &file, err);
-	desired_print_messages(&file);
-	TRY(rc);
-	if (file.n_relationships != 1 || file.n_entries > 0 || file.relationships[0].first_bundle == NULL)
+	given = without_separators(given, arena);
+	computed = without_separators(computed, arena);
+	if (strlen(given) != strlen(computed))
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "the file must have one relationship with its bundle, and nothing else; "
-			       "`federation export` writes such a file");
-	a->relationship = file.relationships[0].relationship;
-	TRY(cli_trust_domain(a->cli, &own_td, err));
-	if (same_text(a->relationship->trust_domain, own_td))
+			       "-fingerprint must have %zu hexadecimal digits, but has %zu; copy it again",
+			       strlen(computed), strlen(given));
+	if (strcasecmp(given, computed) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "this is your own file; send it to the partner, and add the partner's file here");
-	if (!same_text(a->relationship->trust_domain, td))
-		return err_set(err, CODE_INVALID_ARGUMENT, "the file is for %s, and not for %s",
-			       a->relationship->trust_domain, td);
-	a->partner =
-		(struct partner){ td, a->relationship->bundle_endpoint_url, NULL, file.relationships[0].first_bundle };
-	if (a->relationship->bundle_endpoint_profile_case ==
-	    PB__FEDERATION_RELATIONSHIP__BUNDLE_ENDPOINT_PROFILE_HTTPS_SPIFFE)
-		a->partner.endpoint_id = a->relationship->https_spiffe->endpoint_spiffe_id;
-	return check_bundle(&a->partner, own_td, arena, err);
+			       "the file has another fingerprint, so it is another export or was "
+			       "changed on the way; nothing was written");
+	return CODE_OK;
 }
 
 static enum code confirm(const struct addition *a, struct err *err)
@@ -94,11 +77,9 @@ static enum code confirm(const struct addition *a, struct err *err)
 
 	fprintf(cli_json(a->cli) ? stderr : stdout, "Trust domain : %s\nEndpoint     : %s (%s)\nFingerprint  : %s\n",
 		partner->td, printable(partner->url), partner_profile(partner), fingerprint);
-	if (a->o->fingerprint[0] != '\0' && strcasecmp(a->o->fingerprint, fingerprint) != 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "the file has another fingerprint, so it is another export or was "
-			       "changed on the way; nothing was written");
-	if (a->o->fingerprint[0] != '\0' || a->o->yes)
+	if (a->o->fingerprint[0] != '\0')
+		return compare_fingerprints(a->o->fingerprint, fingerprint, a->cli->arena, err);
+	if (a->o->yes)
 		return CODE_OK;
 	if (!isatty(STDIN_FILENO))
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -117,26 +98,38 @@ static void add_step(struct plan *plan, Pb__ObjectKind kind, const char *name, c
 					   object_value(kind, after, plan->arena) });
 }
 
-static enum code plan_entries(struct addition *a, struct err *err)
+static enum code plan_entry(struct addition *a, const char *entry_id, struct err *err)
 {
 	struct arena *arena = a->cli->arena;
+	struct strings domains = { 0 };
+	Pb__Entry *before, *after;
 
+	TRY(entry_choose(a->cli, entry_id, "", &before, err));
+	for (size_t i = 0; i < before->n_federates_with; i++)
+		ARENA_PUSH(arena, domains.items, domains.n, before->federates_with[i]);
+	ARENA_PUSH(arena, domains.items, domains.n, a->partner.td);
+	after = message_copy(before, arena);
+	after->federates_with = domains.items;
+	after->n_federates_with = strings_sort_unique(domains.items, domains.n);
+	add_step(&a->plan, PB__OBJECT_KIND__ENTRY, before->id, before, after);
+	return CODE_OK;
+}
+
+/* A workload on several hosts has one entry for each host. */
+static enum code plan_entries(struct addition *a, struct err *err)
+{
 	for (size_t i = 0; i < a->o->entries.n; i++) {
 		const char *id = a->o->entries.items[i];
-		struct strings domains = { 0 };
-		Pb__Entry *before, *after;
+		Pb__ListEntriesResponse *found;
 
 		if (strings_have(&a->ids, id))
 			continue;
-		ARENA_PUSH(arena, a->ids.items, a->ids.n, id);
-		TRY(entry_choose(a->cli, "", id, &before, err));
-		for (size_t k = 0; k <= before->n_federates_with; k++)
-			ARENA_PUSH(arena, domains.items, domains.n,
-				   k < before->n_federates_with ? before->federates_with[k] : a->partner.td);
-		after = message_copy(before, arena);
-		after->federates_with = domains.items;
-		after->n_federates_with = strings_sort_unique(domains.items, domains.n);
-		add_step(&a->plan, PB__OBJECT_KIND__ENTRY, before->id, before, after);
+		ARENA_PUSH(a->cli->arena, a->ids.items, a->ids.n, id);
+		TRY(entries_with_spiffe_id(a->cli, id, &found, err));
+		if (found->n_entries == 0)
+			return err_set(err, CODE_NOT_FOUND, "found no entry for %s", id);
+		for (size_t k = 0; k < found->n_entries; k++)
+			TRY(plan_entry(a, found->entries[k]->id, err));
 	}
 	return CODE_OK;
 }
@@ -161,19 +154,24 @@ static enum code read_bundle(const struct addition *a, Pb__Bundle **out, struct 
 /* An old file must not bring a revoked CA back. */
 static enum code plan_bundle(struct addition *a, const Pb__ClusterFederation *state, struct err *err)
 {
-	Pb__Bundle *stored = NULL;
+	bool is_current = false;
 
 	if (state != NULL && state->has_bundle) {
-		if (!a->o->replace && state->related && refresh(a, err) == CODE_OK)
-			return CODE_OK;
+		is_current = !a->o->replace && state->related && refresh(a, err) == CODE_OK;
 		a->cli->exit_code = 0;
-		TRY(read_bundle(a, &stored, err));
+		TRY(read_bundle(a, &a->old_bundle, err));
 	}
-	if (stored != NULL && !a->o->replace && a->partner.bundle->sequence_number < stored->sequence_number)
+	a->new_bundle = a->old_bundle;
+	if (is_current)
+		return CODE_OK;
+	if (a->old_bundle != NULL && !a->o->replace &&
+	    a->partner.bundle->sequence_number < a->old_bundle->sequence_number) {
 		terminal_say("Note: the stored bundle stays, because the file is older. If the partner was "
 			     "reinstalled or impersonated, pass -replace.");
-	else
-		add_step(&a->plan, PB__OBJECT_KIND__BUNDLE, a->partner.td, stored, a->partner.bundle);
+		return CODE_OK;
+	}
+	a->new_bundle = a->partner.bundle;
+	add_step(&a->plan, PB__OBJECT_KIND__BUNDLE, a->partner.td, a->old_bundle, a->new_bundle);
 	return CODE_OK;
 }
 
@@ -188,10 +186,19 @@ static enum code plan_relationship(struct addition *a, const Pb__ClusterFederati
 		return CODE_OK;
 	}
 	request.trust_domain = a->partner.td;
-	if (state != NULL && state->related)
+	if (state != NULL && state->related) {
 		TRY(cli_call(a->cli, RPC(GetFederationRelationship, &request, &stored), err));
+		stored->trust_domain_bundle = NULL; /* `revert` writes this value, and the bundle has its own step */
+	}
 	add_step(&a->plan, PB__OBJECT_KIND__RELATIONSHIP, a->partner.td, stored, a->relationship);
 	return CODE_OK;
+}
+
+static enum code write_plan(struct cli *cli, struct plan *plan, struct err *err)
+{
+	TRY(plan_check(cli, plan, err));
+	TRY(plan_refuse_problems(plan, err));
+	return plan_write(cli, plan, err);
 }
 
 static enum code store(struct addition *a, struct err *err)
@@ -201,51 +208,154 @@ static enum code store(struct addition *a, struct err *err)
 	TRY(plan_begin(a->cli, &a->plan, err));
 	TRY(plan_entries(a, err));
 	TRY(confirm(a, err));
-	TRY(partner_states(a->cli, &all, err));
+	TRY(partner_states(a->cli, false, &all, err));
 	TRY(plan_bundle(a, federation_find(all, a->partner.td), err));
 	TRY(plan_relationship(a, federation_find(all, a->partner.td), err));
-	TRY(plan_check(a->cli, &a->plan, err));
-	TRY(plan_refuse_problems(&a->plan, err));
-	return plan_write(a->cli, &a->plan, err);
+	return write_plan(a->cli, &a->plan, err);
+}
+
+/* --- the first fetch --- */
+
+/* Why a bundle cannot be the partner's, or NULL. The operator has confirmed the trust domain of the file's CAs. */
+static const char *bundle_fault(const struct addition *a, const Pb__Bundle *bundle)
+{
+	const struct bundle_facts facts = bundle_facts(bundle, a->partner.td, NULL, a->cli->arena);
+	const struct bundle_facts confirmed = bundle_facts(a->partner.bundle, a->partner.td, NULL, a->cli->arena);
+
+	if (!bundle_has_keys(bundle))
+		return "the endpoint serves a bundle without keys";
+	if (facts.is_foreign && !same_text(facts.other_td, confirmed.other_td))
+		return arena_printf(a->cli->arena, "the endpoint serves only CAs of %s", facts.other_td);
+	return NULL;
+}
+
+/* If the relationship has not changed, the fetched bundle stays: the partner may have revoked its keys. */
+static enum code revert(struct addition *a, const Pb__Bundle *fetched, struct err *err)
+{
+	struct plan plan = { a->cli->arena };
+
+	for (size_t i = 0; i < a->plan.n; i++) {
+		const struct plan_step *step = &a->plan.steps[i];
+
+		if (step->state != STEP_WRITTEN || step->kind == PB__OBJECT_KIND__BUNDLE)
+			continue;
+		plan_add(&plan, (struct plan_step){ step->kind, step->name, step->after, step->before });
+		if (step->kind == PB__OBJECT_KIND__RELATIONSHIP)
+			add_step(&plan, PB__OBJECT_KIND__BUNDLE, a->partner.td, fetched, a->old_bundle);
+	}
+	return write_plan(a->cli, &plan, err);
+}
+
+static enum code refuse_endpoint(struct addition *a, const Pb__Bundle *fetched, const char *fault, struct err *err)
+{
+	if (revert(a, fetched, err) != CODE_OK) {
+		a->cli->exit_code = EXIT_NOT_FETCHED;
+		return err_wrap(err, err->code,
+				"%s, but the relationship may still be stored; check `" NAME
+				" federation status`. The attempt to revert the change failed",
+				fault);
+	}
+	a->cli->exit_code = 0;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "%s, so nothing was added; ask the partner to check the URL and to export a new file", fault);
+}
+
+/* The state according to this node, which has made the fetch. NULL if the server does not answer. */
+static const Pb__ClusterFederation *read_state(const struct addition *a)
+{
+	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
+	Pb__ClusterFederation *state;
+
+	request.trust_domain = a->partner.td;
+	request.local = request.count_entries = true;
+	return cli_call(a->cli, RPC(Federation, &request, &state), &(struct err){ 0 }) == CODE_OK ? state : NULL;
+}
+
+/* Prints the error here, so that the remedy can follow it. */
+static enum code report_failed_fetch(const struct addition *a, const Pb__ClusterFederation *state, struct err *err)
+{
+	err_wrap_text(err, err->code,
+		      "the relationship is stored and the server keeps trying, but the first fetch failed");
+	fflush(stdout);
+	show_error("Error: ", err->text);
+	if (state != NULL && state->remedy[0] != '\0')
+		terminal_say("%s.", printable(state->remedy));
+	a->cli->exit_code = EXIT_NOT_FETCHED;
+	return err_set(err, err->code, "%s", "");
+}
+
+/* Returns whether there was no warning. */
+static bool warn_of_doubts(const struct addition *a, const Pb__Bundle *bundle, const Pb__ClusterFederation *state)
+{
+	const struct bundle_facts facts = bundle_facts(bundle, a->partner.td, NULL, a->cli->arena);
+	bool has_expired = facts.expires_at_s != 0 && facts.expires_at_s <= clock_wall_s();
+	bool is_unused = state != NULL && state->has_entry_count && state->entry_count == 0;
+
+	if (facts.other_td != NULL)
+		partner_warn_of_other_ca(a->partner.td, facts.other_td);
+	if (has_expired)
+		terminal_say("Warning: all CAs at the endpoint have expired; ask the partner to check the endpoint.");
+	if (is_unused)
+		partner_warn_of_no_entry(a->partner.td);
+	return facts.other_td == NULL && !has_expired && !is_unused;
+}
+
+static void print_result(const struct addition *a, const Pb__Bundle *bundle, const Pb__ClusterFederation *state)
+{
+	bool works = warn_of_doubts(a, bundle, state);
+
+	if (cli_json(a->cli)) {
+		print_object(stdout, J_STR("trust_domain", a->partner.td),
+			     J_STR("fingerprint", partner_fingerprint(&a->partner, a->cli->arena)),
+			     J_NUM("x509_authorities", bundle->n_x509_authorities),
+			     J_NUM("jwt_authorities", bundle->n_jwt_authorities),
+			     J_STRINGS("entries", a->ids.items, a->ids.n));
+		return;
+	}
+	printf("Fetched the bundle: %zu %s and %zu JWT %s.\n", bundle->n_x509_authorities,
+	       cli_plural(bundle->n_x509_authorities, "CA", "CAs"), bundle->n_jwt_authorities,
+	       cli_plural(bundle->n_jwt_authorities, "key", "keys"));
+	printf("%s%s must add your file too.\n", works ? "This direction works. " : "", a->partner.td);
+}
+
+static enum code fetch_and_report(struct addition *a, struct err *err)
+{
+	enum code rc = refresh(a, err);
+	const char *fault = NULL;
+	Pb__Bundle *bundle;
+
+	/* Even if this node's fetch has failed, the leader may have stored a wrong bundle. */
+	if (read_bundle(a, &bundle, rc == CODE_OK ? err : &(struct err){ 0 }) != CODE_OK)
+		rc = err->code;
+	else if (rc == CODE_OK || bundle_fault(a, a->new_bundle) == NULL)
+		fault = bundle_fault(a, bundle);
+	if (fault != NULL)
+		return refuse_endpoint(a, bundle, fault, err);
+	for (size_t i = 0; i < a->ids.n && !cli_json(a->cli); i++)
+		printf("%s now receives this bundle.\n", printable(a->ids.items[i]));
+	if (rc != CODE_OK)
+		return report_failed_fetch(a, read_state(a), err);
+	print_result(a, bundle, read_state(a));
+	return CODE_OK;
 }
 
 static enum code run_add(struct cli *cli, const void *options, struct err *err)
 {
 	struct addition a = { cli, options, .plan = { cli->arena } };
-	Pb__Bundle *bundle;
 
 	if (cli->rest.argc != 2)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "pass the partner's trust domain and its file, as in `" NAME
 			       " federation add partner.example partner.json`");
-	TRY(read_file(&a, cli->rest.argv[0], cli->rest.argv[1], err));
+	TRY(partner_file_read(cli, cli->rest.argv[0], cli->rest.argv[1], &a.partner, &a.relationship, err));
 	TRY(store(&a, err));
-	for (size_t i = 0; i < a.ids.n && !cli_json(cli); i++)
-		printf("%s now receives this bundle.\n", printable(a.ids.items[i]));
-	if (refresh(&a, err) != CODE_OK || read_bundle(&a, &bundle, err) != CODE_OK) {
-		cli->exit_code = EXIT_NOT_FETCHED;
-		return err_wrap(err, err->code,
-				"the relationship is stored and the server keeps trying, but the first fetch failed");
-	}
-	if (cli_json(cli)) {
-		print_object(stdout, J_STR("trust_domain", a.partner.td),
-			     J_STR("fingerprint", partner_fingerprint(&a.partner, cli->arena)),
-			     J_NUM("x509_authorities", bundle->n_x509_authorities),
-			     J_NUM("jwt_authorities", bundle->n_jwt_authorities),
-			     J_STRINGS("entries", a.ids.items, a.ids.n));
-		return CODE_OK;
-	}
-	printf("Fetched the bundle: %zu %s and %zu JWT %s.\n", bundle->n_x509_authorities,
-	       cli_plural(bundle->n_x509_authorities, "CA", "CAs"), bundle->n_jwt_authorities,
-	       cli_plural(bundle->n_jwt_authorities, "key", "keys"));
-	printf("This direction works. %s must add your file too.\n", a.partner.td);
-	return CODE_OK;
+	return fetch_and_report(&a, err);
 }
 
 static const struct flag flags[] = {
 	CLI_CHANGE_FLAGS(struct add_options),
 	{ "entry", FLAG_TYPE_STRINGS, offsetof(struct add_options, entries), .form = FORM_ID,
-	  .help = "SPIFFE ID of an entry that also gets the partner's bundle" FORM_ID_HELP ". Can be repeated" },
+	  .help = "SPIFFE ID whose entries also get the partner's bundle" FORM_ID_HELP ". Can be repeated" },
 	FLAG_STRING(struct add_options, fingerprint, "fingerprint", "",
 		    "Fingerprint that the partner's export printed; replaces the question"),
 	FLAG_BOOL(struct add_options, yes, "yes", "Trust the file without a question"),

@@ -85,7 +85,7 @@ static enum code run_export(struct cli *cli, const void *options, struct err *er
 			"-url must say where partners reach the bundle endpoint, such as https://a.example.com:8443");
 	if (strcmp(o->output, "json") != 0 && strcmp(o->output, "yaml") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-output must be json or yaml");
-	TRY(partner_states(cli, &all, err));
+	TRY(partner_states(cli, false, &all, err));
 	if (all->n_endpoints == 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the server has no bundle endpoint; enable it with `" NAME
@@ -102,7 +102,7 @@ static enum code run_export(struct cli *cli, const void *options, struct err *er
 		print_json(&own, buf_text(&keys));
 	else
 		print_yaml(&own, buf_text(&keys), cli->arena);
-	terminal_say("Fingerprint: %s", partner_fingerprint(&own, cli->arena));
+	terminal_say(PARTNER_FIRST_NOTE "%s", partner_fingerprint(&own, cli->arena));
 	terminal_say("The file is not secret, but it must reach the partner unchanged.");
 	if (endpoint->bundle_lasts_s != 0)
 		terminal_say("The partner must add it by %s, because the CAs rotate.",

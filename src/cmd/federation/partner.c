@@ -3,22 +3,39 @@
 
 #include "base/string_list.h"
 #include "ca/crypto.h"
+#include "cli/terminal.h"
 
 #include <inttypes.h>
 #include <string.h>
 
 enum { GROUPS = 8, GROUP_DIGITS = 4 };
 
-enum code partner_states(struct cli *cli, Pb__ClusterFederation **out, struct err *err)
+enum code partner_states(struct cli *cli, bool count_entries, Pb__ClusterFederation **out, struct err *err)
 {
 	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
 	enum code rc;
 
 	request.all = true;
+	request.count_entries = count_entries;
 	rc = cli_call(cli, RPC(Federation, &request, out), err);
 	if (rc == CODE_UNIMPLEMENTED || rc == CODE_INVALID_ARGUMENT)
 		return err_set(err, CODE_UNIMPLEMENTED, "this command needs a server of Trefoil 0.5.0 or later");
 	return rc;
+}
+
+void partner_warn_of_other_ca(const char *td, const char *other_td)
+{
+	terminal_say("Warning: the bundle of %s has a CA of %s, so the owner of that CA can issue the partner's SVIDs.",
+		     printable(td), printable(other_td));
+}
+
+void partner_warn_of_no_entry(const char *td)
+{
+	td = printable(td);
+	terminal_say("Warning: no entry lists %s, so no workload gets its bundle. Run `" NAME
+		     " federation add %s FILE -entry SPIFFE_ID`. Without the file, run `" NAME
+		     " entry edit SPIFFE_ID -federatesWith %s`, which replaces the entry's list of trust domains.",
+		     td, td, td);
 }
 
 const char *partner_profile(const struct partner *partner)

@@ -6,8 +6,13 @@
 #include "cluster.pb-c.h"
 #include "types.pb-c.h"
 
-/* The states of all trust domains that the caller may see, and the members' bundle endpoints. */
-enum code partner_states(struct cli *cli, Pb__ClusterFederation **out, struct err *err);
+/* The states of all trust domains that the caller may see, and the members' bundle endpoints. Counting entries
+ * takes time in proportion to their number. */
+enum code partner_states(struct cli *cli, bool count_entries, Pb__ClusterFederation **out, struct err *err);
+
+/* Warnings on standard error. */
+void partner_warn_of_other_ca(const char *td, const char *other_td);
+void partner_warn_of_no_entry(const char *td);
 
 /* The content of a file of `federation export`. */
 struct partner {
@@ -15,6 +20,9 @@ struct partner {
 	const char *endpoint_id; /* NULL: https_web */
 	const Pb__Bundle *bundle;
 };
+
+/* Begins the notes that `federation export` prints after the file, on standard error. */
+#define PARTNER_FIRST_NOTE "Fingerprint: "
 
 const char *partner_profile(const struct partner *partner);
 /* People compare it across versions, so its definition never changes. */

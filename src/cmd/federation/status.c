@@ -6,6 +6,7 @@
 #include "cmd/commands.h"
 #include "cmd/federation/partner.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 enum { EXIT_PROBLEM = 3 };
@@ -26,8 +27,9 @@ static const char *relative(int64_t at_s, struct arena *arena)
 
 static void print_table(const Pb__ClusterFederation *all, struct arena *arena)
 {
-	OWN_STRUCT(text_table) table = TABLE_NEW("TRUST DOMAIN", "STATE", "REFRESHED", "SEQUENCE", "LAST CA EXPIRES");
+	OWN_STRUCT(text_table) table = NULL;
 
+	table = TABLE_NEW("TRUST DOMAIN", "STATE", "REFRESHED", "SEQUENCE", "LAST CA EXPIRES", "ENTRIES");
 	for (size_t i = 0; i < all->n_domains; i++) {
 		const Pb__ClusterFederation *d = all->domains[i];
 
@@ -37,6 +39,7 @@ static void print_table(const Pb__ClusterFederation *all, struct arena *arena)
 		table_cell(table, relative(d->current_at / 1000, arena));
 		table_cellf(table, "%llu", (unsigned long long)d->sequence_number);
 		table_cell(table, relative(d->expires_at, arena));
+		table_cell(table, d->has_entry_count ? arena_printf(arena, "%" PRIu64, d->entry_count) : "");
 	}
 	table_print(table, stdout);
 	for (size_t i = 0; i < all->n_domains; i++) {
@@ -45,6 +48,10 @@ static void print_table(const Pb__ClusterFederation *all, struct arena *arena)
 		if (d->problem[0] != '\0')
 			printf("\n%s: %s\n  %s.\n", printable(d->trust_domain), printable(d->problem),
 			       printable(d->remedy));
+		else if (d->has_entry_count && d->entry_count == 0)
+			partner_warn_of_no_entry(d->trust_domain);
+		if (d->other_trust_domain[0] != '\0')
+			partner_warn_of_other_ca(d->trust_domain, d->other_trust_domain);
 	}
 }
 
@@ -58,7 +65,9 @@ static void print_json(const Pb__ClusterFederation *all)
 		json_write_object(&list, J_STR("trust_domain", d->trust_domain), J_STR("state", d->state),
 				  J_STR("url", d->url), J_NUM("refreshed_at", d->current_at / 1000),
 				  J_NUM("expires_at", d->expires_at), J_NUM("sequence_number", d->sequence_number),
-				  J_STR("problem", d->problem), J_STR("remedy", d->remedy));
+				  J_STR("problem", d->problem), J_STR("remedy", d->remedy),
+				  J_STR("other_trust_domain", d->other_trust_domain),
+				  J_IF(d->has_entry_count, J_NUM("entries", d->entry_count)));
 	}
 	print_object(stdout, J_ARRAY("trust_domains", J_FROM(&list)),
 		     J_STRINGS("silent_members", all->silent, all->n_silent));
@@ -70,7 +79,7 @@ static enum code run_status(struct cli *cli, const void *options, struct err *er
 	Pb__ClusterFederation *all;
 	size_t problems = 0;
 
-	TRY(partner_states(cli, &all, err));
+	TRY(partner_states(cli, true, &all, err));
 	if (cli_json(cli))
 		print_json(all);
 	else if (all->n_domains == 0)

@@ -17,6 +17,9 @@ struct desired_input {
 	const char *trust_domain; /* of the server; NULL if it is not known */
 	bool prune;               /* missing objects will be deleted, so refuse a file that may be cut off */
 	struct strings classes;   /* read only the resources with these values of className; none: all resources */
+	size_t file_max;          /* in bytes; 0: the usual limit */
+	/* Optional. Runs before each file is parsed, and may replace its text. A failure is a mistake of that file. */
+	enum code (*prepare)(struct span *text, struct arena *arena, struct err *err);
 };
 
 struct desired_place {

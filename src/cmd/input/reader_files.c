@@ -94,13 +94,15 @@ static void read_descriptor(struct walk *walk, int fd, const char *path)
 	struct io_file file = { fd, "the file" };
 	struct reader *r = walk->reader;
 	struct err *err = arena_alloc(arena, sizeof *err);
+	size_t max = r->input->file_max ?: INPUT_FILE_MAX;
 	struct stat info;
 
 	r->file = whole(walk, path).file;
 	memory_for_input(r->file);
-	if (fstat(fd, &info) == 0 && info.st_size > INPUT_FILE_MAX)
-		path_mistake(walk, path, "the file is larger than %d bytes", INPUT_FILE_MAX);
-	else if (text_read_all(io_from_file(&file), file.name, INPUT_FILE_MAX, arena, &r->text, err) == CODE_OK)
+	if (fstat(fd, &info) == 0 && info.st_size > (off_t)max)
+		path_mistake(walk, path, "the file is larger than %zu bytes", max);
+	else if (text_read_all(io_from_file(&file), file.name, max, arena, &r->text, err) == CODE_OK &&
+		 (r->input->prepare == NULL || r->input->prepare(&r->text, arena, err) == CODE_OK))
 		walk->each(r, path);
 	else
 		path_mistake(walk, path, "%s", err->text);
