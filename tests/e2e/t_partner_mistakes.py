@@ -192,7 +192,7 @@ def no_entry(w):
     same("the counts", [status(a, td)["entries"] for td in (b.td, "c.test")], [2, 1])
     table = said(a, "federation", "status")
     check(re.search(r"ENTRIES\nb\.test .* 2\n", table) and "no entry" not in table, table)
-    a.cli("bundle", "set", "-id", "d.test", "-path", b.save())
+    a.cli("bundle", "set", "-id", "d.test", stdin=json.dumps({"keys": b.own()["keys"][1:]}))  # no CA can expire
     a.cli("entry", "create", "-parentID", "/host1", "-spiffeID", "/db", "-selector", "unix:uid:1")
     follow(a, said(a, "federation", "status"), "entry edit", SPIFFE_ID="/db")
     same("the count of a bundle without a file", status(a, "d.test")["entries"], 1)

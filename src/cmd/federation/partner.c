@@ -33,7 +33,7 @@ void partner_warn_of_no_entry(const char *td)
 {
 	td = printable(td);
 	terminal_say("Warning: no entry lists %s, so no workload gets its bundle. Run `" NAME
-		     " federation add %s FILE -entry SPIFFE_ID`. Without the file, run `" NAME
+		     " federation add %s FILE -entry SPIFFE_ID`. Without a current file, run `" NAME
 		     " entry edit SPIFFE_ID -federatesWith %s`, which replaces the entry's list of trust domains.",
 		     td, td, td);
 }
