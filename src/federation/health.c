@@ -45,7 +45,7 @@ static const char *describe(Pb__ClusterFederation *d, int64_t now_s, struct aren
 				    d->untrusted ? "the endpoint failed authentication" : "the last refresh failed",
 				    error);
 	}
-	/* With https_spiffe, the stored bundle verifies the partner's endpoint, so the URL cannot be a stranger's. */
+	/* With https_spiffe, the stored bundle verifies the endpoint's SPIFFE ID, so a wrong URL fails. */
 	if (d->is_web && d->is_foreign) {
 		d->state = "foreign";
 		return arena_printf(arena, "the stored bundle has only CAs of %s, so the URL is probably wrong",

@@ -74,7 +74,7 @@ def oidc(w):
     same("the state", states(a), {b.td: "failing"})
     has("the remedy", follow(a, added[2], "federation add", FILE=b.file()), WORKS)
 
-    # SPIRE's OIDC provider omits `use` by default.
+    # A JWK need not have a `use`.
     plain = [{name: value for name, value in key.items() if name != "use"} for key in oidc_keys(b.site)]
     for keys in oidc_keys(b.site), plain:
         b.web.serve("/", {"keys": keys})
@@ -100,7 +100,7 @@ def oidc(w):
 
 @test("partner-wrong-endpoint", slow=True)
 def wrong_endpoint(w):
-    """`add` reverts its change if the endpoint serves no keys or a stranger's, but never reverts a revocation."""
+    """`add` reverts its change if the endpoint serves no keys or foreign CAs, but never reverts a revocation."""
     b, staging = WebPartner(w), Site(w, "staging").start().own()
     a = Site(w, "a", env=b.env).start()
     web_entry(a)
@@ -206,7 +206,7 @@ def no_entry(w):
 
 @test("partner-other-server")
 def other_server(w):
-    """No newer bundle helps if a proxy terminates TLS, or if the URL leads to the own endpoint."""
+    """No newer bundle helps if a proxy terminates TLS, or if the URL leads to the local endpoint."""
     a, b = Site(w, "a").start(), Site(w, "b").start()
     authority(w)
     proxy = Web(w, web_pair(w, "proxy"), "127.0.0.1")
