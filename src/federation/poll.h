@@ -27,6 +27,13 @@ enum code poll_read_facts(const struct config *config, struct view *view, const 
 const struct config_federates_with *poll_configured(const struct config *config, const char *td); /* or NULL */
 const char *poll_profile(const struct poll_facts *facts);
 
+/* Why an endpoint failed authentication. */
+enum poll_distrust {
+	DISTRUST_NONE,
+	DISTRUST_CERTIFICATE,
+	DISTRUST_OTHER_SERVER, /* its certificate lacks the expected SPIFFE ID, so no newer bundle can help */
+};
+
 struct poll {
 	struct server *server;
 	struct fetcher *fetcher;
@@ -35,13 +42,14 @@ struct poll {
 	char address[IP_PORT_TEXT]; /* the address to try first, or ""; poll_fetch sets it for the next poll */
 
 	/* results */
-	Pb__Bundle *update;         /* NULL: the stored bundle is current */
-	bool is_untrusted;          /* the endpoint failed authentication */
+	Pb__Bundle *update; /* NULL: the stored bundle is current */
+	enum poll_distrust distrust;
 	struct jwks_passed skipped; /* the keys of the document that are not in the bundle */
 };
 
 /* Accepts only a document that is authentic, undamaged, and not older than the stored bundle. A document without any
- * key revokes all keys (SPIFFE Trust Domain and Bundle 4.1.3). Errors have SPIRE's texts. From a task. */
+ * usable key revokes all keys (SPIFFE Trust Domain and Bundle 4.1.3), unless it has only OIDC keys. Errors have SPIRE's
+ * texts. From a task. */
 enum code poll_fetch(struct poll *poll, struct err *err);
 /* Stores `update`, unless the relationship or one of the two bundles has changed since the facts were read. */
 enum code poll_store(const struct poll *poll, struct err *err);
