@@ -25,6 +25,9 @@ struct channel_stream *workload_watch(struct channel *channel, int64_t deadline_
 /* A stream has all SVIDs of its caller. With this header, a caller that uses only one names its hint or its path, as
  * the hexadecimal holding_hash, so that the others do not count as in use. */
 #define METADATA_CHOICE NAME "-choice"
+/* With this header, FetchX509SVID also has an empty bundle for each federated trust domain without a valid CA. A caller
+ * that writes a file for each trust domain needs these names. Libraries would reject such a response. */
+#define METADATA_EMPTY_BUNDLES NAME "-empty-bundles"
 
 /* The same for any method of the Workload API. `more` has further metadata, and may be NULL. */
 struct channel_stream *workload_call(struct channel *channel, const char *method, const void *request,

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Real programs that consume identities: four SPIFFE libraries, and nginx through `trefoil-agent files`.
+"""Real programs that consume identities: four SPIFFE libraries, Envoy, and nginx through `trefoil-agent files`.
 
-Each consumer keeps an X.509 source and a JWT source open. The programs in tests/peer/consumers, and `trust consume`,
+Each library keeps an X.509 source and a JWT source open. The programs in tests/peer/consumers, and `trust consume`,
 read one command from each line of their input. They answer with a line "ok RESULT" or "error REASON".
 
     svid                            the source's current leaf, as DER in base64
@@ -21,6 +21,7 @@ import select
 import ssl
 import subprocess
 
+import t_envoy
 from lib import (OUR_AGENT, OWN_UID, PATIENCE, ROOT, Fail, Process, check, free_port, peer_tool, run, same, until)
 from page_text import PageText
 
@@ -39,11 +40,11 @@ def mint_peer(site, name):
     return Peer(site.td, (folder + "/svid.pem", folder + "/key.pem"), ["".join(b.split()) for b in blocks], token)
 
 
-def host_agent(site, *entry_flags):
+def host_agent(site, *entry_flags, **agent_options):
     """Starts an agent of the site, and registers this user as /web."""
     token = site.cli("token", "generate", "-spiffeID", "/host").split()[1]
     site.cli("entry", "create", "-parentID", "/host", "-spiffeID", "/web", "-selector", OWN_UID, *entry_flags)
-    return site.world.agent(site, site.name + "-agent", binary=OUR_AGENT).start(token)
+    return site.world.agent(site, site.name + "-agent", binary=OUR_AGENT, **agent_options).start(token)
 
 
 def key_id(token):
@@ -52,7 +53,7 @@ def key_id(token):
 
 class Library(Process):
     """`argv` takes the agent's socket as its last argument."""
-    checks_tokens = True
+    checks_tokens = trusts_local_peers = True
 
     def __init__(self, world, name, argv, agent):
         super().__init__(world, name, ["setpriv", "--pdeathsig", "KILL", "--", *argv, agent.sock])
@@ -109,9 +110,41 @@ def rust_spiffe(world, agent, _):
     return Library(world, "rust-spiffe", [peer_tool("rust-spiffe")], agent)
 
 
-class Nginx(Process):
+class TlsServer:
+    """A consumer that serves HTTPS at `port`, or at `ports[DOMAIN]` for the clients of that trust domain."""
+    checks_tokens, trusts_local_peers = False, True
+
+    def attempt(self, function, *arguments):
+        check(self.alive(), lambda: "%s has exited:\n%s" % (self.name, self.log()))
+        self.error = None
+        try:
+            return function(*arguments)
+        except OSError as error:
+            self.error = repr(error)
+
+    def svid(self):
+        pem = self.attempt(ssl.get_server_certificate, ("127.0.0.1", self.port))
+        return pem and base64.b64encode(ssl.PEM_cert_to_DER_cert(pem)).decode()
+
+    def get(self, connection, path):
+        """Returns the body, or None if the status is an error."""
+        connection.request("GET", path)
+        response = connection.getresponse()
+        body = response.read().decode()
+        connection.close()
+        self.error = None if response.status == 200 else body
+        return body if response.status == 200 else None
+
+    def accepts_certificate(self, peer):
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.load_cert_chain(*peer.files)
+        connection = http.client.HTTPSConnection("127.0.0.1", self.ports.get(peer.domain, self.port), context=context)
+        return self.attempt(self.get, connection, "/") is not None
+
+
+class Nginx(TlsServer, Process):
     """The manual's recipes, with a port for each trust domain. nginx serves the token file, but cannot check tokens."""
-    checks_tokens = False
     CONFIG = ("daemon off; user root; pid nginx.pid; events {} http { access_log off; client_body_temp_path t; "
               "proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t; include *.server; }")
 
@@ -133,42 +166,34 @@ class Nginx(Process):
         self.world.write(domain + ".server", recipe.replace("/run/trefoil-files/nginx", self.files))
 
     def add_partner(self, domain):
+        awaits(self, "listens", self.svid)
         until("the partner's bundle is written",
               lambda: os.path.exists("%s/%s.spiffe-trust-bundle.x509.pem" % (self.files, domain)), 20)
         samples = PageText("docs/use/federation.md", True).samples
         self.configure(domain, samples["Admit a partner's clients in nginx"][0])
         same("nginx -s reload", run([*self.nginx, "-s", "reload"])[0], 0)
 
-    def attempt(self, function, *arguments):
-        check(self.alive(), lambda: "nginx has exited:\n" + self.log())
-        self.error = None
-        try:
-            return function(*arguments)
-        except OSError as error:
-            self.error = repr(error)
-
-    def svid(self):
-        pem = self.attempt(ssl.get_server_certificate, ("127.0.0.1", self.port))
-        return pem and base64.b64encode(ssl.PEM_cert_to_DER_cert(pem)).decode()
-
-    def get(self, connection, path):
-        """Returns the body, or None if the status is an error."""
-        connection.request("GET", path)
-        response = connection.getresponse()
-        body = response.read().decode()
-        connection.close()
-        self.error = None if response.status == 200 else body
-        return body if response.status == 200 else None
-
     def token(self):
         return self.attempt(self.get, http.client.HTTPConnection("127.0.0.1", self.token_port), "/token")
 
-    def accepts_certificate(self, peer):
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        context.load_cert_chain(*peer.files)
-        connection = http.client.HTTPSConnection("127.0.0.1", self.ports.get(peer.domain, self.port), context=context)
-        return self.attempt(self.get, connection, "/") is not None
+
+class Envoy(TlsServer, t_envoy.Envoy):
+    """A listener that verifies its clients with one SDS resource, and has no rule for their names."""
+
+    def __init__(self, world, agent, secret):
+        self.ports, self.error, self.trusts_local_peers = {}, None, secret == "ALL"
+        context = {"@type": t_envoy.EXTENSIONS + "transport_sockets.tls.v3.DownstreamTlsContext",
+                   "require_client_certificate": True,
+                   "common_tls_context": {
+                       "tls_certificate_sds_secret_configs": [{"name": "default", "sds_config": t_envoy.SDS}],
+                       "validation_context_sds_secret_config": {"name": secret, "sds_config": t_envoy.SDS}}}
+        super().__init__(world, "web", agent, {"direct_response": {"status": 200}},
+                         {"name": "tls", "typed_config": context})
+        world.servers.append(self)
+        self.start()
+
+    def add_partner(self, domain):
+        """The SDS resource decides."""
 
 
 def awaits(consumer, what, condition, seconds=30):

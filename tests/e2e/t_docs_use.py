@@ -79,7 +79,33 @@ def naming(room, page):
     host.type(violation, "InvalidArgument ... naming: path", fails=True)
 
 
-@types("docs-federation", "docs/use/federation.md")
+def stop_federating_with_nginx(page, host, partner):
+    """nginx admits the partner's client. After the steps, it refuses that client and still loads new SVIDs."""
+    def answer():
+        return partner.run("curl -sSk --cert /root/client/svid.pem --key /root/client/key.pem "
+                           "https://a.example.com:8444 2>&1", code=None)
+
+    def names():
+        return host.run("openssl s_client -connect localhost:8444 < /dev/null 2> /dev/null | "
+                        "openssl x509 -noout -ext subjectAltName", code=None)
+
+    partner.type("mkdir /root/client; trefoil x509 mint -spiffeID /report -dns report.gcp.example.com "
+                 "-write /root/client")
+    host.type("trefoil entry create -parentID /host -spiffeID /nginx -selector unix:uid:0 -hint nginx "
+              "-federatesWith gcp.example.com")
+    host.type("systemctl enable --now trefoil-files@nginx")
+    host.write("/etc/nginx/conf.d/partner.conf", page.samples["Admit a partner's clients in nginx"][0])
+    host.type("systemctl restart nginx")
+    until("nginx admits the partner", lambda: answer() == "Hello\n", 30)
+    page.type(host, "Stop federating")
+    until("nginx refuses the partner", lambda: "SSL certificate error" in answer(), 30)
+    host.type("trefoil entry edit /nginx -dns renewed.example.com")
+    until("nginx has a new SVID", lambda: "renewed.example.com" in names(), 30)
+    host.type("systemctl restart trefoil-files@nginx nginx")
+    until("nginx refuses the partner after a restart", lambda: "SSL certificate error" in answer(), 30)
+
+
+@types("docs-federation", "docs/use/federation.md", needs="nginx")
 def federation(room, page):
     names, hosts = ("aws", "gcp"), [room.boot(1), room.boot(2)]
     for name, host in zip(names, hosts):
@@ -106,7 +132,9 @@ def federation(room, page):
     host = hosts[0]
     hosts[1].type("trefoil bundle show -format spiffe > bundle.json")
     hosts[1].carry("bundle.json", host)
-    for heading in "Check a federation", "Stop federating", "Federate with SPIRE", "Stop federating":
+    page.type(host, "Check a federation")
+    stop_federating_with_nginx(page, host, hosts[1])
+    for heading in "Federate with SPIRE", "Stop federating":
         page.type(host, heading)
     check("gcp.example.com" not in host.type("trefoil entry show; trefoil bundle list"), "B is no longer trusted")
 

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/cache/cache.h"
 
+#include "agent/cache/cert_fields.h"
 #include "agent/cache/kept.h"
+#include "base/clock.h"
 #include "base/json_writer.h"
 #include "base/log.h"
 #include "base/sum.h"
@@ -59,6 +61,24 @@ const Pb__JWTKey *bundle_jwt_key(const Pb__Bundle *bundle, const char *kid)
 	return NULL;
 }
 
+/* Some verifiers, such as Java's, ignore the expiry of a root. */
+static bool has_valid_ca(const struct bundle *bundle)
+{
+	return bundle->roots.len > 0 && (bundle->expires_at_s == 0 || clock_wall_s() <= bundle->expires_at_s);
+}
+
+static int64_t last_expiry_s(struct span roots)
+{
+	int64_t last_s = 0;
+
+	while (roots.len > 0) {
+		int64_t not_after_s = cert_fields_next(&roots).not_after_s;
+
+		last_s = not_after_s > last_s ? not_after_s : last_s;
+	}
+	return last_s;
+}
+
 bool cache_put_bundle(struct cache *cache, const Pb__Bundle *message)
 {
 	struct bundle *bundle = cache_bundle(cache, message->trust_domain), **at;
@@ -77,6 +97,8 @@ bool cache_put_bundle(struct cache *cache, const Pb__Bundle *message)
 	for (size_t i = 0; i < message->n_x509_authorities; i++)
 		buf_append(&bytes, message->x509_authorities[i]->asn1.data, message->x509_authorities[i]->asn1.len);
 	bundle->roots = copy(&bytes, arena);
+	bundle->expires_at_s = last_expiry_s(bundle->roots);
+	bundle->has_valid_ca = has_valid_ca(bundle);
 	bundle->jwt_sum = sum_add(0, bundle->id, strlen(bundle->id));
 	bundle->x509_sum = sum_add(bundle->jwt_sum, bytes.data, bytes.len);
 	for (size_t i = 0; i < message->n_jwt_authorities; i++) {
@@ -99,6 +121,28 @@ void cache_remove_bundle(struct cache *cache, const char *name)
 		return;
 	kept_gone(cache->kept, "", name);
 	take_out(cache, name);
+}
+
+void cache_check_bundle_expiry(struct cache *cache)
+{
+	for (struct bundle *bundle = cache->bundles; bundle != NULL; bundle = bundle->next) {
+		if (bundle->has_valid_ca != has_valid_ca(bundle)) {
+			bundle->has_valid_ca = !bundle->has_valid_ca;
+			cache->changes++;
+		}
+	}
+}
+
+struct bundle *bundle_new_empty(const char *name, struct arena *arena)
+{
+	struct bundle *bundle = arena_zalloc(arena, sizeof *bundle);
+	Pb__Bundle *message = pb_new(&pb__bundle__descriptor, arena);
+
+	message->trust_domain = name;
+	bundle->message = message;
+	bundle->id = arena_printf(arena, "spiffe://%s", name);
+	bundle->x509_sum = sum_add(0, bundle->id, strlen(bundle->id));
+	return bundle;
 }
 
 struct span bundle_jwks(struct bundle *bundle)

@@ -53,6 +53,8 @@ struct bundle {
 	struct span jwks;           /* bundle_jwks */
 	struct span *tainted;       /* key ids of roots */
 	size_t n_tainted;
+	int64_t expires_at_s; /* of its last CA; 0: unknown */
+	bool has_valid_ca;    /* if not, consumers must not get the roots of a federated bundle (ca/placeholder.h) */
 	uint64_t x509_sum, jwt_sum;
 	uint8_t hash[SYNC_HASH_LEN]; /* as in a record */
 	/* Whether recent issuers of X509-SVIDs lead to one of the roots (agent/sync/validity.c). */
@@ -126,6 +128,9 @@ size_t cache_match(const struct cache *cache, const char *selectors, struct aren
 struct bundle *cache_bundle(const struct cache *cache, const char *name);
 bool cache_put_bundle(struct cache *cache, const Pb__Bundle *message); /* false: it is there already */
 void cache_remove_bundle(struct cache *cache, const char *name);
+void cache_check_bundle_expiry(struct cache *cache); /* updates has_valid_ca */
+/* A bundle without keys that is not in the cache, for a trust domain that a response must name. */
+struct bundle *bundle_new_empty(const char *name, struct arena *arena);
 struct span bundle_jwks(struct bundle *bundle); /* of its JWT keys */
 const Pb__JWTKey *bundle_jwt_key(const Pb__Bundle *bundle, const char *kid); /* NULL: none */
 

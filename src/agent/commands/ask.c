@@ -5,6 +5,7 @@
 #include "base/foreign_text.h"
 #include "cli/client.h"
 #include "cli/terminal.h"
+#include "grpc/workload.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -149,6 +150,7 @@ static enum code begin(struct cli *cli, const char *fallback, struct rpc rpc, st
 	TRY(connect_to_agent(cli, fallback, ms, err));
 	client_timeout(cli->client, ms);
 	client_metadata(cli->client, "workload.spiffe.io", "true");
+	client_metadata(cli->client, METADATA_EMPTY_BUNDLES, "true"); /* so the numbers of -write do not shift */
 	TRY(client_stream(cli->client, rpc.method, err));
 	cli->sent = true;
 	TRY(client_send(cli->client, rpc.request, err));

@@ -86,7 +86,7 @@ enum code svid_add_pem(struct file_set *set, const char *path, mode_t mode, cons
 	struct span *ders = NULL;
 	size_t n = 0;
 
-	if (certificates != NULL && certificates->len > 0) /* a federated bundle may have only JWT keys */
+	if (certificates != NULL && certificates->len > 0) /* a federated bundle may be empty */
 		TRY(x509_split(pb_span(*certificates), arena, &ders, &n, err));
 	for (size_t i = 0; i < n; i++)
 		pem_write(&chain, "CERTIFICATE", ders[i]);

@@ -8,6 +8,7 @@
 #include "base/file.h"
 #include "base/gotime.h"
 #include "base/path.h"
+#include "ca/placeholder.h"
 #include "ca/svid.h"
 #include "grpc/workload.h"
 #include "proto/pb.h"
@@ -125,8 +126,12 @@ static enum code add_svid(const struct writing *w, const Pb__WorkloadX509SVIDRes
 	for (size_t k = 0; k < reply->n_federated_bundles; k++) {
 		const Pb__WorkloadBundle *bundle = reply->federated_bundles[k];
 		const char *what = arena_printf(arena, "federated bundle #%zu for trust domain %s", k, bundle->key);
+		struct span roots = pb_span(bundle->value);
 
-		TRY(add_pem(w, PATH_OF(w, FEDERATED_FILE, i, k), what, NULL, &bundle->value, err));
+		if (roots.len == 0)
+			TRY(placeholder_ca(&roots, err));
+		TRY(add_pem(w, PATH_OF(w, FEDERATED_FILE, i, k), what, NULL,
+			    &(ProtobufCBinaryData){ roots.len, (uint8_t *)roots.data }, err));
 	}
 	return CODE_OK;
 }

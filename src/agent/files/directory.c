@@ -7,6 +7,8 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/secret.h"
+#include "ca/pem_file.h"
+#include "ca/placeholder.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -21,6 +23,8 @@
 #include <unistd.h>
 
 #define LOCK_FILE ".lock"
+#define PLACEHOLDER_FILE ".placeholder"
+enum { PLACEHOLDER_MAX = 4096 };
 
 static enum code open_trusted(struct svid_directory *directory, struct err *err)
 {
@@ -56,7 +60,7 @@ static enum code take_lock(struct svid_directory *directory, struct err *err)
 	return CODE_OK;
 }
 
-/* Removes temporary files. With `files`, adds an empty file for each bundle that is no longer in that set. */
+/* Removes temporary files. With `files`, adds an empty item for each bundle that is no longer in that set. */
 static enum code scan(const struct svid_directory *directory, struct file_set *files, struct err *err)
 {
 	struct dirent **entries;
@@ -144,6 +148,49 @@ static bool is_current(const struct svid_directory *directory, const struct set_
 	return same;
 }
 
+/* The directory keeps its placeholder CA in a hidden file, so that a restart changes no bundle and causes no reload.
+ * Recognizing a placeholder by its subject would be unsafe: a partner could publish a CA with that subject. */
+static enum code load_placeholder(const struct svid_directory *directory, struct buf *pem, struct err *err)
+{
+	int fd = openat(directory->fd, PLACEHOLDER_FILE, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+	OWN_PEM_FILE saved = { 0 };
+	OWN_BUF text = { 0 };
+	struct span der;
+
+	if (fd >= 0) {
+		file_read_fd(fd, PLACEHOLDER_MAX, &text);
+		close(fd);
+	}
+	if (pem_file_parse(buf_span(&text), PLACEHOLDER_FILE, &saved, err) == CODE_OK && saved.n == 1)
+		der = saved.blocks[0].der;
+	else
+		TRY(placeholder_ca(&der, err));
+	pem_write(pem, "CERTIFICATE", der);
+	return CODE_OK;
+}
+
+static enum code fill_empty_bundles(const struct svid_directory *directory, struct file_set *files, struct err *err)
+{
+	OWN_BUF pem = { 0 };
+
+	for (struct set_file *file = files->first; file != NULL; file = file->next) {
+		if (file->data.len > 0 || fnmatch("*" BUNDLE_SUFFIX, file->path, 0) != 0)
+			continue;
+		if (pem.len == 0)
+			TRY(load_placeholder(directory, &pem, err));
+		buf_append(&file->data, pem.data, pem.len);
+		if (!is_current(directory, file))
+			log_warn("This process has no valid CA of a trust domain; writing a CA that trusts nobody",
+				 KV("file", file->path),
+				 KV("remedy",
+				    "check `" NAME " federation status`. If the entry no longer lists the "
+				    "trust domain, stop using the file, because a new directory will lack it"));
+	}
+	if (pem.len > 0)
+		file_set_add(files, PLACEHOLDER_FILE, PUBLIC_MODE, buf_span(&pem));
+	return CODE_OK;
+}
+
 enum code svid_directory_update(void *arg, struct err *err)
 {
 	struct svid_update *update = arg;
@@ -152,6 +199,7 @@ enum code svid_directory_update(void *arg, struct err *err)
 	TRY(reopen_if_replaced(directory, err));
 	if (update->has_all_bundles)
 		TRY(scan(directory, &update->files, err));
+	TRY(fill_empty_bundles(directory, &update->files, err));
 	if (directory->was_split && file_set_find(&update->files, SPLIT_KEY_FILE) == NULL)
 		file_set_add(&update->files, SPLIT_KEY_FILE, 0600, (struct span){ 0 });
 	directory->was_split = false;

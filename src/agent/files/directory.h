@@ -30,7 +30,7 @@ void svid_directory_close(struct svid_directory *directory);
 struct svid_update {
 	struct svid_directory *directory;
 	struct file_set files;
-	bool has_all_bundles; /* other bundle files are emptied */
+	bool has_all_bundles; /* other bundle files get the placeholder CA */
 	bool is_reloaded;     /* the application has loaded all earlier changes */
 	bool is_routine;      /* the timer has caused the update */
 	bool changed;         /* the result */

@@ -55,9 +55,10 @@ static enum code receive(struct files *files, struct agent_call *call, struct rp
 
 	if (call->stream == NULL) {
 		const struct channel_options options = { .unix_path = ask_trusted_socket(files->cli) };
+		struct header metadata = { choice_header(files, arena), METADATA_EMPTY_BUNDLES, "true" };
 
 		TRY(channel_new(&options, &call->channel, err));
-		call->stream = workload_call(call->channel, rpc.method, rpc.request, choice_header(files, arena), 0);
+		call->stream = workload_call(call->channel, rpc.method, rpc.request, &metadata, 0);
 		deadline_ms = clock_mono_ms() + ANSWER_MS;
 	}
 	TRY(channel_stream_wait(call->stream, deadline_ms, err));

@@ -136,7 +136,9 @@ static enum code push_all_bundles(struct rpc_call *call, bool jwt, struct arena 
 
 	TRY(check_delegate(call, arena, err));
 	for (struct bundle *bundle = call->agent->cache->bundles; bundle != NULL; bundle = bundle->next)
-		buf_append(&all, &bundle, sizeof bundle);
+		if (jwt || bundle->has_valid_ca ||
+		    strcmp(bundle->message->trust_domain, call->agent->config->trust_domain) == 0)
+			buf_append(&all, &bundle, sizeof bundle);
 	return push_bundles(call, (struct bundle *const *)(const void *)all.data, all.len / sizeof(struct bundle *), 1,
 			    jwt, err);
 }

@@ -89,7 +89,8 @@ void identities_of(struct agent *agent, const char *selectors, unsigned how, str
 			out->records[out->n++] = all[i];
 	out->bundles[out->n_bundles++] = own;
 	for (struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
-		if (bundle != own && any_federates(all, n, bundle->message->trust_domain))
+		if (bundle != own && (bundle->has_valid_ca || (how & FOR_JWT)) &&
+		    any_federates(all, n, bundle->message->trust_domain))
 			out->bundles[out->n_bundles++] = bundle;
 }
 

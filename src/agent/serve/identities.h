@@ -13,7 +13,8 @@ struct identities {
 	size_t rank; /* of its first missing SVID; see agent_use_svid */
 };
 
-enum { ONE_A_HINT = 1, NOT_PRIVILEGED = 2 };
+/* Without FOR_JWT, federated bundles that have no valid CA are omitted (ca/placeholder.h). */
+enum { ONE_A_HINT = 1, NOT_PRIVILEGED = 2, FOR_JWT = 4 };
 void identities_of(struct agent *agent, const char *selectors, unsigned how, struct arena *arena, struct identities *out);
 
 /* Leaves those that have an X509-SVID. *wait: one is on its way, and nothing is to be told yet. UNAVAILABLE: there were some, and none is left. */

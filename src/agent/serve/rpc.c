@@ -343,6 +343,7 @@ static enum code on_admit(struct grpc_call *grpc, struct header *headers, struct
 	++*call->open;
 	call->started_us = clock_mono_us();
 	call->choice = strtoull(header_find(headers, METADATA_CHOICE) ?: "0", NULL, 16);
+	call->wants_empty_bundles = header_find(headers, METADATA_EMPTY_BUNDLES) != NULL;
 	list_init(&call->link);
 	caller_state(grpc->conn->account)->n_calls++;
 	if (call->service->needs_header && !has_security_header(headers))

@@ -83,6 +83,7 @@ struct rpc_call {
 	size_t charged; /* see rpc_reserve */
 	struct schedule_step step;
 	bool is_deferred, has_turn;
+	bool wants_empty_bundles; /* see METADATA_EMPTY_BUNDLES */
 	uint64_t sent;    /* see rpc_has_changed */
 	struct link link; /* in the socket's watchers */
 	size_t *open;

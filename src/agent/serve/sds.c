@@ -6,11 +6,13 @@
 #include "agent/serve/selectors_log.h"
 #include "agent_api.pb-c.h"
 #include "base/gotext.h"
+#include "base/id.h"
 #include "base/rand.h"
 #include "base/string_list.h"
 #include "base/sum.h"
 #include "bundle/pem.h"
 #include "ca/der.h"
+#include "ca/placeholder.h"
 #include "proto/pb_wire.h"
 
 #include <inttypes.h>
@@ -18,6 +20,7 @@
 
 #define TLS_V3 "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3."
 enum { NAMES_MAX = 16 << 10, ERROR_DETAIL_MAX = 1 << 10 };
+enum { PLACEHOLDERS_MAX = 32 }; /* in one response; Envoy opens a stream for each secret */
 enum { /* numbers of fields */
        RESPONSE_VERSION = 1, RESPONSE_RESOURCES = 2, RESPONSE_TYPE = 4, RESPONSE_NONCE = 5,
        SECRET_CERTIFICATE = 2, SECRET_VALIDATION = 4, CERTIFICATE_CHAIN = 1, CERTIFICATE_KEY = 2,
@@ -124,8 +127,7 @@ static void put_validator(struct buf *out, struct bundle *const *bundles, size_t
 
 		pb_wire_put_text(&domain, NAME_FIELD, bundles[i]->message->trust_domain);
 		put_pem(&domain, NAMED, "CERTIFICATE", bundles[i]->roots);
-		if (bundles[i]->roots.len > 0 || n == 1) /* Envoy refuses all for one without roots */
-			pb_wire_put_bytes(out, VALIDATOR_DOMAINS, domain.data, domain.len);
+		pb_wire_put_bytes(out, VALIDATOR_DOMAINS, domain.data, domain.len);
 	}
 	wrap(out, TLS_V3 "SPIFFECertValidatorConfig", NAMED);
 	wrap(out, "envoy.tls.cert_validator.spiffe", NAMED);
@@ -162,6 +164,7 @@ struct choice {
 	const char *names; /* "": all, by their ids */
 	struct secret *secrets;
 	size_t n;
+	size_t n_placeholders; /* the last ones of the secrets */
 };
 
 static bool is_chosen(const struct choice *choice, const char *name)
@@ -176,6 +179,30 @@ static void offer(struct choice *choice, bool is_id, struct secret secret)
 {
 	if (((is_id && choice->names[0] == '\0') || texts_have(choice->names, secret.name)) && !is_chosen(choice, secret.name))
 		choice->secrets[choice->n++] = secret;
+}
+
+/* Envoy keeps a secret until it gets a valid replacement, also if the stream fails. So a trust domain for which the
+ * caller has no CA gets the placeholder. This needs no memory of earlier responses, which a restart would lose. */
+static enum code offer_placeholders(const struct rpc_call *call, struct choice *choice, struct arena *arena,
+				    struct err *err)
+{
+	TEXTS_FOR (name, choice->names) {
+		const struct bundle *cached;
+		struct bundle *bundle;
+		struct spiffe_id id;
+
+		if (choice->n_placeholders == PLACEHOLDERS_MAX || is_chosen(choice, name) ||
+		    id_parse(name, arena, &id, &(struct err){ 0 }) != CODE_OK || id.path[0] != '\0')
+			continue;
+		cached = cache_bundle(call->agent->cache, id.td);
+		if (cached != NULL && cached->has_valid_ca) /* a failed attestor must not withdraw a partner */
+			TRY(attestation_check_complete(call->attestation, err));
+		bundle = bundle_new_empty(id.td, arena);
+		TRY(placeholder_ca(&bundle->roots, err));
+		offer(choice, false, (struct secret){ name, NULL, arena_memdup(arena, &bundle, sizeof bundle), 1 });
+		choice->n_placeholders++;
+	}
+	return CODE_OK;
 }
 
 static int by_id(const void *a, const void *b)
@@ -202,7 +229,8 @@ static enum code choose(const struct rpc_call *call, struct arena *arena, struct
 		return no_identity(call, call->attestation, arena, err);
 	sorted = arena_memdup(arena, ids.bundles, ids.n_bundles * sizeof *sorted);
 	qsort(sorted, ids.n_bundles, sizeof *sorted, by_id);
-	*out = (struct choice){ sds->names, arena_alloc(arena, (ids.n + ids.n_bundles + 3) * sizeof *out->secrets) };
+	*out = (struct choice){ .names = sds->names };
+	out->secrets = arena_alloc(arena, (ids.n + ids.n_bundles + 3 + PLACEHOLDERS_MAX) * sizeof *out->secrets);
 	offer(out, false, (struct secret){ config->sds.bundle, NULL, ids.bundles, 1 });
 	offer(out, false, (struct secret){ config->sds.all_bundles, NULL, sorted, ids.n_bundles });
 	for (size_t i = 0; i < ids.n_bundles; i++)
@@ -211,6 +239,8 @@ static enum code choose(const struct rpc_call *call, struct arena *arena, struct
 		offer(out, false, (struct secret){ config->sds.svid, ids.records[0] });
 	for (size_t i = 0; i < ids.n; i++)
 		offer(out, true, (struct secret){ ids.records[i]->spiffe_id, ids.records[i] });
+	if (call->method->receive != NULL) /* a single fetch replaces no earlier response */
+		TRY(offer_placeholders(call, out, arena, err));
 	TEXTS_FOR (name, sds->names)
 		if (!is_chosen(out, name))
 			buf_printf(&missing, "%s%s", missing.len > 0 ? " " : "", go_quoted(arena, name));
@@ -250,6 +280,12 @@ static enum code put_response(struct rpc_call *call, struct buf *out, bool *has_
 	*has_changed = !waits && rpc_has_changed(call, sum);
 	for (size_t i = 0; *has_changed && i < choice.n; i++)
 		put_secret(out, &choice.secrets[i], sds->plain);
+	for (size_t i = choice.n - choice.n_placeholders; *has_changed && i < choice.n; i++)
+		RPC_LOG(LOG_WARN, call,
+			"The caller has no valid CA of this trust domain; sending a CA that trusts nobody",
+			KV("trust_domain_id", choice.secrets[i].name),
+			KV("remedy", "check the entry's -federatesWith and `" NAME " federation status`, or remove the "
+				     "trust domain from Envoy's configuration"));
 	pb_wire_put_text(out, RESPONSE_TYPE, sds->type_url);
 	return CODE_OK;
 }

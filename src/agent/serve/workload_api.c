@@ -19,6 +19,29 @@ static enum code attest_verifier(struct rpc_call *call, const void *request __at
 	return rpc_attest(call, !call->agent->config->agent->allow_unauthenticated_verifiers, arena, err);
 }
 
+/* See METADATA_EMPTY_BUNDLES. The names come from the entries, because a server stops sending an empty bundle. */
+static void add_empty_bundles(struct identities *ids, struct arena *arena)
+{
+	OWN_BUF bundles = { 0 }, names = { 0 };
+
+	buf_append(&bundles, ids->bundles, ids->n_bundles * sizeof *ids->bundles);
+	for (size_t i = 0; i < ids->n_bundles; i++)
+		texts_add(&names, "%s", ids->bundles[i]->message->trust_domain);
+	for (size_t i = 0; i < ids->n; i++) {
+		TEXTS_FOR (name, ids->records[i]->federates_with) {
+			struct bundle *empty;
+
+			if (texts_have(buf_text(&names), name))
+				continue;
+			empty = bundle_new_empty(name, arena);
+			buf_append(&bundles, &empty, sizeof empty);
+			texts_add(&names, "%s", name);
+			ids->n_bundles++;
+		}
+	}
+	ids->bundles = arena_memdup(arena, bundles.data, bundles.len);
+}
+
 static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, struct err *err)
 {
 	Pb__WorkloadX509SVIDResponse out = PB__WORKLOAD_X509_SVIDRESPONSE__INIT;
@@ -28,6 +51,8 @@ static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, str
 	identities_of(call->agent, call->attestation->selectors, ONE_A_HINT, arena, &ids);
 	if (ids.n == 0)
 		return no_identity(call, call->attestation, arena, err);
+	if (call->wants_empty_bundles)
+		add_empty_bundles(&ids, arena);
 	ids.rank = rpc_rank(call);
 	TRY(identities_with_svids(call->agent, &ids, &wait, err));
 	if (wait || !rpc_has_changed(call, identities_sum(&ids)))
@@ -69,7 +94,7 @@ static enum code push_its_bundles(struct rpc_call *call, bool jwt, struct arena 
 {
 	struct identities ids;
 
-	identities_of(call->agent, call->attestation->selectors, 0, arena, &ids);
+	identities_of(call->agent, call->attestation->selectors, jwt ? FOR_JWT : 0, arena, &ids);
 	if (ids.n == 0 && !call->agent->config->agent->allow_unauthenticated_verifiers)
 		return no_identity(call, call->attestation, arena, err);
 	TRY(check_bundles_complete(call, &ids, err));
@@ -122,7 +147,7 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 	if (strlen(request->svid) > TOKEN_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the token is longer than %d KiB", TOKEN_MAX >> 10);
 	TRY(rpc_attest(call, false, arena, err));
-	identities_of(call->agent, call->attestation->selectors, 0, arena, &ids);
+	identities_of(call->agent, call->attestation->selectors, FOR_JWT, arena, &ids);
 	if (validate_jwt(call->agent->config, &ids, request, arena, &out, err) == CODE_OK)
 		return rpc_send(call, &out, err);
 	if (err->reason == REASON_NO_BUNDLE) /* a missing entry may federate with that trust domain */

@@ -172,7 +172,7 @@ static uint64_t add_bundles(const struct agent *agent, const struct record *reco
 	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next) {
 		if (strcmp(bundle->message->trust_domain, agent->config->trust_domain) == 0) {
 			request->svid->n_bundle = split(bundle->roots, arena, &request->svid->bundle);
-		} else if (texts_have(record->federates_with, bundle->message->trust_domain)) {
+		} else if (bundle->has_valid_ca && texts_have(record->federates_with, bundle->message->trust_domain)) {
 			Pb__PluginRoots *roots = pb_new(&pb__plugin_roots__descriptor, arena);
 
 			roots->trust_domain_id = bundle->id;

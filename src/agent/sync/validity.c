@@ -8,6 +8,7 @@
  *   not in the bundle                removed              removed     renewed */
 #include "agent/sync/inside.h"
 
+#include "agent/cache/cert_fields.h"
 #include "base/clock.h"
 #include "base/sum.h"
 #include "bundle/jws.h"
@@ -15,9 +16,6 @@
 #include "ca/der.h"
 
 #include <openssl/err.h>
-#include <time.h>
-
-OWNABLE(ASN1_TIME, ASN1_TIME_free)
 
 enum { RETRY_S = 5, REFETCH_EVERY_MS = 1000 };
 
@@ -28,66 +26,18 @@ static struct bundle *own_bundle(const struct agent *agent)
 
 /* --- the leaf certificate --- */
 
-/* OpenSSL needs more CPU time to parse a certificate than the agent needs to obtain one, so this reads the DER. */
 struct leaf {
 	int64_t not_before_s;
 	uint64_t issuer_sum; /* of the issuer's name, the authority key ID and the intermediate certificates */
 };
 
-/* Returns the content of the next element. After an error, it and all later elements are empty. */
-static struct span next_content(struct span *in)
-{
-	struct der_item item;
-
-	if (in->len > 0 && der_next(in, &item, NULL) == CODE_OK)
-		return item.content;
-	*in = (struct span){ 0 };
-	return *in;
-}
-
-static int64_t first_time_s(struct span validity)
-{
-	OWN(ASN1_TIME) at = validity.len > 0 ? d2i_ASN1_TIME(NULL, &validity.data, (long)validity.len) : NULL;
-	struct tm tm;
-
-	if (at != NULL && ASN1_TIME_to_tm(at, &tm) == 1)
-		return (int64_t)timegm(&tm);
-	ERR_clear_error();
-	return 0;
-}
-
-/* `fields` are those of a TBSCertificate after the validity. */
-static struct span authority_key_id(struct span fields)
-{
-	static const uint8_t oid[] = { 0x55, 0x1d, 0x23 }; /* 2.5.29.35 */
-
-	while (fields.len > 0 && !der_peek(&fields, DER_CONTEXT_CONSTRUCTED + 3))
-		next_content(&fields);
-	fields = next_content(&fields);
-	for (struct span list = next_content(&fields); list.len > 0;) {
-		struct span extension = next_content(&list);
-
-		if (span_is(next_content(&extension), oid, sizeof oid))
-			return extension;
-	}
-	return (struct span){ 0 };
-}
-
 static struct leaf read_leaf(struct span chain)
 {
-	struct span cert = next_content(&chain), fields = next_content(&cert), issuer, key_id;
-	struct leaf leaf;
+	const struct cert_fields cert = cert_fields_next(&chain);
+	uint64_t sum = sum_add(0, cert.issuer.data, cert.issuer.len);
 
-	if (der_peek(&fields, DER_CONTEXT_CONSTRUCTED))
-		next_content(&fields); /* version */
-	next_content(&fields);         /* serial number */
-	next_content(&fields);         /* signature algorithm */
-	issuer = next_content(&fields);
-	leaf.not_before_s = first_time_s(next_content(&fields));
-	key_id = authority_key_id(fields);
-	leaf.issuer_sum = sum_add(sum_add(0, issuer.data, issuer.len), key_id.data, key_id.len);
-	leaf.issuer_sum = sum_add(leaf.issuer_sum, chain.data, chain.len);
-	return leaf;
+	sum = sum_add(sum, cert.authority_key_id.data, cert.authority_key_id.len);
+	return (struct leaf){ .not_before_s = cert.not_before_s, .issuer_sum = sum_add(sum, chain.data, chain.len) };
 }
 
 /* --- roots --- */
