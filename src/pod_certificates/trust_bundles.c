@@ -12,6 +12,8 @@
 #include "base/json_writer.h"
 #include "base/pem_text.h"
 #include "base/task.h"
+#include "bundle/bundle_facts.h"
+#include "ca/placeholder.h"
 #include "ca/x509.h"
 
 #include <string.h>
@@ -71,15 +73,26 @@ static enum code append_cas(struct call *call, ProtobufCBinaryData der, struct b
 
 static enum code read_bundle(struct call *call, const char *trust_domain, struct buf *pem)
 {
+	bool is_local = strcmp(trust_domain, call->server->td) == 0;
 	OWN_STRUCT(view) view = NULL;
+	struct span placeholder;
 	Pb__Bundle *bundle;
 	enum code rc;
 
 	TRY(call_view(call, &view));
 	rc = view_bundle(view, trust_domain, call->arena, &bundle, call->err);
-	for (size_t i = 0; rc == CODE_OK && i < bundle->n_x509_authorities; i++)
-		TRY(append_cas(call, bundle->x509_authorities[i]->asn1, pem));
-	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+	if (rc != CODE_OK && rc != CODE_NOT_FOUND)
+		return rc;
+	if (rc == CODE_OK &&
+	    (is_local || clock_wall_s() <= bundle_facts(bundle, trust_domain, NULL, call->arena).expires_at_s))
+		for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+			TRY(append_cas(call, bundle->x509_authorities[i]->asn1, pem));
+	if (is_local || pem->len > 0)
+		return CODE_OK;
+	/* Without the object, a kubelet would keep the old file, or make it empty. */
+	TRY(placeholder_ca(&placeholder, call->err));
+	pem_write(pem, "CERTIFICATE", placeholder);
+	return CODE_OK;
 }
 
 /* After a conflict, the next pass checks what the other writer has stored. */
@@ -106,7 +119,7 @@ static void write_object(struct pass *pass, const char *method, const char *name
 		err_set(&pass->failure, CODE_UNAVAILABLE, "%s", pass->call.err->text);
 }
 
-/* An object cannot be empty, so that of an empty or deleted bundle stays obsolete. */
+/* An object cannot be empty, so the local bundle is not published before it has a CA. */
 static enum code publish(struct pass *pass, const struct config_published_bundle *bundle, bool is_confirmed)
 {
 	const char *api_version = arena_printf(pass->call.arena, CERTIFICATES_GROUP "/%s", pass->api->version);

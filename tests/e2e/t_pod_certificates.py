@@ -6,7 +6,9 @@ import concurrent.futures
 import datetime
 import json
 import pathlib
+import re
 import signal
+import ssl
 import time
 
 from cluster import Cluster
@@ -203,10 +205,17 @@ def check_bundles(w, api, server):
     pem = pathlib.Path(root).read_text()
     api.call("PATCH", BUNDLES + LOCAL, {"spec": {"trustBundle": pem}})
     until("the bundle is repaired", lambda: api.bundle() == before, 10)
-    server.cli("bundle", "set", "-id", "spiffe://b_c.org", stdin=pem + pem)
-    same("the federated bundle", api.bundle(name), pem)
-    server.cli("bundle", "delete", "-id", "spiffe://b_c.org")
-    until("its object is deleted", lambda: not api.call("GET", BUNDLES + name, None, 404), 10)
+    placeholder = api.bundle(name)
+    has("the object of a missing bundle", run(["openssl", "x509", "-noout", "-subject"], stdin=placeholder)[1],
+        "Placeholder that trusts nobody")
+    expired = re.sub(rb"(\x17\x0d)\d\d(\d{10}Z)", rb"\g<1>20\2", ssl.PEM_cert_to_DER_cert(pem))  # in 2020
+    for withdraw in (lambda: server.cli("bundle", "delete", "-id", "spiffe://b_c.org"),
+                     lambda: server.call("Bundle.BatchSetFederatedBundle", {"bundle": [{"trust_domain": "b_c.org"}]}),
+                     lambda: server.cli("bundle", "set", "-id", "b_c.org", stdin=ssl.DER_cert_to_PEM_cert(expired))):
+        server.cli("bundle", "set", "-id", "spiffe://b_c.org", stdin=pem + pem)
+        until("the federated bundle is published", lambda: api.bundle(name) == pem, 10)
+        withdraw()
+        until("the placeholder is back", lambda: api.bundle(name) == placeholder, 10)
 
 
 def check_rotation(w, api, server):
