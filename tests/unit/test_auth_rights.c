@@ -164,6 +164,7 @@ static struct caller signed_by(struct harness *h, const uint8_t *by, const char 
 	struct caller caller = harness_client(AGENT, serial);
 	struct auth_peer *peer = arena_zalloc(h->arena, sizeof *peer);
 
+	peer->bound = true;
 	peer->n_signers = by != NULL;
 	if (by != NULL)
 		memcpy(peer->signers[0], by, AUTH_KEY_LEN);
@@ -191,6 +192,8 @@ TEST(a_server_alone_believes_what_it_has_signed_after_the_record)
 	not_active(h, signed_by(h, other, "2", 60));
 	not_active(h, signed_by(h, id, "2", 0)); /* not later */
 	renew(h, "1", "3");                      /* 10 s later than "1" */
+	not_active(h, signed_by(h, id, "4", 60)); /* this process would know it */
+	h->server->started_ms += 600 * 1000;
 	not_active(h, signed_by(h, id, "2", 5));
 	CHECK_CODE(call(h, signed_by(h, id, "4", 60), "Entry.GetAuthorizedEntries", &err), CODE_OK);
 	CHECK_CODE(call(h, signed_by(h, id, "4", 60), "Entry.GetAuthorizedEntries", &err), CODE_OK);
@@ -240,6 +243,8 @@ TEST(v4_a_renewal_that_comes_late_does_not_end_the_one_that_was_answered)
 	has_signed(h, id);
 	join(h);
 	CHECK_NUM(attest(h, "1")->code, CODE_OK);
+	renew(h, "1", "2");
+	not_active(h, signed_by(h, id, "forged", 9)); /* the only renewal has replaced none */
 	renew(h, "1", "late");                   /* 10 s later than "1" */
 	not_active(h, signed_by(h, id, "2", 0)); /* not later than the current SVID */
 	not_active(h, signed_by(h, other, "2", 9));
@@ -260,6 +265,7 @@ TEST(v4_an_overtaken_svid_of_a_tainted_ca_is_not_adopted)
 
 	join(h);
 	CHECK_NUM(attest(h, "1")->code, CODE_OK);
+	renew(h, "1", "2");
 	renew(h, "1", "late");
 	harness_taint(h, authority);
 	not_active(h, signed_by(h, id, "2", 9));

@@ -118,9 +118,10 @@ TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 	admission_enable_features(r, &deletion);
 	CHECK(deletion.unique_versions);
 	CHECK_CODE(admission_check(r, &later, &err), CODE_OK);
-	CHECK_NUM(admission_required_features(r),
-		  FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | FEATURE_SETTINGS |
-			  FEATURE_ROTATION_HISTORY | FEATURE_REVOCATIONS | FEATURE_HINT_AGE | FEATURE_EXPECTATIONS);
+	CHECK_NUM(admission_required_features(r), FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY |
+							  FEATURE_SETTINGS | FEATURE_ROTATION_HISTORY |
+							  FEATURE_REVOCATIONS | FEATURE_HINT_AGE |
+							  FEATURE_EXPECTATIONS | FEATURE_TRUST_RECORDS);
 	stop(&trio.nodes[2]);
 	pthread_mutex_lock(&r->lock);
 	words = member_reports_get(r, 3);
