@@ -182,7 +182,7 @@ def members_up(w):
     issuer.wait_log("state=alone", 30)
     kept_key = renew_with_same_key(w, issuer, "kept", agents["kept-key"][0])
     issuer.kill()
-    until("the issuer is away", lambda: is_accepted(leader, forged("away", 11)), 20)
+    until("the issuer is down", lambda: is_accepted(leader, forged("away", 11)), 20)
     check(is_accepted(leader, kept_key), "a genuine renewal with the same key")
 
     leader.cli("cluster", "remove", issuer.name)
@@ -199,7 +199,7 @@ def members_up(w):
 
 @test("stolen-ca-member-away", limit=240, slow=True)
 def member_away(w):
-    """A member that is away cannot have renewed an SVID that is newer than its absence."""
+    """A member that is down cannot have renewed an SVID that is newer than its absence."""
     # With this lifetime, each SVID is in its last third from the start.
     c = cluster_of_three(w, server='agent_ttl = "5s"', env={"TREFOIL_SET": "adoption.clocks_s=3"})
     leader, issuer = c.leader_and_follower()
