@@ -83,7 +83,7 @@ static const struct command commands[] = {
 	  .examples = "bench -load x509,entry -clients 16 -for 10s" },
 	{ "bundle append", "Trusts another root CA", &cmd_bundle_append, .ours = true,
 	  .description =
-		  "Adds root CAs to the local trust bundle. Their owners can then issue any identity. Use it to "
+		  "Adds root CAs to the local trust bundle, so that their owners can issue any identity. Use it to "
 		  "distribute a new root, or to undo a revocation that was a mistake; the cluster refuses a revoked "
 		  "CA from all other sources. To remove a CA again, run `" NAME " ca rotate -foreign`.",
 	  .examples = "bundle append -path root.crt" },

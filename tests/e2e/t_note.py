@@ -10,7 +10,8 @@ from logins import Laptop
 from t_help import commands
 
 HOST = "spiffe://example.org/host"
-WITH_NOTE = """agent ban, agent evict, agent purge, agent token, apply, bundle delete, bundle set, ca rotate,
+WITH_NOTE = """agent ban, agent evict, agent purge, agent token, apply, bundle append, bundle delete, bundle set,
+ca rotate,
 cluster demote, cluster leave, cluster promote, cluster remove, cluster replace, entry create, entry delete, entry edit,
 entry update, federation add, federation create, federation delete, federation update,
 history undo, login revoke, login token, logout,

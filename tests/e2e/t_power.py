@@ -291,7 +291,7 @@ def gives_himself(w):
             same("an agent of %s at %s" % (name, n.name), code(n, ENTRIES, who), 0)
             serial = tool("openssl", "x509", "-in", who[0], "-noout", "-serial").strip().split("=")[1]
             forged = sign(w, "forged", id, *stolen, "-set_serial", "0x" + serial)
-            same("who gives himself for it", code(n, ENTRIES, forged), 14)
+            same("who gives himself for it", code(n, ENTRIES, forged), DENIED)
         by_chance = sign(w, "by-chance", agent_id, *stolen, "-set_serial", "0x1")
         same("a number that nobody has", code(n, ENTRIES, by_chance), DENIED)
 
