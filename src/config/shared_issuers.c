@@ -9,7 +9,7 @@
 
 /* Each item is CLAIM, or CLAIM:PATTERN if only such values name a customer. Messages recommend the first item. */
 #define CLAIMS(...) ((const char *const[]){ __VA_ARGS__, NULL })
-#define UUID "[0-9a-f]*-*-*-*-*"
+#define UUID_SUBJECT "sub:[0-9a-f]*-*-*-*-*"
 #define TERRAFORM                                                                                                      \
 	CLAIMS("terraform_organization_id", "terraform_organization_name", "terraform_project_id",                     \
 	       "terraform_workspace_id", "terraform_full_workspace", "sub:organization:*")
@@ -26,7 +26,7 @@ static const struct shared_issuer {
 				       "job_namespace_id", "job_namespace_path", "job_project_id", "job_project_path",
 				       "sub:*project_id:*", "sub:*project_path:*") },
 	{ "https://agent.buildkite.com", CLAIMS("organization_id", "organization_slug", "pipeline_id", "cluster_id",
-						"sub:organization:*", "sub:" UUID) },
+						"sub:organization:*", UUID_SUBJECT) },
 	{ "https://oidc.circleci.com",
 	  CLAIMS("oidc.circleci.com/org-id", "oidc.circleci.com/project-id", "sub:org/*") },
 	{ "https://oidc.codefresh.io", CLAIMS("account_id", "account_name", "pipeline_id", "sub:account:*") },
