@@ -317,7 +317,7 @@ static const struct command commands[] = {
 	  .description = "Checks whether one server is healthy, and exits with 0 if it is. For the health of the "
 			 "whole cluster, use `trefoil status -check`.",
 	  .examples = "healthcheck" },
-	{ "history", "Lists who changed what, and undoes changes", &cmd_history, .ours = true,
+	{ "history", "Lists who changed what, and undoes changes", &cmd_history, .ours = true, .is_list = true,
 	  .description = "Lists the changes to entries, federation, agents, roles, logins and members, newest first. "
 			 "A change is one command or one API call. To restore what a change has deleted, pass its "
 			 "number to `trefoil history undo`.",
@@ -340,7 +340,7 @@ static const struct command commands[] = {
 	  .examples = "history undo 12\n"
 		      "# Preview the undo of what one caller has done since 17:00\n"
 		      "history undo -since 17:00 -caller /ci -dry-run" },
-	{ "holders", "Shows who holds and uses each identity", &cmd_holders, .ours = true,
+	{ "holders", "Shows who holds and uses each identity", &cmd_holders, .ours = true, .is_list = true,
 	  .description = "Lists the valid SVIDs of an identity, an agent or a serial number, with their holders and "
 			 "workloads. Without these filters, lists each entry as in use, unused, failing or unknown.",
 	  .examples = "holders /web\n"
@@ -654,6 +654,11 @@ static const struct command commands[] = {
 };
 
 /* The test help-tasks checks that each command is in exactly one row. */
+static const char *const first_commands[] = {
+	"init",       "join",    "status",         "agent token", "agent enroll", "entry create",
+	"entry show", "explain", "agent refusals", "console",     NULL,
+};
+
 static const struct term tasks[] = {
 	{ "Set up and run a node", "init join reload reset restart run validate" },
 	{ "Register agents and workloads", "agent apply diff entry history jwt token x509" },
@@ -779,7 +784,7 @@ static const struct term guesses[] = {
 	{ "agent token", "|enroll|agent join|agent add|agent create|" },
 	{ "ca rotate", "|rotate|" },
 	{ "cluster leave", "|leave|" },
-	{ "cluster status", "|members|nodes|cluster members|" },
+	{ "cluster status", "|members|nodes|cluster members|cluster list|cluster show|" },
 	{ "drill failover", "|failover|cluster failover|" },
 	{ "entry create", "|register|" },
 	{ "entry show", "|entries|workloads|" },
@@ -808,6 +813,7 @@ static const struct program program = {
 		    "entry create -parentID web1 -spiffeID /web -selector unix:uid:1000\n"
 		    "# Turn on backups, which are off by default\n"
 		    "snapshot schedule /var/backups/trefoil -identity backup.key",
+	.first = first_commands,
 	.commands = commands,
 	.groups = groups,
 	.guesses = guesses,

@@ -139,6 +139,7 @@ static const struct program program = {
 	.examples = "validate -config /etc/trefoil/agent.conf\n"
 		    "run -config /etc/trefoil/agent.conf\n"
 		    "api fetch x509",
+	.first = (const char *const[]){ "enroll", "status", "api fetch", "files", NULL },
 	.commands = commands,
 	.groups = groups,
 	.guesses = guesses,

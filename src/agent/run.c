@@ -85,7 +85,14 @@ static const struct flag flag_rows[] = {
 		  "its own data and runtime directories, and a NodeAttestor that can attest again" },
 	FLAG_END,
 };
-const struct flag_set agent_run_flags = { "run", flag_rows }, agent_validate_flags = { "validate", flag_rows };
+/* The unit appends TREFOIL_FLAGS, which may override its own flags. */
+const struct flag_set agent_run_flags = {
+	"run", flag_rows,
+	.lenient = "config dataDir joinToken joinTokenFile logFile logFormat logLevel rebootstrapDelay rebootstrapMode "
+		   "serverAddress trustBundle trustBundleFormat trustBundleUrl trustDomain"
+};
+const struct flag_set agent_validate_flags = { "validate", flag_rows, "[FILE]", .argument = "config",
+					       .only_reads = true };
 
 enum { WATCHDOG_MS = 5000 };
 enum { LOG_QUEUE_BYTES = 256 << 10 };

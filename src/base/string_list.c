@@ -55,3 +55,27 @@ char *string_replace(struct arena *arena, const char *text, const char *old, con
 		buf_printf(&made, "%.*s%s", (int)(hit - text), text, new);
 	return arena_printf(arena, "%s%s", buf_text(&made), text);
 }
+
+const char *shell_word(struct arena *arena, const char *text)
+{
+	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=%@.,:/";
+	OWN_BUF word = { 0 };
+
+	if (text[0] != '\0' && text[strspn(text, plain)] == '\0')
+		return text;
+	for (const char *at = text; *at != '\0'; at++) {
+		if (*at == '\'')
+			buf_puts(&word, "'\\''");
+		else
+			buf_put(&word, (uint8_t)*at);
+	}
+	return arena_printf(arena, "'%s'", buf_text(&word));
+}
+
+bool names_have(const char *names, const char *name)
+{
+	for (const char *at = names; at != NULL && (at = strstr(at, name)) != NULL; at++)
+		if ((at == names || at[-1] == ' ') && strcspn(at, " ") == strlen(name))
+			return true;
+	return false;
+}

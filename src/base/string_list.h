@@ -16,6 +16,10 @@ char *strings_join(struct arena *arena, const char *const *items, size_t n, cons
 /* A copy of `text` with `new` for each occurrence of `old`. An empty `old` occurs nowhere. */
 char *string_replace(struct arena *arena, const char *text, const char *old, const char *new);
 
+const char *shell_word(struct arena *arena, const char *text); /* quoted for a shell, if necessary */
+
+bool names_have(const char *names, const char *name); /* `names` are separated by spaces, and may be NULL */
+
 void strings_sort(const char **items, size_t n);
 /* Sorts the items and removes duplicates. Returns the new count. */
 size_t strings_sort_unique(const char **items, size_t n);

@@ -27,7 +27,6 @@
 #include <sys/stat.h>
 
 const char cli_default_socket[] = CLI_SOCKET_PATH;
-const char cli_no_context[] = "";
 enum code (*cli_expand_ids)(struct cli *cli, const struct flag_set *set, void *options, struct err *err);
 
 static enum code flush(struct err *err)
@@ -35,62 +34,6 @@ static enum code flush(struct err *err)
 	if (fflush(stdout) != 0 || ferror(stdout) != 0)
 		return err_errno(err, CODE_INTERNAL, errno, "write", "/dev/stdout");
 	return CODE_OK;
-}
-
-/* Whether `rest`, the end of argv, is one word and then further flags, as in `-trustDomain T DIR -output json`. */
-static bool is_between_flags(struct flag_rest rest, int argc, char **argv)
-{
-	return rest.argc > 1 && rest.argc < argc && strcmp(argv[argc - rest.argc - 1], "--") != 0 &&
-	       rest.argv[1][0] == '-' && rest.argv[1][1] != '\0';
-}
-
-/* Words may stand before the flags, too: `cluster remove n3 -socketPath x`. */
-static bool parse(const struct cli_command *command, struct cli *cli, void *options, int argc, char **argv, int *status)
-{
-	int before = 0;
-	char **words;
-
-	if (command->program) {
-		if (!flags_parse(&command->flags, options, cli->arena, argc, argv, &cli->rest, status))
-			return false;
-		before = argc - cli->rest.argc;
-		if (before == argc || (before > 0 && strcmp(argv[before - 1], "--") == 0))
-			return true;
-		/* Otherwise, `-reload systemctl reboot` without its quotes would run a program. */
-		terminal_say("Error: unexpected argument %s; quote a flag's value, and put -- before a program",
-			     go_quoted(cli->arena, argv[before]));
-		*status = 1;
-		return false;
-	}
-	if (!command->words) {
-		struct flag_rest rest = { 0 };
-		bool good = flags_parse(&command->flags, options, cli->arena, argc, argv, &rest, status);
-
-		if (rest.argc > 0 && !flags_are_spires())
-			terminal_say("Warning: ignoring the unexpected argument %s and everything after it",
-				     go_quoted(cli->arena, rest.argv[0]));
-		cli->rest.given = rest.given;
-		return good;
-	}
-	while (before < argc && (argv[before][0] != '-' || argv[before][1] == '\0')) /* "-": a standard stream */
-		before++;
-	if (!flags_parse(&command->flags, options, cli->arena, argc - before, argv + before, &cli->rest, status))
-		return false;
-	if (before == 0 && is_between_flags(cli->rest, argc, argv)) {
-		words = arena_memdup(cli->arena, argv, (size_t)argc * sizeof *words);
-		memmove(words + 1, words, (size_t)(argc - cli->rest.argc) * sizeof *words);
-		words[0] = cli->rest.argv[0];
-		argv = words;
-		before = 1;
-		memset(options, 0, command->options_size);
-		if (!flags_parse(&command->flags, options, cli->arena, argc - 1, argv + 1, &cli->rest, status))
-			return false;
-	}
-	words = arena_alloc(cli->arena, (size_t)(before + cli->rest.argc + 1) * sizeof *words);
-	memcpy(words, argv, (size_t)before * sizeof *words);
-	memcpy(words + before, cli->rest.argv, (size_t)cli->rest.argc * sizeof *words);
-	cli->rest = (struct flag_rest){ before + cli->rest.argc, words, cli->rest.given };
-	return true;
 }
 
 static enum code expand_and_run(const struct cli_command *command, struct cli *cli, void *options, struct err *err)
@@ -110,7 +53,7 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	const char *advice;
 	int status;
 
-	if (!parse(command, &cli, options, argc, argv, &status))
+	if (!flags_parse(&command->flags, options, arena, argc, argv, &cli.rest, &status))
 		return status;
 	if (command->scope != SCOPE_CLUSTER)
 		((struct cli_flags *)options)->scope = command->scope;

@@ -27,7 +27,6 @@
 #define CLI_SERVICE_SOCKET "/run/" NAME "/api.sock" /* of deploy/trefoil.service */
 /* CLI_SOCKET_PATH as the default of -socketPath: by its address it is told from the same path that somebody has typed. */
 extern const char cli_default_socket[];
-extern const char cli_no_context[]; /* likewise for -context, whose default is empty */
 /* Where SPIRE's own commands look since 1.14, when -socketPath does not say. */
 #define CLI_SOCKET_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET"
 #define CLI_TEMPLATE_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET_TEMPLATE"
@@ -70,7 +69,7 @@ flag_set_fn cli_set_output, cli_set_table_output, cli_set_note;
 #define CLI_SERVER_FLAGS(options, default_timeout_ns)                                                                  \
 	CLI_OURS(options, cli.instance, "instance", FLAG_TYPE_STRING, "", 0,                                           \
 		 "Name of a local server instance; it replaces %i in " CLI_TEMPLATE_VARIABLE),                         \
-		CLI_OURS(options, cli.context, "context", FLAG_TYPE_STRING, cli_no_context, 0,                         \
+		CLI_OURS(options, cli.context, "context", FLAG_TYPE_STRING, "", 0,                                     \
 			 "Login to use instead of the current context, or `local` for this machine's socket "          \
 			 "(environment: " CLI_CONTEXT_VARIABLE ")"),                                                   \
 		CLI_OURS(options, cli.servers, "server", FLAG_TYPE_STRING, "", 0,                                      \
@@ -154,10 +153,8 @@ struct cli_command {
 	struct flag_set flags;
 	size_t options_size;
 	enum code (*run)(struct cli *cli, const void *options, struct err *err);
-	bool words; /* takes words, before its flags or behind them */
 	bool bare;  /* no "Error: " before its errors, as with spire-agent */
 	enum cli_scope scope;
-	bool program; /* takes a command line after "--"; cli->rest then ends with NULL */
 };
 
 /* Runs before each command, if the program has set it (cmd/short_forms.h). */

@@ -4,17 +4,21 @@
 #include "cli/command.h"
 
 #include "base/fault.h"
+#include "base/string_list.h"
 #include "cli/guess.h"
 #include "cli/hand_over.h"
 #include "cli/help.h"
 #include "cli/print.h"
+#include "cli/slips.h"
 #include "cli/version.h"
 #include "config/config.h"
 
 #include <assert.h>
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { EXIT_UNKNOWN = 127 };
 
@@ -79,6 +83,35 @@ static bool is_known(const struct line *line, const char *words)
 	return find(line, words, false) != NULL || find(line, words, true) != NULL;
 }
 
+/* The other command that `list` or `show` at the end of these words can mean, or NULL. */
+static const struct command *other_list(const struct line *line, const char *words)
+{
+	const char *last = strrchr(words, ' ');
+	char other[sizeof line->words];
+	const struct command *parent;
+
+	if (line->spire || last == NULL || !names_have("list show", last + 1))
+		return NULL;
+	snprintf(other, sizeof other, "%.*s", (int)(last - words), words);
+	parent = find(line, other, false);
+	if (parent != NULL && parent->is_list)
+		return parent;
+	snprintf(other, sizeof other, "%.*s %s", (int)(last - words), words, last[1] == 'l' ? "show" : "list");
+	return find(line, other, false);
+}
+
+/* If both commands exist, the arguments decide: `agent list web1` shows one agent, and `agent show` lists all. */
+static const struct command *choose_list(const struct line *line, const struct command *typed)
+{
+	const struct command *other = other_list(line, typed->words);
+	bool needs_object =
+		other != NULL && command_flags(typed)->words != NULL && strstr(typed->words, " show") != NULL;
+
+	if (other == NULL || !slips_accept(command_flags(other), line->argc, line->argv))
+		return typed;
+	return needs_object || !slips_accept(command_flags(typed), line->argc, line->argv) ? other : typed;
+}
+
 /* Takes words from argv as long as they name a command or a group. An unknown first word is kept: nothing is called so.
  */
 static void take_words(struct line *line, int argc, char **argv)
@@ -93,6 +126,8 @@ static void take_words(struct line *line, int argc, char **argv)
 		    used + strlen(argv[i]) + 2 > sizeof words)
 			break;
 		snprintf(words + used, sizeof words - used, "%s%s", used > 0 ? " " : "", argv[i]);
+		if (!is_known(line, words) && other_list(line, words) != NULL)
+			snprintf(words, sizeof words, "%s", other_list(line, words)->words);
 		if (!is_known(line, words))
 			break;
 		taken = i + 1;
@@ -158,14 +193,6 @@ static const char *group_summary(const struct line *line, const char *group, con
 	return NULL;
 }
 
-static bool has_word(const char *words, const char *word)
-{
-	for (const char *at = words; (at = strstr(at, word)) != NULL; at++)
-		if ((at == words || at[-1] == ' ') && strcspn(at, " ") == strlen(word))
-			return true;
-	return false;
-}
-
 /* Prints each name in a group with its summary, in the table's order. `only` lists the names to print, or is NULL. */
 static void list_children(const struct line *line, const char *group, const char *only)
 {
@@ -178,7 +205,7 @@ static void list_children(const struct line *line, const char *group, const char
 	for (const struct command *command = line->commands; command->words != NULL; command++) {
 		if (!child_of(line, command, group, child) || strcmp(child, last) == 0)
 			continue;
-		if (only != NULL && !has_word(only, child))
+		if (only != NULL && !names_have(only, child))
 			continue;
 		if (is_leaf(command, group, child))
 			fprintf(stderr, "    %-*s    %s\n", width, child, command->summary);
@@ -209,6 +236,18 @@ static void list_commands(const struct line *line)
 	}
 }
 
+static void put_first_commands(struct buf *out, const struct line *line)
+{
+	int width = 0;
+
+	for (const char *const *words = line->about->first; *words != NULL; words++)
+		width = MAX(width, (int)strlen(*words));
+	buf_puts(out, "Where to begin:\n");
+	for (const char *const *words = line->about->first; *words != NULL; words++)
+		buf_printf(out, "    %-*s    %s\n", width, *words, find(line, *words, false)->summary);
+	buf_put(out, '\n');
+}
+
 /* After an unknown command, the introduction would only hide the error. */
 static void top_help(const struct line *line)
 {
@@ -219,7 +258,8 @@ static void top_help(const struct line *line)
 	if (introduce) {
 		help_put_wrapped(&before, "", line->about->description, HELP_COLUMNS);
 		buf_put(&before, '\n');
-		buf_puts(&after, "Where to begin:\n");
+		put_first_commands(&before, line);
+		buf_puts(&after, "Examples:\n");
 		help_put_examples(&after, "  ", line->program, line->about->examples, HELP_COLUMNS);
 		buf_put(&after, '\n');
 	}
@@ -331,20 +371,21 @@ static void command_help(const struct line *line, const struct command *command)
 
 static void set_usage_hint(const struct line *line, const struct command *command)
 {
+	OWN_BUF typed = { 0 };
 	OWN_BUF hint = { 0 };
 
+	buf_printf(&typed, "%s %s", line->program, command->words);
 	buf_puts(&hint, "Usage: ");
 	help_put_usage(&hint, line->program, command);
 	buf_printf(&hint, "\nRun `%s %s -h` for flags and examples.\n", line->program, command->words);
-	flags_set_usage_hint(buf_text(&hint));
+	flags_set_usage_hint(buf_text(&typed), buf_text(&hint));
 }
 
 /* `api fetch jtw`: a command that is a group, too. SPIRE runs it, without the flags behind that word. */
 static bool has_unknown_child(const struct line *line, const struct command *command)
 {
-	if (command->client != NULL && command->client->words)
-		return false;
-	return !line->spire && line->argc > 0 && line->argv[0][0] != '-' && find(line, line->words, true) != NULL;
+	return !line->spire && line->argc > 0 && isalnum((unsigned char)line->argv[0][0]) &&
+	       find(line, line->words, true) != NULL && !slips_accept(command_flags(command), 1, line->argv);
 }
 
 int command_main(const struct program *program, int argc, char **argv)
@@ -384,6 +425,8 @@ int command_main(const struct program *program, int argc, char **argv)
 	}
 	if (command->of_agent) /* its two words stand before line.argv */
 		return hand_over(argv + 1, (int)(line.argv - 2 - (argv + 1)), line.argv - 1, line.argc + 1);
+	if (!line.help)
+		command = choose_list(&line, command);
 	set_usage_hint(&line, command);
 	if (line.stray_flag)
 		fprintf(stderr, "Flags must follow the command, not precede it\n");

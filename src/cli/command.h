@@ -22,6 +22,7 @@ struct command {
 	bool of_agent;                     /* or: the agent runs it, without the first word (cli/hand_over.h) */
 	bool ours;                         /* SPIRE has no such command: unknown under the name spire-server */
 	bool later;                        /* added after SPIRE 1.13: spire-server has it, but does not list it */
+	bool is_list;                      /* it also answers with `list` or `show` behind its words */
 	const char *description; /* one to three sentences: what it does, where to run it, what cannot be undone */
 	const char *examples;    /* lines: a "# comment", or a command line without the program's name */
 };
@@ -50,13 +51,14 @@ struct program {
 	const char *name;
 	const char *summary; /* the NAME line of the manual page */
 	const char *description;
-	const char *examples;           /* where to begin; written like those of a command */
+	const char *examples;           /* written like those of a command */
 	const struct command *commands; /* sorted by `words`; the last row has NULL `words` */
 	const struct term *groups;      /* the summary of each group of commands */
 	const struct term *exit_codes, *environment, *files;
 	const char *see_also;
 	const struct term *tasks;   /* optional: the headings in -h, each with the first words of its commands */
 	const struct term *guesses; /* commands, each with the wrong commands that lead to it: "|undo|revert|" */
+	const char *const *first;   /* the commands that a new user needs, followed by NULL */
 };
 
 /* Runs what argv asks for. The exit code: 127 for what is no command. */

@@ -1,19 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command line as Go's package flag reads it: -x v, -x=v, --x v, --x=v; the first word that is no flag, or "--",
- * ends the flags; a bool takes a value only behind '='. */
+/* The command line as Go's package flag reads it: -x v, -x=v, --x v, --x=v; a bool takes a value only behind '='.
+ * slips.c first separates the flags from the other words. */
 #include "cli/flags.h"
 
 #include "base/clock.h"
 #include "base/duration_text.h"
 #include "base/gotext.h"
 #include "cli/guess.h"
+#include "cli/print.h"
+#include "cli/slips.h"
 
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
 static bool as_spire; /* set once, before anything is shown */
-static char usage_hint[512];
+static char typed_command[256], usage_hint[512];
 
 void flags_as_spire(void)
 {
@@ -25,8 +27,9 @@ bool flags_are_spires(void)
 	return as_spire;
 }
 
-void flags_set_usage_hint(const char *text)
+void flags_set_usage_hint(const char *command, const char *text)
 {
+	snprintf(typed_command, sizeof typed_command, "%s", command);
 	snprintf(usage_hint, sizeof usage_hint, "%s", text);
 }
 
@@ -118,6 +121,8 @@ static enum code set_value(const struct flag *flag, void *options, const char *t
 	case FLAG_TYPE_DURATION:
 		if (go_parse_duration(text, field, NULL) != CODE_OK)
 			return err_set(err, CODE_INVALID_ARGUMENT, "parse error");
+		if (*(int64_t *)field < 0 && (!as_spire || flag->ours))
+			return err_set(err, CODE_INVALID_ARGUMENT, "a duration must not be negative");
 		return CODE_OK;
 	default:
 		assert(flag->type == FLAG_TYPE_STRINGS);
@@ -126,10 +131,23 @@ static enum code set_value(const struct flag *flag, void *options, const char *t
 	}
 }
 
-static const struct flag *find(const struct flag_set *set, const char *name, size_t len)
+static bool is_named(const char *name, size_t len, const char *wanted)
 {
+	return strlen(wanted) == len && memcmp(wanted, name, len) == 0;
+}
+
+bool flag_is_dry_run(const char *name, size_t len)
+{
+	return is_named(name, len, "dry-run") || is_named(name, len, "dryRun");
+}
+
+const struct flag *flags_find(const struct flag_set *set, const char *name, size_t len)
+{
+	bool is_dry_run = !as_spire && flag_is_dry_run(name, len);
+
 	for (const struct flag *flag = set->flags; flag->type != FLAG_TYPE_END; flag++)
-		if (strlen(flag->name) == len && memcmp(flag->name, name, len) == 0 && !(flag->only_ours && as_spire))
+		if ((is_named(name, len, flag->name) && !(flag->only_ours && as_spire)) ||
+		    (is_dry_run && flag_is_dry_run(flag->name, strlen(flag->name))))
 			return flag;
 	return NULL;
 }
@@ -161,43 +179,22 @@ static const char *take_secret(char *text, struct arena *arena)
 	return copy;
 }
 
-/* After the argument, a further word is an error, because the flags behind that word would be ignored. */
-static enum code read_argument(const struct flag_set *set, void *options, const char *word, int *used, struct err *err)
-{
-	for (const struct flag *flag = set->flags; flag->type != FLAG_TYPE_END && !as_spire; flag++) {
-		const char **field = flag->is_argument ? field_of(flag, options) : NULL;
-
-		if (field != NULL && (*field)[0] != '\0')
-			return err_set(err, CODE_INVALID_ARGUMENT, "too many arguments; give one SPIFFE ID");
-		if (field != NULL && (word[0] == '/' || strstr(word, "://") != NULL)) {
-			*field = word;
-			*used = 1;
-		}
-	}
-	return CODE_OK;
-}
-
-/* One flag at argv[0]; *used counts the words that it took, 0 when there is no flag. */
+/* One flag at argv[0]; *used counts the words that it took. */
 static enum code read_one(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,
-			  int *used, struct err *err)
+			  int *used, struct strings *given, struct err *err)
 {
 	const char *name = argv[0] + 1, *equals, *value;
 	const struct flag *flag;
 	size_t len;
 
-	*used = 0;
-	if (argv[0][0] != '-' || argv[0][1] == '\0')
-		return read_argument(set, options, argv[0], used, err);
 	*used = 1;
 	if (*name == '-')
 		name++;
-	if (*name == '\0')
-		return CODE_OK; /* "--", the caller stops there */
 	if (*name == '-' || *name == '=')
 		return err_set(err, CODE_INVALID_ARGUMENT, "bad flag syntax: %s", argv[0]);
 	equals = strchr(name, '=');
 	len = equals != NULL ? (size_t)(equals - name) : strlen(name);
-	flag = find(set, name, len);
+	flag = flags_find(set, name, len);
 	if (flag == NULL)
 		return not_defined(name, len, err);
 	if (equals != NULL) {
@@ -214,13 +211,8 @@ static enum code read_one(const struct flag_set *set, void *options, struct aren
 		value = take_secret(equals != NULL ? argv[0] + (value - argv[0]) : argv[1], arena);
 	if (set_value(flag, options, value, arena, err) != CODE_OK)
 		return invalid(flag, value, err);
+	add_string(given, flag->name, arena);
 	return CODE_OK;
-}
-
-/* Releases up to 0.3.0 ignore a word after these flags, so that word is no argument. */
-static bool names_its_object(const struct strings *given)
-{
-	return strings_have(given, "spiffeID") || strings_have(given, "entryID") || strings_have(given, "file");
 }
 
 enum code flags_read(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,
@@ -228,28 +220,20 @@ enum code flags_read(const struct flag_set *set, void *options, struct arena *ar
 {
 	struct err own = { 0 }; /* err_wrap needs the inner text */
 	struct strings given = { 0 };
-	int used;
+	struct sorted_line line;
 
 	if (err == NULL)
 		err = &own;
 	for (const struct flag *flag = set->flags; flag->type != FLAG_TYPE_END; flag++)
 		set_defaults(flag, options);
-	while (argc > 0) {
-		bool end = strcmp(argv[0], "--") == 0;
-		const char *name = argv[0] + strspn(argv[0], "-");
-
-		if (name == argv[0] && names_its_object(&given))
-			break;
-		TRY(read_one(set, options, arena, argc, argv, &used, err));
-		if (name != argv[0])
-			add_string(&given, arena_strndup(arena, name, strcspn(name, "=")), arena);
-		argc -= used;
-		argv += used;
-		if (end || used == 0)
-			break;
-	}
+	TRY(slips_check(set, argc, argv, arena, &line, err));
+	for (size_t i = 0; i < line.warnings.n; i++)
+		fprintf(stderr, "Warning: %s\n", line.warnings.items[i]);
+	for (int at = 0, used; at < (int)line.flags.n; at += used)
+		TRY(read_one(set, options, arena, (int)line.flags.n - at, (char **)line.flags.items + at, &used, &given,
+			     err));
 	if (rest != NULL)
-		*rest = (struct flag_rest){ argc, argv, given };
+		*rest = (struct flag_rest){ (int)line.words.n, (char **)line.words.items, given };
 	return CODE_OK;
 }
 
@@ -351,13 +335,18 @@ void flags_usage(const struct flag_set *set, FILE *out)
 
 void flags_suggest(const struct flag_set *set, int argc, char **argv)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *corrected = as_spire ? NULL : slips_correct(set, argc, argv, arena);
+
+	if (corrected != NULL)
+		fprintf(stderr, "Did you mean:\n  %s %s\n", typed_command, printable(corrected));
 	for (int i = 0; i < argc && !as_spire; i++) {
 		const char *name = argv[i] + strspn(argv[i], "-");
 		char typed[GUESS_MAX];
 		struct guess guess = { .typed = typed };
 
 		snprintf(typed, sizeof typed, "%.*s", (int)strcspn(name, "="), name);
-		if (name == argv[i] || find(set, typed, strlen(typed)) != NULL)
+		if (name == argv[i] || flags_find(set, typed, strlen(typed)) != NULL)
 			continue;
 		for (const struct flag *flag = set->flags; flag->type != FLAG_TYPE_END; flag++)
 			guess_offer(&guess, flag->name);

@@ -64,7 +64,6 @@ struct flag {
 	bool only_ours; /* under that name it is refused, as SPIRE does */
 	bool secret; /* every user of the machine can read our arguments: the text is taken out of them at once */
 	enum flag_form form;
-	bool is_argument; /* a SPIFFE ID or a path among the flags sets this flag, except under SPIRE's names */
 };
 
 #define FORM_ID_HELP ". Also takes a path, such as /web"
@@ -116,10 +115,19 @@ struct flag {
 struct flag_set {
 	const char *name;         /* "entry create"; what usage calls the command */
 	const struct flag *flags; /* ended by FLAG_END */
-	const char *words;        /* what stands beside the flags, for usage: "NAME"; NULL: nothing */
+	const char *words;        /* what stands beside the flags, as in "OLD [NEW]" or "FILE..."; NULL: nothing */
+
+	/* For cli/slips.h. A text lists the names of flags, separated by spaces. By default, an empty or repeated value
+	 * is refused. Allow it only where ignoring it cannot delete more, grant more, skip a check, print a key, or
+	 * take a step that cannot be undone. */
+	const char *argument;     /* the command's one word sets this flag; a second flag is for a word that is no ID */
+	const char *may_be_empty; /* an empty value has a meaning */
+	const char *last_wins;    /* a repeated value only causes a warning */
+	const char *lenient;      /* so does an empty one */
+	bool only_reads;          /* all flags are lenient */
 };
 
-/* What is left of the command line: the words from the first that is no flag on. */
+/* The words of the command line that are no flags, followed by NULL. */
 struct flag_rest {
 	int argc;
 	char **argv;
@@ -129,19 +137,24 @@ struct flag_rest {
 /* Reads a duration of whole seconds that is not negative. */
 bool flag_parse_seconds(const char *text, int64_t *out);
 
-/* Writes every default into `options`, then what argv[0..argc) says (flags only, the words of the command are gone).
- * Strings are argv's own, lists come from the arena. FLAG_TYPE_VALUE fields are left as the caller set them until used.
- * `rest` may be NULL. Prints nothing. CODE_CANCELLED: -h, -help or --help was there (text "flag: help requested").
- * CODE_INVALID_ARGUMENT: the text is Go's, without usage. */
+/* Writes every default into `options`, then what argv[0..argc) says (the words of the command are gone). Strings are
+ * argv's own, lists come from the arena. FLAG_TYPE_VALUE fields are left as the caller set them until used. `rest` may
+ * be NULL. Prints only the warnings of cli/slips.h. CODE_CANCELLED: -h, -help or --help was there (text "flag: help
+ * requested"). CODE_INVALID_ARGUMENT: a slip, or Go's text, without usage. */
 enum code flags_read(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,
 		     struct flag_rest *rest, struct err *err);
+
+/* The flag with the `len` bytes of this name, or NULL. Except under SPIRE's names, -dry-run is also -dryRun. */
+const struct flag *flags_find(const struct flag_set *set, const char *name, size_t len);
+bool flag_is_dry_run(const char *name, size_t len);
 
 /* From now on usage shows what spire-server has, and nothing else. */
 void flags_as_spire(void);
 bool flags_are_spires(void);
 
-/* Sets the short text that follows a usage error unless the program runs under one of SPIRE's names. */
-void flags_set_usage_hint(const char *text);
+/* Sets the command as it was typed, such as "trefoil entry create", and the short text that follows a usage error
+ * unless the program runs under one of SPIRE's names. */
+void flags_set_usage_hint(const char *command, const char *text);
 
 /* That text. Under SPIRE's names, or without one: "Usage of <name>:" and the flags sorted by name, as Go's
  * PrintDefaults lays them out. */
@@ -154,7 +167,7 @@ const char *flag_type_word(enum flag_type type);
 void flag_put_default(struct buf *out, const struct flag *flag);
 bool flag_put_default_value(struct buf *out, const struct flag *flag); /* "30s"; false if there is no default */
 
-/* "Did you mean" on standard error, for flags that the set lacks. Not as spire-server. */
+/* "Did you mean" on standard error, for flags that the set lacks, and for slips. Not as spire-server. */
 void flags_suggest(const struct flag_set *set, int argc, char **argv);
 
 /* flags_read as every spire-server command answers for it on standard error: after a mistake its text and usage, after

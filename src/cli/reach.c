@@ -157,8 +157,6 @@ static enum code choose_credentials(struct reach *reach, const struct cli_flags 
 {
 	const char *name = flags->context;
 
-	if (name[0] == '\0' && name != cli_no_context) /* probably a script's unset variable */
-		return err_set(err, CODE_INVALID_ARGUMENT, "-context must not be empty");
 	if (name[0] != '\0' && strcmp(name, CONTEXT_LOCAL) != 0) {
 		if (flags->svid[0] != '\0' || flags->workload_socket[0] != '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT,
@@ -257,6 +255,19 @@ enum code reach_for_context(const struct cli_flags *flags, const struct context 
 	return credentials_of_context(&reach->context, arena, &reach->credentials, err);
 }
 
+/* Two flags that name a server can name different clusters. */
+static void warn_of_ignored_flag(const struct cli_flags *flags)
+{
+	bool has_login = flags->context[0] != '\0' && strcmp(flags->context, CONTEXT_LOCAL) != 0;
+	const char *winner = flags->servers[0] != '\0' ? "server" : has_login ? "context" : NULL;
+
+	if (winner != NULL && (types_a_socket(flags) || flags->instance[0] != '\0'))
+		terminal_say("Warning: -%s is ignored, because -%s is given",
+			     types_a_socket(flags) ? "socketPath" : "instance", winner);
+	else if (names_a_socket(flags) && flags->instance[0] != '\0')
+		terminal_say("Warning: -instance is ignored, because -socketPath is given");
+}
+
 enum code reach_new(const struct cli_flags *flags, struct arena *arena, struct reach **out, struct err *err)
 {
 	struct strings servers;
@@ -264,6 +275,7 @@ enum code reach_new(const struct cli_flags *flags, struct arena *arena, struct r
 
 	TRY(allocate(flags, arena, out, err));
 	reach = *out;
+	warn_of_ignored_flag(flags);
 	TRY(reach_split(server_list(flags), arena, &servers, err));
 	use_servers(reach, servers);
 	if (reach->n > 0 && flags->scope == SCOPE_SOCKET && flags->servers[0] == '\0') {

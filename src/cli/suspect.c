@@ -88,11 +88,10 @@ const char *suspect_number(const char *key, int64_t value, struct arena *arena)
 
 static const char *check_duration(const char *name, int64_t ns, struct arena *arena)
 {
+	if (ns < 0) /* only SPIRE's names accept that */
+		return arena_printf(arena, "%s %s is negative", name, duration_exact(ns, arena));
 	if (meaning_of(name) != LIFETIME || ns == 0 || ns >= GO_SECOND)
 		return NULL;
-	if (ns < 0)
-		return flags_are_spires() ? NULL
-					  : arena_printf(arena, "%s %s is negative", name, duration_exact(ns, arena));
 	return arena_printf(arena, "%s %s is less than a second (\"ms\" means milliseconds, and \"m\" minutes)", name,
 			    duration_exact(ns, arena));
 }

@@ -5,6 +5,7 @@
 #include "base/gotext.h"
 #include "base/log.h"
 #include "base/path.h"
+#include "base/string_list.h"
 #include "base/text_file.h"
 #include "config/hcl_flatten.h"
 #include "config/settings.h"
@@ -102,7 +103,7 @@ enum code approval_check_ca_ttl(const struct config *config, struct err *err)
 	if (!is_shared(config, arena) || config->ca_ttl_s <= longest_ca_ttl_s(config))
 		return CODE_OK;
 	command = arena_printf(arena, "run on the node as root: echo %s >> %s", ca_ttl_line(config, arena),
-			       setup_shell_word(arena, realpath(path, arena_alloc(arena, PATH_MAX)) ?: path));
+			       shell_word(arena, realpath(path, arena_alloc(arena, PATH_MAX)) ?: path));
 	return err_set(
 		err, CODE_PERMISSION_DENIED,
 		"the node's CAs expire sooner than the new ca_ttl until that value is approved; if you made this "

@@ -118,18 +118,3 @@ enum code setup_lock(const struct setup *setup, const char *path, struct err *er
 	return err_set(err, CODE_ABORTED, "another setup command is changing %s; wait until it finishes", directory);
 }
 
-const char *setup_shell_word(struct arena *arena, const char *text)
-{
-	static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=%@.,:/";
-	OWN_BUF word = { 0 };
-
-	if (text[0] != '\0' && text[strspn(text, plain)] == '\0')
-		return text;
-	for (const char *at = text; *at != '\0'; at++) {
-		if (*at == '\'')
-			buf_puts(&word, "'\\''");
-		else
-			buf_put(&word, (uint8_t)*at);
-	}
-	return arena_printf(arena, "'%s'", buf_text(&word));
-}

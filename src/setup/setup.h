@@ -42,7 +42,5 @@ enum code setup_require_root(const char *command, struct err *err);
  * the directory. ABORTED if another process has the lock. Does nothing under -dry-run. */
 enum code setup_lock(const struct setup *setup, const char *path, struct err *err);
 
-/* Returns `text` as one word for a shell. It has quotes only if it needs them. */
-const char *setup_shell_word(struct arena *arena, const char *text);
 
 #endif

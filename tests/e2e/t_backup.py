@@ -67,7 +67,7 @@ def snapshot_save(w):
     was = open(path, "rb").read()
     status, _, err = c.nodes[0].cli("snapshot", "save", os.path.join(w.dir, "no-such-folder", "f"), code=None)
     same("a folder that is not there: " + err, status, 1)
-    for words, want in (([], "expected exactly one snapshot file"), (["a", "b"], "expected exactly one snapshot file")):
+    for words, want in (([], "expected exactly one snapshot file"), (["a", "b"], "unexpected argument")):
         status, _, err = c.nodes[0].cli("snapshot", "save", *words, code=None)
         same("exit", status, 1)
         has("usage", err, want)

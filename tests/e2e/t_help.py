@@ -60,7 +60,7 @@ def check_parses(name, *words):
     """The real parser reads the example and then fails at an unknown flag, so the command never runs."""
     words = list(itertools.takewhile(lambda word: word != "--", words))  # without a wrapped program
     text = help_of(name, *words, "-help-all")
-    usage = re.search(r"(?m)^Usage: \S+ ([a-z0-9 -]+?)((?: \[?[A-Z_.=]+\]?)*) \[flags\]( \[-- .*)?$", text)
+    usage = re.search(r"(?m)^Usage: \S+ ([a-z0-9 -]+?)((?: \[?[A-Z_.=|]+\]?)*) \[flags\]( \[-- .*)?$", text)
     command, arguments = usage[1].split(), usage[2].split()
     same("the command of the example", list(words[:len(command)]), command)
     given = list(itertools.takewhile(lambda word: word[0] != "-", words[len(command):]))
@@ -114,7 +114,7 @@ def help_commands(w):
         has("-h of " + command, text, "\nUsage: ", "\nSubcommands:\n" if command == "agent api" else "\nExamples:\n")
         check(max(map(len, text.splitlines())) <= 80, "the help of %s is too wide:\n%s" % (command, text))
     for name in PROGRAMS:
-        for line in examples(re.search(r"(?s)Where to begin:\n(.*?)\n\nRun ", help_of(name, "-h"))[1]):
+        for line in examples(re.search(r"(?s)Examples:\n(.*?)\n\nRun ", help_of(name, "-h"))[1]):
             check_parses(*line)
 
 
@@ -123,7 +123,8 @@ def help_tasks(w):
     """`trefoil -h` lists each command under exactly one task. Add a new command to `tasks` in src/main.c."""
     text = help_of("trefoil", "-h")
     completions = tool(SERVER, "complete", "--", "trefoil", "")
-    same("commands", sorted(re.findall(r"(?m)^    (\w+)", text)), re.findall(r"(?m)^\w+", completions))
+    same("commands", sorted(re.findall(r"(?m)^    (\w+)", text.partition("Usage:")[2])),
+         re.findall(r"(?m)^\w+", completions))
     has("-h", text, "\n\nControl access:\n    context ", "\n  trefoil snapshot schedule ")
     has("a list", help_of("trefoil", "snapshot", "restore", "-h"), ".\n\n- Into a running", "\n- Offline, with -config")
 
@@ -138,7 +139,7 @@ def help_layout(w):
     has("its last line", short.splitlines()[-1], "-socketPath", "-help-all")
     has("-help-all", full, "\n  -revoke\n", "\n  -workloadSocket string\n", "/run/trefoil/api.sock")
     check("-help-all" not in help_of("trefoil", "snapshot", "inspect", "-h"), "it calls no server")
-    for name, command in ("trefoil", "token generate"), ("trefoil", "agent run"), ("trefoil-agent", "healthcheck"):
+    for name, command in ("trefoil", "cluster token"), ("trefoil", "agent run"), ("trefoil-agent", "healthcheck"):
         same(command, run([PROGRAMS[name], *command.split(), "-bogus"]), (1, "", (
             "flag provided but not defined: -bogus\nUsage: {0} {1} [flags]\n"
             "Run `{0} {1} -h` for flags and examples.\n").format(name, command)))

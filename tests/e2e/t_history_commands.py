@@ -49,8 +49,8 @@ def lists_changes(w):
     steps = json.loads(s.cli("history", "show", str(deleted), "-entryID", "e0", "-output", "json"))["steps"]
     same("a deletion in JSON", [(step["action"], step["before"]["id"]) for step in steps], [("delete", "e0")])
 
-    for args, text in ((["show", "999"], "change 999 is not in the history"), (["show"], "the number of one change"),
-                       (["show", "1h"], "the number of one change"), (["7"], "the subcommands are"),
+    for args, text in ((["show", "999"], "change 999 is not in the history"),
+                       (["show", "1h"], "the number of one change"), (["7"], "Subcommands:"),
                        (["-since", "yesterday"], "expected a duration"), (["-since", "2999-01-01"], "in the future"),
                        (["-path", "e"], "must begin with a slash"), (["-spiffeID", "web"], "-spiffeID"),
                        (["-limit", "-1"], "-limit"), (["diff"], "expected -from"), (["undo"], "expected either"),

@@ -174,7 +174,7 @@ def contexts(w):
     has("the same loopback address", laptop.error("login", token), "pass -name NAME")
     laptop.edit_context(addresses=[address(production)])
     laptop.cli("login", token, "-name", "staging")
-    has("an unset variable", laptop.error("entry", "count", "-context", ""), "-context must not be empty")
+    has("an unset variable", laptop.error("entry", "count", "-context", ""), "-context is empty")
     has("an SVID without a server", laptop.error("entry", "count", "-svid", w.dir), "require -server")
     has("an offline restore", laptop.error("snapshot", "restore", "x", "-config", staging.conf, "-context", TD),
         "restore offline on this machine")

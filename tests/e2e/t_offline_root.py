@@ -168,11 +168,11 @@ def init_refused(w):
     cases = [
         ((new,), "-trustDomain is required"),
         (named, "exactly one directory"),
-        ((*named, new, "other"), "exactly one directory"),
+        ((*named, new, "other"), "unexpected argument"),
         ((new, "-trustDomain", "Example.org"), "for -trustDomain"),
         ((new, *named, "-keyType", "dsa"), "for -keyType"),
         *(((new, *named, "-rootTTL", ttl), "such as 365d") for ttl in ("0d", "-1h", "365", "10y", "99999999999d")),
-        ((new, *named, "-passphraseFile", ""), "the path is empty"),
+        ((new, *named, "-passphraseFile", ""), "-passphraseFile is empty"),
         ((new, *named, "-passphraseFile", w.dir + "/none"), "no such file"),
         ((new, *named, "-passphraseFile", w.write("empty", "\nsecret\n")), "must be a passphrase"),
         ((new, *named, "-passphraseFile", w.write("binary", "a\x01b")), "control character"),

@@ -55,7 +55,9 @@ def purge(w):
         same("the attestation", attest(w, s, name)[1], 0)
     s.cli("agent", "ban", "-spiffeID", prefix + "banned")
     path, held, released = hold_at(w, s, "/spire/agent/own/")
-    command = Process(w, "purge", [SERVER, "agent", "purge", "-expiredFor", "-48h", "-socketPath", path]).spawn()
+    os.symlink(SERVER, w.dir + "/spire-server")  # only this name takes a negative duration, which covers live agents
+    command = Process(w, "purge", [w.dir + "/spire-server", "agent", "purge", "-expiredFor", "-48h",
+                                   "-socketPath", path]).spawn()
     until("the first deletion is held", held.is_set, 30)
     s.cli("agent", "ban", "-spiffeID", prefix + "banned-later")
     same("the second attestation", attest(w, s, "returns")[1], 0)

@@ -61,7 +61,8 @@ def mistypes(w):
     """The last line helps; exit codes are SPIRE's, and under its name so is the text."""
     spire = w.dir + "/spire-server"
     os.symlink(SERVER, spire)
-    for typed, status, last in (("cluser status", 127, "Did you mean `trefoil cluster`?"), ("entry list", 1, "Did you mean `trefoil entry show`?"),
+    for typed, status, last in (("cluser status", 127, "Did you mean `trefoil cluster`?"),
+                                ("entry get", 1, "Did you mean `trefoil entry show`?"),
                                 ("agnet list", 127, "Did you mean `trefoil agent`?"), ("entry frobnicate", 1, "Unknown command: entry frobnicate"),
                                 ("entry show -spiffeid x", 1, "Did you mean -spiffeID?"), ("run --confg=x", 1, "Did you mean -config?"),
                                 ("agent rnu", 1, "Did you mean `trefoil agent run`?"), ("agent run -confg x", 1, "Did you mean -config?"),
@@ -73,8 +74,6 @@ def mistypes(w):
         has(typed, err.splitlines()[-1], last)
         check(last not in run([spire] + typed.split())[2], "spire-server says " + last)
     has("a wrong value", run([SERVER, "entry", "show", "-output", "yaml"])[2], "(pretty, table or json)")
-    has("a word too many", run([SERVER, "entry", "show", "-socketPath", w.dir + "/none", "web"])[2],
-        'Warning: ignoring the unexpected argument "web"')
     commands = all_commands()
     same("commands without -output", [words for words, flags in commands.items() if "-output" not in flags],
          [("agent", "api", "watch"), ("agent", "files"), ("agent", "run"), ("agent", "validate"), ("reload",),

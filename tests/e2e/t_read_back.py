@@ -7,7 +7,7 @@ import wire
 from apply_files import ID, apply, bundle_of, entries_file, entry
 from console import Console
 from history import fails, latest, recording
-from lib import OUR_AGENT, STOCK_AGENT, STOCK_SERVER, TD, check, create_entry, peer_tool, same, test, tool
+from lib import OUR_AGENT, SERVER, STOCK_AGENT, STOCK_SERVER, TD, check, create_entry, peer_tool, same, test, tool
 from roles import role_caller
 
 MESSAGE_MAX = 4 << 20
@@ -62,7 +62,6 @@ AGENT_READERS = [
     ("agent list", "SPIFFE ID", AGENTS),
     ("agent list -output json", "san:name:", AGENTS),
     ("agent list -output table", "/spire/agent/x509pop/", AGENTS),
-    ("agent purge -dryRun -expiredFor -48h", "/spire/agent/x509pop/", AGENTS),
 ]
 LISTS = [
     ("Entry.ListEntries", "entries", ENTRIES),
@@ -100,6 +99,9 @@ def read_back(w):
     for row in LISTS:
         check_pages(s, *row)
     read_with(s, SPIRE_READERS + AGENT_READERS)
+    os.symlink(SERVER, w.dir + "/spire-server")  # only this name takes a negative duration, which covers live agents
+    read_with(s, [("agent purge -dryRun -expiredFor -48h", "/spire/agent/x509pop/", AGENTS)],
+              binary=w.dir + "/spire-server")
     read_with(s, [("history show %s -output json" % change, '"name":"set.a.big', ENTRIES)])
     read_with(team, SPIRE_READERS[:4])
     s.cli("diff", "-set", "a", "-prune", "-f", w.write("exported.json", s.cli("export", "entries", "-set", "a")))

@@ -138,8 +138,6 @@ def warnings(w):
             (create + ["a:5", "-dns", "a.org,b.org"], '-dns "a.org,b.org" is one value, not a list'),
             (["entry", "show", "-selector", "unix:uid:1,2"], "is one selector, not a list"),
             (["entry", "count", "-federatesWith", "spiffe://a,spiffe://b"], "is one value, not a list"),
-            (["agent", "list", "-banned", "yes"], '"yes" is neither true nor false'),
-            (["agent", "purge", "-dryRun", "-expiredFor", "-24h"], "-expiredFor -24h is negative"),
             (["token", "generate", "-ttl", "600000"], "not in milliseconds"),
             (["jwt", "mint"] + ids[:2] + ["-audience", "a,b"], '-audience "a,b" is one value'),
             (["x509", "mint"] + ids[:2] + ["-ttl", "5ms"], "-ttl 5ms is less than a second"),

@@ -151,6 +151,7 @@ def commands(*words):
     for flag, kind, help in re.findall(r"^  -(\S+)(?: (\S+))?((?:\n {8}.*)+)", text, re.M):
         help = re.sub(r"(\d+m)\)$", r"\g<1>0s)", re.sub(r"(\d+h)\)$", r"\g<1>0m)", help))  # as releases print it
         default = re.search(r"\(default (\S+)\)$", help)
+        kind = "value" if (words, flag) == (("login", "token"), "role") else kind  # as releases name that type
         flags.append("-" + flag + (" " + kind if kind else "") + (" " + default[1] if default else ""))
     return {" ".join(words): (["takes" + arguments] if arguments else []) + flags}
 

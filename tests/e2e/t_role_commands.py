@@ -149,7 +149,7 @@ def role_logins(w):
     c = Cluster(w, 3)
     n1, n2, n3 = c.nodes
     has("an unknown role", refusal(n1, "login", "token", "-role", "viewers"), "there is no role 'viewers'")
-    has("an empty role", refusal(n1, "login", "token", "-role", ""), "expected the name of a role")
+    has("an empty role", refusal(n1, "login", "token", "-role", ""), "-role is empty")
     set_role(n1, "viewers", "-allow", "read")
     set_role(n2, "team", *WRITER)
     n1.cli(*entry("/b/web"))

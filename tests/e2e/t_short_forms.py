@@ -173,8 +173,8 @@ def edit(w):
             same("concurrent edits", (web["hint"], web["x509_svid_ttl"], web["jwt_svid_ttl"]), (str(n), n, n))
     for words, text in (("edit /web", "nothing to change"), ("edit -spiffeID /web -hint x", "as the argument"),
                         ("edit /web -parentID=", "cannot be empty"), ("edit /none -hint x", "found no entry"),
-                        ("edit /web -dns a..b -output json", "DNS name"), ("delete /web /db", "too many"),
-                        ("delete /web -entryID x", "either"), ("edit /web /db -hint x", "too many")):
+                        ("edit /web -dns a..b -output json", "DNS name"), ("delete /web /db", "unexpected"),
+                        ("delete /web -entryID x", "either"), ("edit /web /db -hint x", "unexpected")):
         has(words, fails(server, "entry", *words.split()), text)
 
     team = role_caller(w, server, "team", "-allow", "entries:write", "-path", "/web", "-parent", "/host/",
@@ -186,7 +186,8 @@ def edit(w):
     for words in ("edit", "/web", "-hint", "x"), ("delete", "/web"):
         has("several matches", fails(server, "entry", *words), "2 entries", "nothing was changed")
     has("a set", server.cli("entry", "edit", "-entryID", "set.s.web", "-hint", "x", code=None)[2], 'the set "s"')
-    server.cli("entry", "delete", "-entryID", "set.s.web", "/ignored")  # as in earlier releases
+    has("a second object", fails(server, "entry", "delete", "-entryID", "set.s.web", "/db"), "unexpected argument")
+    server.cli("entry", "delete", "-entryID", "set.s.web")
     has("the deletion", team.cli("entry", "delete", "/web"), web["id"], "successfully\n")
     server.cli("entry", "create", *WEB, "-entryID", "registrar.x")
     has("the registrar", fails(server, "entry", "edit", "/web", "-hint", "x"), "the registrar owns")

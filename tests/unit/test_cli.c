@@ -73,7 +73,17 @@ static const struct command table[] = {
 	{ 0 },
 };
 static const struct term terms[] = { { "a", "A group" }, { 0 } };
-static const struct program program = { "other", "summary", "About it.", "b", table, terms, terms, terms, terms, "" };
+static const struct program program = { "other",
+					"summary",
+					"About it.",
+					"b",
+					table,
+					terms,
+					terms,
+					terms,
+					terms,
+					"",
+					.first = (const char *const[]){ "b", NULL } };
 
 static struct answer answer(const char *line)
 {
@@ -164,9 +174,10 @@ TEST(the_lists_of_commands)
 {
 	CHECK_STR(answer("x/spire-server").text, "Usage: spire-server [--version] [--help] <command> [<args>]\n\n"
 						 "Available commands are:\n    a\n    b    Top\n\n");
-	CHECK_STR(answer("other").text, "About it.\n\nUsage: other [--version] [--help] <command> [<args>]\n\n"
+	CHECK_STR(answer("other").text, "About it.\n\nWhere to begin:\n    b    Top\n\n"
+					"Usage: other [--version] [--help] <command> [<args>]\n\n"
 					"Available commands are:\n    a    A group\n    b    Top\n    c    Ours\n\n"
-					"Where to begin:\n  other b\n\n"
+					"Examples:\n  other b\n\n"
 					"Run `other <command> -h` for flags and examples.\n"
 					"Run `man other` for the full reference.\n");
 	CHECK_STR(answer("spire-server|a|deep").text,

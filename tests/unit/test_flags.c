@@ -41,6 +41,7 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 static const struct flag_set set = { "entry create", flags };
+static const struct flag_set with_words = { "entry create", flags, "WORD...", .lenient = "selector spiffeID secret" };
 
 static enum code read_words(const char *const *words, struct options *options, struct arena *arena,
 			    struct flag_rest *rest, struct err *err)
@@ -52,7 +53,7 @@ static enum code read_words(const char *const *words, struct options *options, s
 		argv[argc] = (char *)(uintptr_t)words[argc];
 	*options = (struct options){ .colour = 7 };
 	err->text[0] = '\0';
-	enum code rc = flags_read(&set, options, arena, argc, argv, rest, err);
+	enum code rc = flags_read(&with_words, options, arena, argc, argv, rest, err);
 	if (rest != NULL && rc == CODE_OK) /* argv is gone: count only */
 		rest->argv = NULL;
 	return rc;
@@ -84,16 +85,16 @@ TEST(a_flag_has_four_forms)
 	struct options o;
 	struct err err = { 0 };
 
-	CHECK_CODE(READ("-spiffeID", "x", "--ttl", "0x10", "-keep=1h30m", "--selector=a=b", "-selector", "", "-secret",
-			"-v"),
-		   CODE_OK);
+	CHECK_CODE(
+		READ("-spiffeID", "x", "--ttl", "0x10", "-keep=1h30m", "--selector=a=b", "-selector", "", "-secret=-v"),
+		CODE_OK);
 	CHECK_STR(o.id, "x");
 	CHECK_NUM(o.ttl, 16);
 	CHECK_NUM(o.keep_ns, 5400 * GO_SECOND);
 	CHECK_NUM(o.selectors.n, 2);
 	CHECK_STR(o.selectors.items[0], "a=b");
 	CHECK_STR(o.selectors.items[1], "");
-	CHECK_STR(o.secret, "-v"); /* a flag that wants a value takes whatever comes */
+	CHECK_STR(o.secret, "-v");
 	CHECK(!o.v);
 	CHECK_CODE(READ("-admin", "-v=true", "-ttl=1_000", "-colour", "red", "-colour=red"), CODE_OK);
 	CHECK(o.admin && o.v);
@@ -126,22 +127,20 @@ TEST(a_secret_is_taken_out_of_the_process_list)
 	CHECK_STR(other, "--join=*********");
 }
 
-TEST(the_first_word_that_is_no_flag_ends_them)
+TEST(words_may_stand_between_the_flags)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct flag_rest rest;
 	struct options o;
 	struct err err = { 0 };
 
-	CHECK_CODE(READ("-admin", "true", "-bogus"), CODE_OK);
-	CHECK(o.admin);
-	CHECK_NUM(rest.argc, 2);
+	CHECK_CODE(READ("a", "-admin", "b", "-v", "c"), CODE_OK);
+	CHECK(o.admin && o.v);
+	CHECK_NUM(rest.argc, 3);
 	CHECK_CODE(READ("-v", "--", "-bogus", "x"), CODE_OK);
 	CHECK_NUM(rest.argc, 2);
 	CHECK_CODE(READ("-", "-v"), CODE_OK);
-	CHECK_NUM(rest.argc, 2);
-	CHECK_CODE(READ("", "-v"), CODE_OK);
-	CHECK_NUM(rest.argc, 2);
+	CHECK_NUM(rest.argc, 1);
 	CHECK_CODE(READ("-spiffeID", "--", "-v"), CODE_OK); /* here it is a value */
 	CHECK_STR(o.id, "--");
 	CHECK(o.v);

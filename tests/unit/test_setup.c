@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/file.h"
+#include "base/string_list.h"
 #include "cmd/setup/first_start.h"
 #include "cmd/setup/node_address.h"
 #include "cmd/setup/node_config.h"
@@ -66,9 +67,9 @@ TEST(a_shell_word_is_quoted_only_if_needed)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 
-	CHECK_STR(setup_shell_word(arena, "/etc/a-b_c.conf"), "/etc/a-b_c.conf");
-	CHECK_STR(setup_shell_word(arena, ""), "''");
-	CHECK_STR(setup_shell_word(arena, "it's $(id)"), "'it'\\''s $(id)'");
+	CHECK_STR(shell_word(arena, "/etc/a-b_c.conf"), "/etc/a-b_c.conf");
+	CHECK_STR(shell_word(arena, ""), "''");
+	CHECK_STR(shell_word(arena, "it's $(id)"), "'it'\\''s $(id)'");
 }
 
 /* If this fails after a change to a sample, add the new settings to `samples` in src/setup/config_text.c. */

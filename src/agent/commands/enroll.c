@@ -9,6 +9,7 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/path.h"
+#include "base/string_list.h"
 #include "cli/client.h"
 #include "cli/token_argument.h"
 #include "health.pb-c.h"
@@ -180,7 +181,7 @@ static void report(struct cli *cli, const struct enrollment *e)
 		char when[GO_TIME_MAX];
 
 		printf("Start the agent before its SVID expires at %s:\n\n    " NAME "-agent run -config %s\n\n",
-		       go_time_rfc3339(own.expires_s, when), setup_shell_word(cli->arena, e->config_path));
+		       go_time_rfc3339(own.expires_s, when), shell_word(cli->arena, e->config_path));
 	}
 	if (e->replaced_id != NULL)
 		printf("The previous agent stays valid until its SVID expires, and delays a CA rotation.\n"
@@ -220,10 +221,6 @@ static enum code enroll(struct enrollment *e, struct unit *unit, struct err *err
 
 static enum code check_flags(const struct enroll_options *o, struct arena *arena, struct err *err)
 {
-	if (o->cli.timeout_ns < 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "-timeout must not be negative");
-	if (o->config[0] == '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT, "-config must not be empty");
 	if (!o->no_start && strcmp(path_join(arena, o->config, NULL), ENROLL_CONFIG) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "the service reads " ENROLL_CONFIG "; with another -config, " NO_START);
@@ -275,6 +272,6 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_agent_enroll = {
-	{ "enroll", flags, "TOKEN" }, sizeof(struct enroll_options), run, .words = true
-};
+const struct cli_command cmd_agent_enroll = { { "enroll", flags, "TOKEN", .lenient = "dataDir", .last_wins = "config" },
+					      sizeof(struct enroll_options),
+					      run };

@@ -99,7 +99,9 @@ static const struct flag fetch_flags[] = {
 		"Fetch only the JWT-SVID of this SPIFFE ID"),
 	FLAG_END,
 };
-const struct cli_command cmd_fetch_jwt = { { "fetch jwt", fetch_flags }, sizeof(struct fetch_options), fetch, .bare = true };
+const struct cli_command cmd_fetch_jwt = {
+	{ "fetch jwt", fetch_flags, .only_reads = true }, sizeof(struct fetch_options), fetch, .bare = true
+};
 
 struct validate_options {
 	struct cli_flags cli;
@@ -149,4 +151,6 @@ static const struct flag validate_flags[] = {
 	  .text = "", .secret = true, .help = "JWT-SVID to validate (required)" },
 	FLAG_END,
 };
-const struct cli_command cmd_validate_jwt = { { "validate jwt", validate_flags }, sizeof(struct validate_options), validate, .bare = true };
+const struct cli_command cmd_validate_jwt = {
+	{ "validate jwt", validate_flags, .only_reads = true }, sizeof(struct validate_options), validate, .bare = true
+};

@@ -202,7 +202,9 @@ static const struct flag fetch_flags[] = {
 		    "Write the SVIDs, private keys and bundles to this directory; ignored with -output json"),
 	FLAG_END,
 };
-const struct cli_command cmd_fetch_x509 = { { "fetch x509", fetch_flags }, sizeof(struct options), fetch, .bare = true };
+const struct cli_command cmd_fetch_x509 = {
+	{ "fetch x509", fetch_flags, .only_reads = true }, sizeof(struct options), fetch, .bare = true
+};
 
 static enum code print_update(struct cli *cli, bool anew, int64_t *last_us, struct err *err)
 {

@@ -218,8 +218,6 @@ static enum code read_flags(struct files *files, struct err *err)
 	if (options->once && cli->rest.argc > 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "omit -once: with a program, the command exits when that does");
-	if (options->cli.timeout_ns < 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "-timeout must not be negative");
 	if (options->choice.spiffe_id[0] != '\0' && options->choice.spiffe_id[0] != '/' &&
 	    id_parse(options->choice.spiffe_id, cli->arena, &id, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "-spiffeID");
@@ -303,6 +301,7 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_files = {
-	{ "files", flags, "[-- PROGRAM [ARGUMENT...]]" }, sizeof(struct files_options), run, .program = true
-};
+const struct cli_command cmd_files = { { "files", flags, "[-- PROGRAM [ARGUMENT...]]",
+					 .lenient = "dir group jwt signal spiffeID" },
+				       sizeof(struct files_options),
+				       run };

@@ -30,13 +30,15 @@ struct filter_options {
 	enum yes_no banned, can_reattest;
 };
 
-/* "true" and "false" filter, any other word does not. */
-static enum code set_yes_no(void *field, const char *text, struct arena *arena, struct err *err __attribute__((unused)))
+/* For SPIRE, any word but "true" and "false" turns the filter off. */
+static enum code set_yes_no(void *field, const char *text, struct arena *arena, struct err *err)
 {
 	*(enum yes_no *)field = strcmp(text, "true") == 0 ? YES : strcmp(text, "false") == 0 ? NO : EITHER;
-	if (*(enum yes_no *)field == EITHER && text[0] != '\0' && !flags_are_spires())
-		fprintf(stderr, "Warning: %s is neither true nor false, so the filter is ignored\n",
-			go_quoted(arena, text));
+	if (*(enum yes_no *)field != EITHER || text[0] == '\0')
+		return CODE_OK;
+	if (!flags_are_spires())
+		return err_set(err, CODE_INVALID_ARGUMENT, "expected true or false, in lowercase");
+	fprintf(stderr, "Warning: %s is neither true nor false, so the filter is ignored\n", go_quoted(arena, text));
 	return CODE_OK;
 }
 
@@ -236,8 +238,19 @@ static const struct flag count_flags[] = { CLI_FLAGS(struct filter_options), FIL
 static const struct flag show_flags[] = { CLI_FLAGS(struct id_options), ID_FLAGS, FLAG_END };
 static const struct flag id_flags[] = { CLI_CHANGE_FLAGS(struct id_options), ID_FLAGS, FLAG_END };
 
-const struct cli_command cmd_agent_list = { { "agent list", list_flags }, sizeof(struct filter_options), run_list };
-const struct cli_command cmd_agent_count = { { "agent count", count_flags }, sizeof(struct filter_options), run_count };
-const struct cli_command cmd_agent_show = { { "agent show", show_flags }, sizeof(struct id_options), run_show };
-const struct cli_command cmd_agent_ban = { { "agent ban", id_flags }, sizeof(struct id_options), run_ban };
-const struct cli_command cmd_agent_evict = { { "agent evict", id_flags }, sizeof(struct id_options), run_evict };
+const struct cli_command cmd_agent_list = { { "agent list", list_flags, .only_reads = true },
+					    sizeof(struct filter_options),
+					    run_list };
+const struct cli_command cmd_agent_count = { { "agent count", count_flags, .only_reads = true },
+					     sizeof(struct filter_options),
+					     run_count };
+const struct cli_command cmd_agent_show = { { "agent show", show_flags, "[AGENT]", .argument = "spiffeID",
+					      .only_reads = true },
+					    sizeof(struct id_options),
+					    run_show };
+const struct cli_command cmd_agent_ban = { { "agent ban", id_flags, "[AGENT]", .argument = "spiffeID" },
+					   sizeof(struct id_options),
+					   run_ban };
+const struct cli_command cmd_agent_evict = { { "agent evict", id_flags, "[AGENT]", .argument = "spiffeID" },
+					     sizeof(struct id_options),
+					     run_evict };

@@ -114,4 +114,6 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_agent_refusals = { { "agent refusals", flags }, sizeof(struct options), run };
+const struct cli_command cmd_agent_refusals = {
+	{ "agent refusals", flags, "[AGENT]", .argument = "name", .only_reads = true }, sizeof(struct options), run
+};

@@ -164,9 +164,6 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	const char *text;
 	int32_t ttl_s = 0;
 
-	if (cli->rest.argc > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "unexpected argument %s; to name the agent, pass -name",
-			       go_quoted(cli->arena, cli->rest.argv[0]));
 	TRY(check_flags(o, cli->arena, err));
 	TRY(token_addresses(cli, TOKEN_AGENT, o->address, &addresses, err));
 	token.join_token = "00000000-0000-4000-8000-000000000000"; /* for the trial encoding */
@@ -203,4 +200,7 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_agent_token = { { "agent token", flags }, sizeof(struct options), run, .words = true };
+const struct cli_command cmd_agent_token = { { "agent token", flags, "[NAME]", .argument = "name",
+					       .lenient = "name spiffeID address" },
+					     sizeof(struct options),
+					     run };

@@ -422,6 +422,10 @@ static const struct flag upstream_id[] = {
 #define SHOW(name, words, function)                                                                                    \
 	const struct cli_command cmd_##name = { { words, show_flags }, sizeof(struct authority_options), function }
 
+#define ARGUMENT_no_id NULL
+#define ARGUMENT_local_id "[ID]", .argument = "authorityID"
+#define ARGUMENT_upstream_id "[ID]", .argument = "subjectKeyID"
+
 /* A command of one call: its C name, its words, who runs it, its flags, what it says, its method and messages. */
 #define ACTION(name, words, runner, flags, kind, verb, done, method, message)                                          \
 	static enum code run_##name(struct cli *cli, const void *options, struct err *err)                             \
@@ -431,7 +435,9 @@ static const struct flag upstream_id[] = {
                                                                                                                        \
 		return runner(cli, &action, options, err);                                                             \
 	}                                                                                                              \
-	const struct cli_command cmd_##name = { { words, flags }, sizeof(struct authority_options), run_##name }
+	const struct cli_command cmd_##name = { { words, flags, ARGUMENT_##flags },                                    \
+						sizeof(struct authority_options),                                      \
+						run_##name }
 
 #define X509(verb, done, method, message, flags)                                                                       \
 	ACTION(x509_##verb, "localauthority x509 " #verb, run_local, flags, "X.509", #verb, done, method, message)

@@ -266,12 +266,21 @@ static const struct flag delete_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_bundle_show = { { "bundle show", show_flags }, sizeof(struct bundle_options), run_show };
-const struct cli_command cmd_bundle_count = { { "bundle count", count_flags },
+const struct cli_command cmd_bundle_show = { { "bundle show", show_flags, .only_reads = true },
+					     sizeof(struct bundle_options),
+					     run_show };
+const struct cli_command cmd_bundle_count = { { "bundle count", count_flags, .only_reads = true },
 					      sizeof(struct bundle_options),
 					      run_count };
-const struct cli_command cmd_bundle_list = { { "bundle list", list_flags }, sizeof(struct bundle_options), run_list };
-const struct cli_command cmd_bundle_set = { { "bundle set", set_flags }, sizeof(struct bundle_options), run_set };
-const struct cli_command cmd_bundle_delete = { { "bundle delete", delete_flags },
+const struct cli_command cmd_bundle_list = { { "bundle list", list_flags, "[TRUST_DOMAIN]", .argument = "id",
+					       .only_reads = true },
+					     sizeof(struct bundle_options),
+					     run_list };
+const struct cli_command cmd_bundle_set = { { "bundle set", set_flags, "[TRUST_DOMAIN]", .argument = "id",
+					      .lenient = "format path" },
+					    sizeof(struct bundle_options),
+					    run_set };
+const struct cli_command cmd_bundle_delete = { { "bundle delete", delete_flags, "[TRUST_DOMAIN]", .argument = "id",
+						 .may_be_empty = "mode" },
 					       sizeof(struct bundle_options),
 					       run_delete };

@@ -334,4 +334,6 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_bundle_append = { { "bundle append", flags }, sizeof(struct append_options), run };
+const struct cli_command cmd_bundle_append = { { "bundle append", flags, "[FILE]", .argument = "path" },
+					       sizeof(struct append_options),
+					       run };

@@ -387,8 +387,10 @@ static enum code run_edit(struct cli *cli, const void *options, struct err *err)
 	Pb__Entry values = PB__ENTRY__INIT, *entry;
 	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
 
-	if (cli->rest.argc > 1)
-		return invalid("too many arguments; give one SPIFFE ID, and turn a flag off as in -admin=false", err);
+	if (spiffe_id[0] != '/' && strstr(spiffe_id, "://") == NULL && o.entry_id[0] == '\0') {
+		o.entry_id = spiffe_id;
+		spiffe_id = "";
+	}
 	TRY(read_edits(cli, &o, &values, &mask, err));
 	TRY(short_form_expand(cli, FORM_ID, "argument", &spiffe_id, err));
 	TRY(entry_choose(cli, o.entry_id, spiffe_id, &entry, err));
@@ -509,20 +511,26 @@ static const struct flag delete_flags[] = {
 	CLI_CHANGE_FLAGS(struct delete_options),
 	FLAG_STRING(struct delete_options, entry_id, "entryID", "", "ID of the entry to delete"),
 	FLAG_ID(struct delete_options, spiffe_id, "spiffeID", FORM_ID, "Delete the only entry with this SPIFFE ID",
-		.ours = true, .only_ours = true, .is_argument = true),
+		.ours = true, .only_ours = true),
 	FLAG_STRING(struct delete_options, file, "file", "", "JSON file with the entry IDs, or - for standard input"),
 	FLAG_END,
 };
 
-const struct cli_command cmd_entry_create = { { "entry create", create_flags },
+const struct cli_command cmd_entry_create = { { "entry create", create_flags, "[SPIFFE_ID]", .argument = "spiffeID",
+						.may_be_empty = "entryID",
+						.lenient = "spiffeID parentID dns federatesWith entryID data" },
 					      sizeof(struct write_options),
 					      run_create };
-const struct cli_command cmd_entry_update = { { "entry update", update_flags },
+const struct cli_command cmd_entry_update = { { "entry update", update_flags,
+						.lenient = "spiffeID parentID dns federatesWith entryID data" },
 					      sizeof(struct write_options),
 					      run_update };
-const struct cli_command cmd_entry_edit = {
-	{ "entry edit", edit_flags, "[SPIFFE_ID]" }, sizeof(struct write_options), run_edit, .words = true
-};
-const struct cli_command cmd_entry_delete = { { "entry delete", delete_flags, "[SPIFFE_ID]" },
+const struct cli_command cmd_entry_edit = { { "entry edit", edit_flags, "[SPIFFE_ID|ENTRY_ID]",
+					      .may_be_empty = "dns federatesWith",
+					      .lenient = "spiffeID parentID entryID" },
+					    sizeof(struct write_options),
+					    run_edit };
+const struct cli_command cmd_entry_delete = { { "entry delete", delete_flags, "[SPIFFE_ID|ENTRY_ID]",
+						.argument = "spiffeID entryID" },
 					      sizeof(struct delete_options),
 					      run_delete };

@@ -252,5 +252,11 @@ static const struct flag show_flags[] = {
 };
 static const struct flag count_flags[] = { CLI_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };
 
-const struct cli_command cmd_entry_show = { { "entry show", show_flags }, sizeof(struct filter_options), run_show };
-const struct cli_command cmd_entry_count = { { "entry count", count_flags }, sizeof(struct filter_options), run_count };
+const struct cli_command cmd_entry_show = { { "entry show", show_flags, "[SPIFFE_ID|ENTRY_ID]",
+					      .argument = "spiffeID entryID", .only_reads = true },
+					    sizeof(struct filter_options),
+					    run_show };
+const struct cli_command cmd_entry_count = { { "entry count", count_flags, "[SPIFFE_ID]", .argument = "spiffeID",
+					       .only_reads = true },
+					     sizeof(struct filter_options),
+					     run_count };

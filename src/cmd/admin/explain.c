@@ -251,8 +251,7 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 
 static const struct flag explain_flags[] = {
 	CLI_FLAGS(struct explain_options),
-	FLAG_ID(struct explain_options, question.spiffe_id, "spiffeID", FORM_ID, "SPIFFE ID to explain",
-		.is_argument = true),
+	FLAG_ID(struct explain_options, question.spiffe_id, "spiffeID", FORM_ID, "SPIFFE ID to explain"),
 	FLAG_ID(struct explain_options, question.agent, "agent", FORM_PARENT,
 		"SPIFFE ID of the agent that should issue the identity; any agent if omitted"),
 	FLAG_STRINGS(struct explain_options, question.selectors, "selector",
@@ -261,6 +260,7 @@ static const struct flag explain_flags[] = {
 		    "File with an OIDC token, or - for standard input; shows what the token exchange does with it"),
 	FLAG_END,
 };
-const struct cli_command cmd_explain = { { "explain", explain_flags, "[SPIFFE_ID]" },
+const struct cli_command cmd_explain = { { "explain", explain_flags, "[SPIFFE_ID]", .argument = "spiffeID",
+					   .only_reads = true },
 					 sizeof(struct explain_options),
 					 run_explain };

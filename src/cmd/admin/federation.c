@@ -223,11 +223,17 @@ static const struct flag show_flags[] = {
 static const struct flag delete_flags[] = { CLI_CHANGE_FLAGS(struct name_options), ID_FLAG, FLAG_END };
 static const struct flag refresh_flags[] = { CLI_FLAGS(struct name_options), ID_FLAG, FLAG_END };
 
-#define COMMAND(name, flags, options, run)                                                                             \
-	const struct cli_command cmd_federation_##name = { { "federation " #name, flags }, sizeof(options), run }
-COMMAND(create, write_flags, struct write_options, run_create);
-COMMAND(update, write_flags, struct write_options, run_update);
-COMMAND(list, list_flags, struct name_options, run_list);
-COMMAND(show, show_flags, struct name_options, run_show);
-COMMAND(delete, delete_flags, struct name_options, run_delete);
-COMMAND(refresh, refresh_flags, struct name_options, run_refresh);
+#define COMMAND(name, flags, options, run, ...)                                                                        \
+	const struct cli_command cmd_federation_##name = { { "federation " #name, flags, __VA_ARGS__ },                \
+							   sizeof(options),                                            \
+							   run }
+#define WRITE_LENIENT                                                                                                  \
+	"trustDomain bundleEndpointURL bundleEndpointProfile endpointSpiffeID trustDomainBundlePath "                  \
+	"trustDomainBundleFormat data"
+COMMAND(create, write_flags, struct write_options, run_create, .lenient = WRITE_LENIENT);
+COMMAND(update, write_flags, struct write_options, run_update, .lenient = WRITE_LENIENT);
+COMMAND(list, list_flags, struct name_options, run_list, .only_reads = true);
+COMMAND(show, show_flags, struct name_options, run_show, "[TRUST_DOMAIN]", .argument = "trustDomain",
+	.only_reads = true);
+COMMAND(delete, delete_flags, struct name_options, run_delete, "[TRUST_DOMAIN]", .argument = "id");
+COMMAND(refresh, refresh_flags, struct name_options, run_refresh, "[TRUST_DOMAIN]", .argument = "id", .lenient = "id");

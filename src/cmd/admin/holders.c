@@ -210,8 +210,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 
 static const struct flag flags[] = {
 	CLI_FLAGS(struct options),
-	FLAG_ID(struct options, spiffe_id, "spiffeID", FORM_ID, "Show the holders of this SPIFFE ID",
-		.is_argument = true),
+	FLAG_ID(struct options, spiffe_id, "spiffeID", FORM_ID, "Show the holders of this SPIFFE ID"),
 	FLAG_ID(struct options, agent, "agent", FORM_AGENT, "Show the SVIDs of this agent"),
 	FLAG_STRING(struct options, serial, "serial", "",
 		    "Show who has received this serial number, in hexadecimal or decimal"),
@@ -220,4 +219,6 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_holders = { { "holders", flags, "[SPIFFE_ID]" }, sizeof(struct options), run };
+const struct cli_command cmd_holders = {
+	{ "holders", flags, "[SPIFFE_ID]", .argument = "spiffeID", .only_reads = true }, sizeof(struct options), run
+};

@@ -95,9 +95,11 @@ static const struct flag set_flags[] = {
 const struct cli_command cmd_logger_get = {
 	{ "logger get", no_flags }, sizeof(struct logger_options), run_get, .scope = SCOPE_SOCKET
 };
-const struct cli_command cmd_logger_set = {
-	{ "logger set", set_flags }, sizeof(struct logger_options), run_set, .scope = SCOPE_SOCKET
-};
+const struct cli_command cmd_logger_set = { { "logger set", set_flags, "[LEVEL]", .argument = "level",
+					      .lenient = "level" },
+					    sizeof(struct logger_options),
+					    run_set,
+					    .scope = SCOPE_SOCKET };
 const struct cli_command cmd_logger_reset = {
 	{ "logger reset", no_flags }, sizeof(struct logger_options), run_reset, .scope = SCOPE_SOCKET
 };

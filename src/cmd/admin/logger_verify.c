@@ -301,6 +301,6 @@ static const struct flag verify_flags[] = {
 		  "Also fail if the log has a gap that the server recorded, or lacks the beginning of the chain"),
 	FLAG_END,
 };
-const struct cli_command cmd_logger_verify = {
-	{ "logger verify", verify_flags, "FILE..." }, sizeof(struct verify_options), run_verify, .words = true
-};
+const struct cli_command cmd_logger_verify = { { "logger verify", verify_flags, "FILE..." },
+					       sizeof(struct verify_options),
+					       run_verify };

@@ -263,5 +263,11 @@ static const struct flag jwt_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_x509_mint = { { "x509 mint", x509_flags }, sizeof(struct mint_options), run_x509 };
-const struct cli_command cmd_jwt_mint = { { "jwt mint", jwt_flags }, sizeof(struct mint_options), run_jwt };
+const struct cli_command cmd_x509_mint = { { "x509 mint", x509_flags, "[SPIFFE_ID]", .argument = "spiffeID",
+					     .last_wins = "write", .lenient = "spiffeID dns" },
+					   sizeof(struct mint_options),
+					   run_x509 };
+const struct cli_command cmd_jwt_mint = { { "jwt mint", jwt_flags, "[SPIFFE_ID]", .argument = "spiffeID",
+					    .last_wins = "write", .lenient = "spiffeID audience" },
+					  sizeof(struct mint_options),
+					  run_jwt };

@@ -52,15 +52,13 @@ static enum code find_role(struct cli *cli, const char *name, const Pb__ListedRo
 
 /* --- flags --- */
 
-/* The name is -name or the only word. Any other word is an error, because the flags after it would be ignored. */
+/* The name is -name or the word. Unlike a flag set's `argument`, that word may follow the value of any flag. */
 static enum code read_name(const struct cli *cli, const char *flag, bool required, const char **out, struct err *err)
 {
-	int words = flag[0] == '\0' ? 1 : 0;
-
-	if (cli->rest.argc > words)
+	if (cli->rest.argc > 0 && flag[0] != '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "unexpected argument %s; name one role, and repeat a flag to give several values",
-			       go_quoted(cli->arena, cli->rest.argv[cli->rest.argc > 1 && words == 1]));
+			       go_quoted(cli->arena, cli->rest.argv[0]));
 	*out = cli->rest.argc == 1 ? cli->rest.argv[0] : flag;
 	if ((*out)[0] == '\0')
 		return required ? err_set(err, CODE_INVALID_ARGUMENT, "-name is required") : CODE_OK;
@@ -231,9 +229,7 @@ static const struct flag set_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_role_set = {
-	{ "role set", set_flags, "[NAME]" }, sizeof(struct set_options), run_set, .words = true
-};
+const struct cli_command cmd_role_set = { { "role set", set_flags, "[NAME]" }, sizeof(struct set_options), run_set };
 
 /* --- role show and role delete --- */
 
@@ -272,9 +268,9 @@ static const struct flag show_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_role_show = {
-	{ "role show", show_flags, "[NAME]" }, sizeof(struct name_options), run_show, .words = true
-};
+const struct cli_command cmd_role_show = { { "role show", show_flags, "[NAME]", .only_reads = true },
+					   sizeof(struct name_options),
+					   run_show };
 
 static enum code run_delete(struct cli *cli, const void *options, struct err *err)
 {
@@ -295,9 +291,9 @@ static const struct flag delete_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_role_delete = {
-	{ "role delete", delete_flags, "[NAME]" }, sizeof(struct name_options), run_delete, .words = true
-};
+const struct cli_command cmd_role_delete = { { "role delete", delete_flags, "[NAME]" },
+					     sizeof(struct name_options),
+					     run_delete };
 
 /* --- role check --- */
 
@@ -354,9 +350,9 @@ static const struct flag check_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_role_check = {
-	{ "role check", check_flags, "[NAME]" }, sizeof(struct check_options), run_check, .words = true
-};
+const struct cli_command cmd_role_check = { { "role check", check_flags, "[NAME]" },
+					    sizeof(struct check_options),
+					    run_check };
 
 /* --- whoami --- */
 

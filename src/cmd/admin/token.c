@@ -119,6 +119,7 @@ static const struct flag generate_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_token_generate = { { "generate", generate_flags },
+const struct cli_command cmd_token_generate = { { "generate", generate_flags, "[SPIFFE_ID]", .argument = "spiffeID",
+						  .lenient = "spiffeID" },
 						sizeof(struct token_options),
 						run_generate };

@@ -7,6 +7,7 @@
 #include "base/path.h"
 #include "base/pem_text.h"
 #include "base/secret.h"
+#include "base/string_list.h"
 #include "cli/terminal.h"
 #include "cmd/admin/new_tree.h"
 #include "cmd/admin/offline_root.h"
@@ -149,11 +150,9 @@ static enum code begin(struct cli *cli, const struct create_options *o, struct c
 	return o->passphrase_file == NULL ? CODE_OK : root_key_read_passphrase(o->passphrase_file, &c->passphrase, err);
 }
 
-/* An empty value is usually an unset shell variable, and must not result in an unencrypted key. */
-static enum code set_passphrase_file(void *field, const char *text, struct arena *arena, struct err *err)
+static enum code set_passphrase_file(void *field, const char *text, struct arena *arena,
+				     struct err *err __attribute__((unused)))
 {
-	if (text[0] == '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT, "the path is empty");
 	*(const char **)field = strcmp(text, "-") == 0 ? "/dev/stdin" : arena_strdup(arena, text);
 	return CODE_OK;
 }
@@ -204,7 +203,7 @@ static void print_result(const struct cli *cli, const struct creation *c)
 		printf("For each agent   : %s\n", printable(path_of(cli, c, "agent/bundle.pem")));
 	printf("\nNext steps (docs/deploy/upstream-ca.md):\n"
 	       "1. Copy the node files to each node:\n\n    scp %s/* root@NODE:" INSTALLED "/\n\n",
-	       printable(setup_shell_word(cli->arena, path_of(cli, c, "node"))));
+	       printable(shell_word(cli->arena, path_of(cli, c, "node"))));
 	if (c->is_init)
 		printf("2. For a new cluster, pass `-upstream " INSTALLED "` to `" NAME " init`.\n"
 		       "   For a running one, run `" NAME " upstreamauthority use " INSTALLED "`.\n"
@@ -300,9 +299,13 @@ static const struct flag renew_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_upstreamauthority_init = {
-	{ "upstreamauthority init", init_flags, "DIR" }, sizeof(struct create_options), run_init, .words = true
-};
+const struct cli_command cmd_upstreamauthority_init = { { "upstreamauthority init", init_flags, "DIR",
+							  .lenient = "intermediateTTL rootTTL keyType trustDomain" },
+							sizeof(struct create_options),
+							run_init };
 const struct cli_command cmd_upstreamauthority_renew = {
-	{ "upstreamauthority renew", renew_flags, "DIR" }, sizeof(struct create_options), run_renew, .words = true
+	{ "upstreamauthority renew", renew_flags, "DIR",
+	  .lenient = "intermediateTTL keyType trustDomain rootCert rootKey" },
+	sizeof(struct create_options),
+	run_renew
 };

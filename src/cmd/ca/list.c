@@ -125,4 +125,4 @@ static enum code run(struct cli *cli, const void *options __attribute__((unused)
 
 static const struct flag flags[] = { CLI_FLAGS(struct list_options), FLAG_END };
 
-const struct cli_command cmd_ca_list = { { "ca list", flags }, sizeof(struct list_options), run };
+const struct cli_command cmd_ca_list = { { "ca list", flags, .only_reads = true }, sizeof(struct list_options), run };

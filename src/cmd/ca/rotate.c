@@ -38,9 +38,6 @@ static enum code read_options(const struct rotate_options *o, struct rotation_pl
 	if (!plan->kinds[false] && !plan->kinds[true])
 		return err_set(err, CODE_INVALID_ARGUMENT, "-kind must be x509, jwt or all, not %s",
 			       go_quoted(arena, o->kind));
-	if (o->agent_wait_ns < 0 || o->bundle_wait_ns < 0 || o->svid_wait_ns < 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-agentWait, -bundleWait and -svidWait must not be negative");
 	*policy = (struct rotation_policy){ whole_seconds(o->agent_wait_ns), whole_seconds(o->bundle_wait_ns),
 					    whole_seconds(o->svid_wait_ns), o->emergency };
 	if (!o->emergency)
@@ -180,4 +177,6 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_ca_rotate = { { "ca rotate", flags }, sizeof(struct rotate_options), run };
+const struct cli_command cmd_ca_rotate = { { "ca rotate", flags, "[KIND]", .argument = "kind" },
+					   sizeof(struct rotate_options),
+					   run };

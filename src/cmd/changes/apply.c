@@ -50,11 +50,6 @@ static enum code check_flags(const struct job *job, struct err *err)
 {
 	const struct apply_options *o = job->o;
 
-	/* The shell turns `-f *.yaml` into such words, and -prune would delete the entries of the ignored files. */
-	if (job->cli->rest.argc > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "unexpected argument %s; put -f before each file, or name their folder",
-			       go_quoted(job->cli->arena, job->cli->rest.argv[0]));
 	if (o->paths.n == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-f is required: a file, a folder, or - for standard input");
 	if (o->set[0] == '\0')
@@ -346,7 +341,10 @@ static const struct flag apply_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_diff = { { "diff", diff_flags }, sizeof(struct apply_options), run_diff, .words = true };
-const struct cli_command cmd_apply = {
-	{ "apply", apply_flags }, sizeof(struct apply_options), run_apply, .words = true
-};
+const struct cli_command cmd_diff = { { "diff", diff_flags, "[PATH]", .argument = "f", .may_be_empty = "className",
+					.only_reads = true },
+				      sizeof(struct apply_options),
+				      run_diff };
+const struct cli_command cmd_apply = { { "apply", apply_flags, "[PATH]", .argument = "f", .may_be_empty = "className" },
+				       sizeof(struct apply_options),
+				       run_apply };

@@ -289,11 +289,6 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	Pb__HistoryFilter filter;
 	bool more;
 
-	if (cli->rest.argc > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "unexpected argument %s; the subcommands are show, diff and undo, and come before the "
-			       "flags, as in `" NAME " history show CHANGE [flags]`",
-			       go_quoted(cli->arena, cli->rest.argv[0]));
 	if (o->limit < 0 || o->limit >= UINT32_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-limit must be a number of changes, or 0 for all");
 	TRY(history_selection_filter(&o->selection, cli->arena, &filter, err));
@@ -329,4 +324,6 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_history = { { "history", flags }, sizeof(struct options), run, .words = true };
+const struct cli_command cmd_history = {
+	{ "history", flags, "[SPIFFE_ID]", .argument = "spiffeID", .only_reads = true }, sizeof(struct options), run
+};

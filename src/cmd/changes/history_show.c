@@ -134,9 +134,9 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 
 static const struct flag show_flags[] = { CLI_FLAGS(struct options), HISTORY_OBJECT_FLAGS(struct options), FLAG_END };
 
-const struct cli_command cmd_history_show = {
-	{ "history show", show_flags, "CHANGE" }, sizeof(struct options), run_show, .words = true
-};
+const struct cli_command cmd_history_show = { { "history show", show_flags, "CHANGE", .only_reads = true },
+					      sizeof(struct options),
+					      run_show };
 
 /* --- history diff --- */
 
@@ -173,9 +173,8 @@ static enum code run_diff(struct cli *cli, const void *options, struct err *err)
 	Pb__HistoryRecords *records;
 	OWN_BUF steps = { 0 };
 
-	if (o->from.kind == POINT_NONE || cli->rest.argc > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "expected -from and no other argument, as in `" NAME " history diff -from 1h`");
+	if (o->from.kind == POINT_NONE)
+		return err_set(err, CODE_INVALID_ARGUMENT, "expected -from, as in `" NAME " history diff -from 1h`");
 	TRY(BUSY(CLI_WAITING, fetch_period(cli, o, &records, err)));
 	objects = history_by_object(records, cli->arena);
 	for (size_t i = 0; i < objects.n; i++)
@@ -206,6 +205,6 @@ static const struct flag diff_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_history_diff = {
-	{ "history diff", diff_flags }, sizeof(struct options), run_diff, .words = true
-};
+const struct cli_command cmd_history_diff = { { "history diff", diff_flags, .only_reads = true },
+					      sizeof(struct options),
+					      run_diff };

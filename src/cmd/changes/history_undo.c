@@ -329,6 +329,4 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_history_undo = {
-	{ "history undo", flags, "[CHANGE]" }, sizeof(struct options), run, .words = true
-};
+const struct cli_command cmd_history_undo = { { "history undo", flags, "[CHANGE]" }, sizeof(struct options), run };

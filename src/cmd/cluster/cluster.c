@@ -4,6 +4,7 @@
 #include "api/cluster/strays.h"
 #include "base/clock.h"
 #include "base/reason.h"
+#include "base/string_list.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/reach.h"
@@ -119,9 +120,8 @@ static void print_removed(const struct cli *cli, const Pb__ClusterRemoved *remov
 static enum code one_name(const struct cli *cli, const char *verb, bool optional, const char **name, struct err *err)
 {
 	*name = "";
-	if (cli->rest.argc > 1 || (cli->rest.argc == 0 && !optional))
-		return err_set(err, CODE_INVALID_ARGUMENT, "usage: " NAME " cluster %s %s", verb,
-			       optional ? "[NAME]" : "NAME");
+	if (cli->rest.argc == 0 && !optional)
+		return err_set(err, CODE_INVALID_ARGUMENT, "usage: " NAME " cluster %s NAME", verb);
 	if (cli->rest.argc == 1)
 		*name = cli->rest.argv[0];
 	return CODE_OK;
@@ -249,11 +249,28 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	return CODE_OK;
 }
 
+/* The node that receives the call leaves, whatever name the user has typed. */
+static enum code check_own_name(struct cli *cli, const char *name, struct err *err)
+{
+	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	Pb__ClusterStatus *status;
+
+	TRY(cli_call(cli, RPC(Status, &request, &status), err));
+	if (strcmp(status->node, name) == 0)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "this command would remove %s, and not %s; nothing was changed. Run `" NAME
+		       " cluster remove %s`",
+		       status->node, go_quoted(cli->arena, name), shell_word(cli->arena, name));
+}
+
 static enum code run_leave(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__ClusterLeaveRequest request = PB__CLUSTER_LEAVE_REQUEST__INIT;
 	Pb__ClusterRemoved *removed;
 
+	if (cli->rest.argc > 0)
+		TRY(check_own_name(cli, cli->rest.argv[0], err));
 	TRY(stranded_agents_warn(cli, NULL, false, ((const struct remove_options *)options)->yes, &(uint64_t){ 0 },
 				 err));
 	TRY(change(cli, RPC(Leave, &request, &removed), err));
@@ -274,11 +291,11 @@ static const struct flag remove_flags[] = {
 		      "With -revoke: how long to wait between tainting and revoking, so that agents can renew"),
 	FLAG_END,
 };
-const struct cli_command cmd_cluster_remove = {
-	{ "cluster remove", remove_flags, "NAME" }, sizeof(struct remove_options), run_remove, .words = true
-};
+const struct cli_command cmd_cluster_remove = { { "cluster remove", remove_flags, "NAME" },
+						sizeof(struct remove_options),
+						run_remove };
 const struct cli_command cmd_cluster_leave = {
-	{ "cluster leave", leave_flags }, sizeof(struct remove_options), run_leave, .scope = SCOPE_NODE
+	{ "cluster leave", leave_flags, "[NAME]" }, sizeof(struct remove_options), run_leave, .scope = SCOPE_NODE
 };
 
 /* --- promote, demote --- */
@@ -305,12 +322,12 @@ static enum code run_demote(struct cli *cli, const void *options __attribute__((
 	return CODE_OK;
 }
 
-const struct cli_command cmd_cluster_promote = {
-	{ "cluster promote", member_flags, "NAME" }, sizeof(struct remove_options), run_promote, .words = true
-};
-const struct cli_command cmd_cluster_demote = {
-	{ "cluster demote", member_flags, "NAME" }, sizeof(struct remove_options), run_demote, .words = true
-};
+const struct cli_command cmd_cluster_promote = { { "cluster promote", member_flags, "NAME" },
+						 sizeof(struct remove_options),
+						 run_promote };
+const struct cli_command cmd_cluster_demote = { { "cluster demote", member_flags, "NAME" },
+						sizeof(struct remove_options),
+						run_demote };
 
 /* --- replace, autopilot --- */
 
@@ -319,7 +336,7 @@ static enum code run_replace(struct cli *cli, const void *options __attribute__(
 	Pb__ClusterReplaceRequest request = PB__CLUSTER_REPLACE_REQUEST__INIT;
 	Pb__ClusterReplaced *done;
 
-	if (cli->rest.argc < 1 || cli->rest.argc > 2)
+	if (cli->rest.argc == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "usage: " NAME " cluster replace OLD [NEW] (OLD is a voter, NEW is a spare)");
 	request.name = cli->rest.argv[0];
@@ -335,9 +352,9 @@ static enum code run_replace(struct cli *cli, const void *options __attribute__(
 	return CODE_OK;
 }
 
-const struct cli_command cmd_cluster_replace = {
-	{ "cluster replace", member_flags, "OLD [NEW]" }, sizeof(struct remove_options), run_replace, .words = true
-};
+const struct cli_command cmd_cluster_replace = { { "cluster replace", member_flags, "OLD [NEW]" },
+						 sizeof(struct remove_options),
+						 run_replace };
 
 struct pause_options {
 	struct cli_flags cli;
@@ -407,9 +424,9 @@ static enum code run_transfer(struct cli *cli, const void *options __attribute__
 	return CODE_OK;
 }
 
-const struct cli_command cmd_cluster_transfer = {
-	{ "cluster transfer", name_flags, "[NAME]" }, sizeof(struct remove_options), run_transfer, .words = true
-};
+const struct cli_command cmd_cluster_transfer = { { "cluster transfer", name_flags, "[NAME]" },
+						  sizeof(struct remove_options),
+						  run_transfer };
 
 /* --- rotate-key --- */
 

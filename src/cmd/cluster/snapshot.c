@@ -193,6 +193,6 @@ static const struct flag inspect_flags[] = {
 	SNAPSHOT_INPUT_FLAGS(struct inspect_options),
 	FLAG_END,
 };
-const struct cli_command cmd_snapshot_inspect = {
-	{ "snapshot inspect", inspect_flags, "FILE" }, sizeof(struct inspect_options), run_inspect, .words = true
-};
+const struct cli_command cmd_snapshot_inspect = { { "snapshot inspect", inspect_flags, "FILE", .only_reads = true },
+						  sizeof(struct inspect_options),
+						  run_inspect };

@@ -92,6 +92,6 @@ static const struct flag backup_flags[] = {
 	FLAG_STRING(struct backup_options, name, "name", "", "Name of the backup block (default: all blocks)"),
 	FLAG_END,
 };
-const struct cli_command cmd_snapshot_backup = { { "snapshot backup", backup_flags },
+const struct cli_command cmd_snapshot_backup = { { "snapshot backup", backup_flags, .lenient = "name" },
 						 sizeof(struct backup_options),
 						 run_backup };

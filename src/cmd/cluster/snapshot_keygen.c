@@ -97,6 +97,6 @@ struct keygen_options {
 };
 
 static const struct flag keygen_flags[] = { CLI_OUTPUT_FLAG(struct keygen_options), FLAG_END };
-const struct cli_command cmd_snapshot_keygen = {
-	{ "snapshot keygen", keygen_flags, "FILE" }, sizeof(struct keygen_options), run_keygen, .words = true
-};
+const struct cli_command cmd_snapshot_keygen = { { "snapshot keygen", keygen_flags, "FILE" },
+						 sizeof(struct keygen_options),
+						 run_keygen };

@@ -157,4 +157,6 @@ static const struct flag list_flags[] = {
 	CLI_OUTPUT_FLAG(struct list_options),
 	FLAG_END,
 };
-const struct cli_command cmd_snapshot_list = { { "snapshot list", list_flags }, sizeof(struct list_options), run_list };
+const struct cli_command cmd_snapshot_list = { { "snapshot list", list_flags, .only_reads = true },
+					       sizeof(struct list_options),
+					       run_list };

@@ -353,6 +353,7 @@ static const struct flag restore_flags[] = {
 		  "Do not ask for confirmation (the command asks only on a terminal)"),
 	FLAG_END,
 };
-const struct cli_command cmd_snapshot_restore = {
-	{ "snapshot restore", restore_flags, "FILE" }, sizeof(struct restore_options), run_restore, .words = true
-};
+const struct cli_command cmd_snapshot_restore = { { "snapshot restore", restore_flags, "FILE",
+						    .lenient = "identity keys as" },
+						  sizeof(struct restore_options),
+						  run_restore };

@@ -257,6 +257,6 @@ static const struct flag save_flags[] = {
 		     "separate several keys with commas"),
 	FLAG_END,
 };
-const struct cli_command cmd_snapshot_save = {
-	{ "snapshot save", save_flags, "FILE" }, sizeof(struct save_options), run_save, .words = true
-};
+const struct cli_command cmd_snapshot_save = { { "snapshot save", save_flags, "FILE" },
+					       sizeof(struct save_options),
+					       run_save };

@@ -171,4 +171,4 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_doctor = { { "doctor", flags }, sizeof(struct doctor_options), run };
+const struct cli_command cmd_doctor = { { "doctor", flags, .only_reads = true }, sizeof(struct doctor_options), run };

@@ -413,4 +413,6 @@ static const struct flag bench_flags[] = {
 		    "API address (HOST:PORT) of the server at -socketPath, for the renew load"),
 	FLAG_END,
 };
-const struct cli_command cmd_bench = { { "bench", bench_flags }, sizeof(struct bench_options), run_bench };
+const struct cli_command cmd_bench = { { "bench", bench_flags, .lenient = "load agentAddress" },
+				       sizeof(struct bench_options),
+				       run_bench };

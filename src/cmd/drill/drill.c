@@ -261,6 +261,7 @@ static const struct flag failover_flags[] = {
 	FLAG_BOOL(struct failover_options, yes, "yes", "Confirm -kind stop, kill or replace"),
 	FLAG_END,
 };
-const struct cli_command cmd_drill_failover = { { "drill failover", failover_flags },
+const struct cli_command cmd_drill_failover = { { "drill failover", failover_flags, "[KIND]", .argument = "kind",
+						  .lenient = "report" },
 						sizeof(struct failover_options),
 						run_failover };

@@ -449,6 +449,6 @@ static const struct flag drill_flags[] = {
 		    "Create the temporary directory in this directory (default: $TMPDIR or /tmp)"),
 	FLAG_END,
 };
-const struct cli_command cmd_drill_restore = {
-	{ "drill restore", drill_flags, "FILE" }, sizeof(struct drill_options), run_drill, .words = true
-};
+const struct cli_command cmd_drill_restore = { { "drill restore", drill_flags, "FILE", .only_reads = true },
+					       sizeof(struct drill_options),
+					       run_drill };

@@ -364,6 +364,6 @@ static const struct flag flags[] = {
 		  "that was reinstalled or impersonated"),
 	FLAG_END,
 };
-const struct cli_command cmd_federation_add = {
-	{ "federation add", flags, "TRUST_DOMAIN FILE" }, sizeof(struct add_options), run_add, .words = true
-};
+const struct cli_command cmd_federation_add = { { "federation add", flags, "TRUST_DOMAIN FILE" },
+						sizeof(struct add_options),
+						run_add };

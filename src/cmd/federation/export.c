@@ -119,6 +119,6 @@ static const struct flag flags[] = {
 		    "File format: json, as for `federation create -data`, or yaml for a ClusterFederatedTrustDomain"),
 	FLAG_END,
 };
-const struct cli_command cmd_federation_export = { { "federation export", flags },
+const struct cli_command cmd_federation_export = { { "federation export", flags, .only_reads = true },
 						   sizeof(struct export_options),
 						   run_export };

@@ -103,9 +103,9 @@ static enum code run_use(struct cli *cli, const void *options __attribute__((unu
 	return CODE_OK;
 }
 
-const struct cli_command cmd_context_use = {
-	{ "context use", output_flags, "NAME" }, sizeof(struct context_options), run_use, .words = true
-};
+const struct cli_command cmd_context_use = { { "context use", output_flags, "NAME" },
+					     sizeof(struct context_options),
+					     run_use };
 
 /* --- logout --- */
 
@@ -134,7 +134,7 @@ static enum code run_logout(struct cli *cli, const void *options, struct err *er
 	const char *name = cli->rest.argc > 0 ? cli->rest.argv[0] : reach_default_context(cli->arena);
 	struct strings names = context_names(cli->arena);
 
-	if (cli->rest.argc > 1 || strcmp(name, CONTEXT_LOCAL) == 0)
+	if (strcmp(name, CONTEXT_LOCAL) == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "expected the name of one context; `" NAME " context list` shows the contexts");
 	if (!o->force || !strings_have(&names, name))
@@ -158,6 +158,6 @@ static const struct flag logout_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_logout = {
-	{ "logout", logout_flags, "[CONTEXT]" }, sizeof(struct context_options), run_logout, .words = true
-};
+const struct cli_command cmd_logout = { { "logout", logout_flags, "[CONTEXT]" },
+					sizeof(struct context_options),
+					run_logout };

@@ -299,6 +299,6 @@ static const struct flag login_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_login = {
-	{ "login", login_flags, "TOKEN" }, sizeof(struct login_options), run_login, .words = true
-};
+const struct cli_command cmd_login = { { "login", login_flags, "TOKEN", .lenient = "name" },
+				       sizeof(struct login_options),
+				       run_login };

@@ -53,19 +53,6 @@ static enum code set_lifetime(void *field, const char *text, struct arena *arena
 	return *seconds > 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "expected a duration such as 30d or 8h");
 }
 
-/* An empty name, as from an unset shell variable, must not mean full admin rights. */
-static enum code set_role(void *field, const char *text, struct arena *arena __attribute__((unused)), struct err *err)
-{
-	const char **role = field;
-
-	if (text[0] == '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT, "expected the name of a role");
-	if (*role != NULL && strcmp(*role, text) != 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "a login can have only one role");
-	*role = text;
-	return CODE_OK;
-}
-
 static const char *default_name(void)
 {
 	const char *before_sudo = getenv("SUDO_USER");
@@ -109,7 +96,7 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 	request.name = o->name[0] != '\0' ? o->name : arena_strdup(cli->arena, default_name());
 	if (!login_is_name(request.name))
 		return err_set(err, CODE_INVALID_ARGUMENT, "-name must have " LOGIN_NAME_RULE);
-	request.role = o->role ?: "";
+	request.role = o->role;
 	TRY(token_addresses(cli, TOKEN_LOGIN, o->addresses, &addresses, err));
 	rand_bytes(secret, sizeof secret);
 	rand_bytes(id, sizeof id);
@@ -135,16 +122,18 @@ static const struct flag token_flags[] = {
 		    "Who the login is for, as shown in lists and in the audit log (default: your user name)"),
 	FLAG_VALUE(struct token_options, lifetime_s, "lifetime", set_lifetime,
 		   "How long the login lasts, such as 7d or 8h (default 30d)"),
-	FLAG_VALUE(struct token_options, role, "role", set_role,
-		   "Role that limits what the login may do (default: full admin rights)"),
+	FLAG_STRING(struct token_options, role, "role", "",
+		    "Role that limits what the login may do (default: full admin rights)"),
 	FLAG_DURATION(struct token_options, ttl_ns, "ttl", DEFAULT_TOKEN_S *GO_SECOND, "How long the token is valid"),
 	TOKEN_ADDRESS_FLAG(struct token_options, addresses),
 	FLAG_END,
 };
 
-const struct cli_command cmd_login_token = {
-	{ "login token", token_flags }, sizeof(struct token_options), run_token, .scope = SCOPE_SOCKET
-};
+const struct cli_command cmd_login_token = { { "login token", token_flags, "[NAME]", .argument = "name",
+					       .last_wins = "name", .lenient = "address" },
+					     sizeof(struct token_options),
+					     run_token,
+					     .scope = SCOPE_SOCKET };
 
 /* --- login list and login revoke --- */
 
@@ -261,6 +250,6 @@ static const struct flag revoke_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_login_revoke = {
-	{ "login revoke", revoke_flags, "[NAME]" }, sizeof(struct all_options), run_revoke, .words = true
-};
+const struct cli_command cmd_login_revoke = { { "login revoke", revoke_flags, "[NAME]" },
+					      sizeof(struct all_options),
+					      run_revoke };

@@ -192,6 +192,7 @@ static enum code export_entries(struct cli *cli, const void *options, struct err
 	return CODE_OK;
 }
 
-const struct cli_command cmd_export_entries = { { "export entries", export_flags },
+const struct cli_command cmd_export_entries = { { "export entries", export_flags, "[PATH]", .argument = "path",
+						  .only_reads = true },
 						sizeof(struct export_options),
 						export_entries };

@@ -232,6 +232,7 @@ static const struct flag import_flags[] = {
 		  "Import even if the server would not start or work with this configuration on this machine"),
 	FLAG_END,
 };
-const struct cli_command cmd_import_spire = { { "import spire", import_flags },
+const struct cli_command cmd_import_spire = { { "import spire", import_flags, .last_wins = "dataDir",
+						.lenient = "config dump keys" },
 					      sizeof(struct import_options),
 					      run_import };

@@ -21,7 +21,8 @@ static const struct flag validate_flag_rows[] = {
 	CLI_OUR_OUTPUT_FLAG(struct validate_options, output),
 	FLAG_END,
 };
-const struct flag_set validate_flags = { "validate", validate_flag_rows };
+const struct flag_set validate_flags = { "validate", validate_flag_rows, "[FILE]", .argument = "config",
+					 .only_reads = true };
 
 static int invalid(const struct err *err)
 {

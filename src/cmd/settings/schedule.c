@@ -96,6 +96,7 @@ static const struct flag flags[] = {
 	FLAG_STRING(struct schedule_options, endpoint, "endpoint", "", "URL of an S3-compatible service"),
 	FLAG_END,
 };
-const struct cli_command cmd_snapshot_schedule = {
-	{ "snapshot schedule", flags, "DESTINATION" }, sizeof(struct schedule_options), run_schedule, .words = true
-};
+const struct cli_command cmd_snapshot_schedule = { { "snapshot schedule", flags, "DESTINATION", .last_wins = "name",
+						     .lenient = "identity interval region endpoint" },
+						   sizeof(struct schedule_options),
+						   run_schedule };

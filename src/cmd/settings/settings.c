@@ -66,9 +66,9 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 	return change_run(cli, options, request, NULL, err);
 }
 
-const struct cli_command cmd_settings_set = {
-	{ "settings set", change_flags, "KEY=VALUE..." }, sizeof(struct change_options), run_set, .words = true
-};
+const struct cli_command cmd_settings_set = { { "settings set", change_flags, "KEY=VALUE..." },
+					      sizeof(struct change_options),
+					      run_set };
 
 static enum code run_unset(struct cli *cli, const void *options, struct err *err)
 {
@@ -82,9 +82,9 @@ static enum code run_unset(struct cli *cli, const void *options, struct err *err
 	return change_run(cli, options, request, NULL, err);
 }
 
-const struct cli_command cmd_settings_unset = {
-	{ "settings unset", change_flags, "KEY..." }, sizeof(struct change_options), run_unset, .words = true
-};
+const struct cli_command cmd_settings_unset = { { "settings unset", change_flags, "KEY..." },
+						sizeof(struct change_options),
+						run_unset };
 
 struct import_options {
 	struct change_options change;
@@ -122,7 +122,7 @@ static const struct flag import_flags[] = {
 		  "Expand environment variables ($NAME) in the configuration file"),
 	FLAG_END,
 };
-const struct cli_command cmd_settings_import = { { "settings import", import_flags },
+const struct cli_command cmd_settings_import = { { "settings import", import_flags, .last_wins = "config" },
 						 sizeof(struct import_options),
 						 run_import };
 
@@ -141,6 +141,6 @@ static enum code run_use_upstream(struct cli *cli, const void *options, struct e
 			  err);
 }
 
-const struct cli_command cmd_upstreamauthority_use = {
-	{ "upstreamauthority use", change_flags, "DIR" }, sizeof(struct change_options), run_use_upstream, .words = true
-};
+const struct cli_command cmd_upstreamauthority_use = { { "upstreamauthority use", change_flags, "DIR" },
+						       sizeof(struct change_options),
+						       run_use_upstream };

@@ -3,6 +3,7 @@
  * is new, or restored from a backup. On a machine that is already a member, it only prints a new command. */
 #include "base/gotext.h"
 #include "base/id.h"
+#include "base/string_list.h"
 #include "cmd/commands.h"
 #include "cmd/setup/node_restore.h"
 #include "cmd/setup/node_start.h"
@@ -98,9 +99,6 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 	Pb__ClusterStatus *status;
 	OWN_BUF json = { 0 };
 
-	if (cli->rest.argc > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "unexpected argument; usage: " NAME " init -trustDomain NAME [flags]");
 	plan->options = &options->node;
 	plan->command = NAME " init";
 	TRY(check_options(options, cli->arena, &plan->trust_domain, err));
@@ -125,7 +123,7 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 	if (status != NULL)
 		TRY(create_token(options, plan, status, &answer, err));
 	if (answer != NULL)
-		command = arena_printf(cli->arena, NAME " join %s", setup_shell_word(cli->arena, answer->token));
+		command = arena_printf(cli->arena, NAME " join %s", shell_word(cli->arena, answer->token));
 	if (cli_json(cli)) {
 		node_put_outcome(&json, plan, status);
 		if (restored.file != NULL)
@@ -170,5 +168,9 @@ static const struct flag init_flags[] = {
 	FLAG_END,
 };
 
-/* It takes words only to reject them. Otherwise the flags after an extra word, such as -dry-run, would be ignored. */
-const struct cli_command cmd_init = { { "init", init_flags }, sizeof(struct init_options), run_init, .words = true };
+const struct cli_command cmd_init = {
+	{ "init", init_flags, "[TRUST_DOMAIN]", .argument = "trustDomain", .last_wins = "bindAddress upstream restore",
+	  .lenient = "trustDomain name address knownMembers config dataDir identity keys cluster region endpoint" },
+	sizeof(struct init_options),
+	run_init
+};

@@ -51,6 +51,7 @@ static enum code run_join(struct cli *cli, const void *options, struct err *err)
 
 static const struct flag join_flags[] = { NODE_FLAGS, FLAG_END };
 
-const struct cli_command cmd_join = {
-	{ "join", join_flags, "TOKEN" }, sizeof(struct node_options), run_join, .words = true
-};
+const struct cli_command cmd_join = { { "join", join_flags, "TOKEN", .last_wins = "bindAddress",
+					.lenient = "name address knownMembers config dataDir" },
+				      sizeof(struct node_options),
+				      run_join };

@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/path.h"
+#include "base/string_list.h"
 #include "base/token_text.h"
 #include "cmd/setup/node_config.h"
 #include "config/settings.h"
@@ -196,10 +197,10 @@ const char *node_reset_command(const struct node_plan *plan)
 	struct arena *arena = plan->setup.arena;
 
 	if (plan->origin == CONFIG_ABSENT && plan->options->data_dir[0] != '\0')
-		return arena_printf(arena, NAME " reset -dataDir %s", setup_shell_word(arena, plan->options->data_dir));
+		return arena_printf(arena, NAME " reset -dataDir %s", shell_word(arena, plan->options->data_dir));
 	if (plan->origin == CONFIG_ABSENT || strcmp(plan->path, NODE_CONFIG) == 0)
 		return NAME " reset";
-	return arena_printf(arena, NAME " reset -config %s", setup_shell_word(arena, plan->path));
+	return arena_printf(arena, NAME " reset -config %s", shell_word(arena, plan->path));
 }
 
 /* The data must belong to the cluster that the command asks for. */
@@ -430,7 +431,7 @@ static enum code check_upstream_flag(const struct node_plan *plan, struct err *e
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "this node already has data; to change the upstream CA of its cluster, run `" NAME
 		       " upstreamauthority use %s`",
-		       setup_shell_word(arena, plan->upstream));
+		       shell_word(arena, plan->upstream));
 }
 
 static enum code run_preflight(struct node_plan *plan, struct config_notes *notes, struct err *err)

@@ -4,6 +4,7 @@
 #include "api/cluster/cluster_decode.h"
 #include "base/file.h"
 #include "base/foreign_text.h"
+#include "base/string_list.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
 #include "cmd/setup/first_start.h"
@@ -375,8 +376,8 @@ enum code node_start_service(struct node_plan *plan, const char *token, Pb__Clus
 
 static const char *run_command(const struct node_plan *plan)
 {
-	return arena_printf(plan->setup.arena, NAME " run -config %s%s",
-			    setup_shell_word(plan->setup.arena, plan->path), bootstraps(plan) ? " -bootstrap" : "");
+	return arena_printf(plan->setup.arena, NAME " run -config %s%s", shell_word(plan->setup.arena, plan->path),
+			    bootstraps(plan) ? " -bootstrap" : "");
 }
 
 static void print_how_to_start(const struct node_plan *plan)

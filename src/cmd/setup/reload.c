@@ -43,4 +43,6 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_reload = { { "reload", flags }, sizeof(struct reload_options), reload };
+const struct cli_command cmd_reload = { { "reload", flags, .lenient = "config" },
+					sizeof(struct reload_options),
+					reload };

@@ -308,8 +308,6 @@ static enum code run_reset(struct cli *cli, const void *arg, struct err *err)
 	const char *path = "";
 	bool has_work;
 
-	if (cli->rest.argc > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "unexpected argument; usage: " NAME " reset [flags]");
 	log_set_level(LOG_ERROR); /* standard output is the report's */
 	node->setup = (struct setup){ cli->arena, cli_json(cli) ? stderr : stdout, options->dry_run };
 	node->unit = (struct unit){ &node->setup, NAME ".service" };
@@ -355,6 +353,6 @@ static const struct flag reset_flags[] = {
 };
 
 /* It takes words only to reject them, as `init` does. */
-const struct cli_command cmd_reset = {
-	{ "reset", reset_flags }, sizeof(struct reset_options), run_reset, .words = true
-};
+const struct cli_command cmd_reset = { { "reset", reset_flags, .last_wins = "config dataDir" },
+				       sizeof(struct reset_options),
+				       run_reset };

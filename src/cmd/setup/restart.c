@@ -140,10 +140,6 @@ static enum code run(struct cli *cli, const void *arg, struct err *err)
 				   .expand_env = options->expand_env };
 	enum code rc;
 
-	if (cli->rest.argc > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       NAME ": unexpected argument %s; this command restarts the service on this machine",
-			       go_quoted(cli->arena, cli->rest.argv[0]));
 	restart.turn.unit = &restart.unit;
 	restart.turn.timeout_ms = options->cli.timeout_ns > 1000000 ? options->cli.timeout_ns / 1000000 : 1;
 	rc = check_and_restart(&restart, options->config, err);
@@ -161,5 +157,5 @@ static const struct flag flags[] = {
 };
 
 const struct cli_command cmd_restart = {
-	{ "restart", flags }, sizeof(struct restart_options), run, .words = true, .bare = true
+	{ "restart", flags, .lenient = "config" }, sizeof(struct restart_options), run, .bare = true
 };
