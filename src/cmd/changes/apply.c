@@ -149,7 +149,7 @@ static enum code make_plan(struct job *job, struct err *err)
 
 static bool is_mass_deletion(struct prune_count count)
 {
-	return (count.pruned > 0 && count.in_files == 0) ||
+	return (count.pruned > 0 && !count.any_remains) ||
 	       (count.pruned > FREE_DELETIONS && count.pruned * FREE_PART > count.stored);
 }
 
@@ -170,7 +170,8 @@ static enum code refuse_mass_deletion(const struct job *job, struct err *err)
 	else
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "%s; nothing was changed. Check that no file is missing. To delete them, pass -allowDelete %zu",
+		       "%s; nothing was changed. Check that -f names the right files, and that none is missing. To "
+		       "delete them, pass -allowDelete %zu",
 		       what, all);
 }
 

@@ -82,6 +82,7 @@ struct comparison {
 	struct similar_index similar; /* of the desired entries; built on first use */
 	struct extra_entry **extras;  /* only those that are pruned or similar */
 	size_t n_extras;
+	struct strings paths; /* of the desired entries, sorted; only for pruning */
 	bool saw_attributes;
 };
 
@@ -103,6 +104,8 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 	struct extra_entry extra;
 
 	c->count->stored += owned;
+	if (owned && strings_sorted_have(c->paths.items, c->paths.n, entry->spiffe_id->path))
+		c->count->any_remains = true;
 	c->saw_attributes |= entry->additional_attributes != NULL;
 	if (wanted != NULL) {
 		struct match *match = &c->matches[wanted - c->desired->entries];
@@ -127,6 +130,9 @@ static enum code read_entries(struct cli *cli, struct comparison *c, struct err 
 	struct list_reader list = { cli, RPC(ListEntries, &request, &page), "Comparing with the server", confirmed_read,
 				    "entries" };
 
+	for (size_t i = 0; i < c->desired->n_entries && c->rules->prune; i++)
+		ARENA_PUSH(c->plan->arena, c->paths.items, c->paths.n, c->desired->entries[i].entry->spiffe_id->path);
+	c->paths.n = strings_sort_unique(c->paths.items, c->paths.n);
 	while (listing_next(&list, err))
 		compare_stored(c, page->entries[list.index], &list);
 	TRY(listing_end(&list));
@@ -182,6 +188,17 @@ static bool takes_new_place(const struct comparison *c, const struct desired_ent
 	return match->differing != NULL && !entries_are_similar(match->differing, wanted->entry);
 }
 
+/* Whether the files only give the set's only entry a new name and SPIFFE ID. Its workloads then keep an identity. */
+static bool is_only_entry_renamed(const struct comparison *c, const Pb__Entry *stored)
+{
+	Pb__Entry renamed = *stored;
+
+	if (c->count->stored != 1 || c->desired->n_entries != 1)
+		return false;
+	renamed.spiffe_id = c->desired->entries[0].entry->spiffe_id;
+	return entries_are_similar(&renamed, c->desired->entries[0].entry);
+}
+
 /* Adds the deletions, and sets conflicts[i] to an entry that is in the way of the desired entry i. */
 static void plan_extra_entries(struct comparison *c, int64_t now_s, const Pb__Entry **conflicts)
 {
@@ -195,6 +212,7 @@ static void plan_extra_entries(struct comparison *c, int64_t now_s, const Pb__En
 		else if (in_the_way)
 			conflicts[s->similar - c->desired->entries] = s->entry;
 		c->count->pruned += s->pruned && !in_the_way;
+		c->count->any_remains |= s->pruned && is_only_entry_renamed(c, s->entry);
 	}
 }
 
@@ -310,6 +328,7 @@ static enum code plan_relationships(struct cli *cli, const struct desired *desir
 
 		if (wanted != NULL) {
 			stored[wanted - desired->relationships] = listed[i];
+			count->any_remains = true;
 		} else if (prune) {
 			plan_add(plan, step_of(kind, listed[i]->trust_domain, listed[i], NULL, plan->arena));
 			count->pruned++;
@@ -333,8 +352,7 @@ enum code apply_plan(struct cli *cli, const struct desired *desired, const struc
 {
 	struct comparison c = { desired, rules, plan, &counts->entries };
 
-	*counts = (struct apply_counts){ .entries.in_files = desired->n_entries,
-					 .relationships.in_files = desired->n_relationships };
+	*counts = (struct apply_counts){ 0 };
 	/* A caller whose role covers only one kind of object may not list the other. */
 	if (desired->n_entries > 0 || rules->prune) {
 		c.matches = arena_zalloc(plan->arena, desired->n_entries * sizeof *c.matches);

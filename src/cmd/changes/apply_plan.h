@@ -14,8 +14,9 @@ struct apply_rules {
 
 /* The numbers of one kind of object, for the guard against mass deletions. */
 struct prune_count {
-	size_t stored, in_files;
-	size_t pruned; /* not counting an entry whose place a similar one takes */
+	size_t stored;
+	size_t pruned;    /* not counting an entry whose place a similar one takes */
+	bool any_remains; /* the files keep a stored SPIFFE ID or trust domain, so they are probably the right files */
 };
 
 struct apply_counts {
