@@ -533,6 +533,9 @@ static void note_finding(struct check *c, const struct finding *f)
 		     "Configuration key is set more than once in one block; the last value applies, and lists are "
 		     "concatenated",
 		     KV("key", f->key), KV_NUM("line", f->pos.line));
+	else if (f->kind == FINDING_EMPTY && f->remark != NULL)
+		NOTE(c, LOG_WARN, "Configuration key is empty and restricts nothing", KV("key", f->key),
+		     KV("effect", f->remark), KV_NUM("line", f->pos.line));
 }
 
 enum code check_refusals(struct check *c, struct err *err)

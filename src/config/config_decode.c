@@ -337,6 +337,20 @@ static enum code decode_other(struct decoder *d, const struct section *section, 
 			   key->path, item, &unused, err);
 }
 
+static void note_empty_restriction(struct decoder *d, const struct option *option, const char *path,
+				   const struct hcl_item *item, void *target)
+{
+	const void *field = field_of(option, target);
+	bool is_empty = option->type == OPTION_STRINGS ? ((const struct strings *)field)->n == 0
+						       : **(const char *const *)field == '\0';
+
+	if (is_empty && (!item->value->null || option->empty_counts))
+		found(d, FINDING_EMPTY, path, item->keys[0].pos)->remark = option->if_empty;
+	for (struct finding *earlier = d->findings; earlier != NULL && !is_empty; earlier = earlier->next)
+		if (earlier->kind == FINDING_EMPTY && strcmp(earlier->key, path) == 0)
+			earlier->remark = NULL;
+}
+
 enum code decode_items(struct decoder *d, const struct section *section, const char *path, const struct hcl_item *items,
 		       void *target, struct err *err)
 {
@@ -365,6 +379,8 @@ enum code decode_items(struct decoder *d, const struct section *section, const c
 				       (unsigned)key->pos.line);
 		seen |= bit;
 		TRY(decode_item(d, option, whole, item, target, err));
+		if (option->if_empty != NULL)
+			note_empty_restriction(d, option, whole, item, target);
 	}
 	return CODE_OK;
 }

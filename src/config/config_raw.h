@@ -223,6 +223,7 @@ enum finding_kind {
 	FINDING_IGNORED,
 	FINDING_REFUSED,
 	FINDING_REPEATED,
+	FINDING_EMPTY, /* of a RESTRICTION; without a remark, a later value has replaced the empty one */
 };
 
 struct finding {

@@ -103,8 +103,9 @@ static const struct option profile_options[] = {
 const struct section section_profile = { NULL, 0, sizeof(struct raw_profile), profile_options };
 
 static const struct option endpoint_options[] = {
-	OPT(STRING, raw_bundle_endpoint, address, "address", NULL,
-	    "IP address to listen on. Default, and for a value that is not an IP address: all interfaces"),
+	RESTRICTION(STRING, raw_bundle_endpoint, address, "address", NULL,
+		    "the bundle endpoint listens on all interfaces",
+		    "IP address to listen on. Default, and for a value that is not an IP address: all interfaces"),
 	OPT(INT, raw_bundle_endpoint, port, "port", NULL, "TCP port to listen on"),
 	OPT(STRING, raw_bundle_endpoint, refresh_hint, "refresh_hint", "5m",
 	    "How often other trust domains should poll the bundle (its `spiffe_refresh_hint`). The server warns "
@@ -182,8 +183,8 @@ static const struct option server_options[] = {
 	OPT(STRING, raw_server, initial_entries, "initial_entries", NULL,
 	    "File or folder with entries that are created once, as the set `initial`, by the node that creates the "
 	    "state. See docs/use/apply.md"),
-	OPT(STRING, raw_server, bind_address, "bind_address", "0.0.0.0",
-	    "IP address or DNS name on which the API listens for agents and remote administrators"),
+	RESTRICTION(STRING, raw_server, bind_address, "bind_address", "0.0.0.0", "the API listens on all interfaces",
+		    "IP address or DNS name on which the API listens for agents and remote administrators"),
 	OPT(INT, raw_server, bind_port, "bind_port", "8081", "TCP port of the API"),
 	OPT(STRING, raw_server, socket_path, "socket_path", "/tmp/spire-server/private/api.sock",
 	    "Unix socket of the local API, which the CLI uses. Anyone who can connect to it is an administrator"),
@@ -278,10 +279,13 @@ static const struct option prometheus_tls_options[] = {
 	OPT(STRING, raw_prometheus_tls, key_file, "key_file", NULL, "PEM file with the private key for `cert_file`"),
 	OPT(BOOL, raw_prometheus_tls, use_spire_svid, "use_spire_svid", "false",
 	    "Present the server's or agent's own X509-SVID instead of `cert_file` and `key_file`"),
-	OPT(STRING, raw_prometheus_tls, client_ca_file, "client_ca_file", NULL,
-	    "PEM file with CA certificates. Clients must present a certificate from one of these CAs"),
-	OPT(STRINGS, raw_prometheus_tls, authorized_spiffe_ids, "authorized_spiffe_ids", NULL,
-	    "Clients must present an X509-SVID with one of these SPIFFE IDs. Cannot be combined with `client_ca_file`"),
+	RESTRICTION(STRING, raw_prometheus_tls, client_ca_file, "client_ca_file", NULL,
+		    "any client can read the metrics, unless authorized_spiffe_ids has an ID",
+		    "PEM file with CA certificates. Clients must present a certificate from one of these CAs"),
+	RESTRICTION(STRINGS, raw_prometheus_tls, authorized_spiffe_ids, "authorized_spiffe_ids", NULL,
+		    "any client can read the metrics, unless client_ca_file is set",
+		    "Clients must present an X509-SVID with one of these SPIFFE IDs. Cannot be combined with "
+		    "`client_ca_file`"),
 	END,
 };
 static const struct section section_prometheus_tls = { "Prometheus TLS", ORDER_PROMETHEUS, sizeof(struct raw_prometheus_tls),
@@ -369,8 +373,9 @@ static const struct option cluster_options[] = {
 	OPT(STRING, raw_cluster, name, "name", NULL,
 	    "Name of this node, unique in the cluster: 1 to 63 characters from a-z, 0-9 and `-`. Default: the host "
 	    "name up to the first dot"),
-	OPT(STRING, raw_cluster, bind_address, "bind_address", "0.0.0.0",
-	    "IP address or DNS name on which the node listens for other members"),
+	RESTRICTION(STRING, raw_cluster, bind_address, "bind_address", "0.0.0.0",
+		    "the peer port listens on all interfaces",
+		    "IP address or DNS name on which the node listens for other members"),
 	OPT(INT, raw_cluster, bind_port, "bind_port", "8082", "TCP port for other members (the peer port)"),
 	OPT(STRING, raw_cluster, advertise, "advertise", NULL,
 	    "`HOST:PORT` at which other members reach this node's peer port. Default: `bind_address` and "
@@ -478,8 +483,9 @@ static const struct option plugin_options[] = {
 	    "Path of an external plugin's binary. Default: the built-in plugin of this name, or else a binary in "
 	    "`plugin_dir`. See docs/use/plugins.md"),
 	OPT(STRINGS, raw_plugin, plugin_args, "plugin_args", NULL, "Command-line arguments for the plugin binary"),
-	OPT(STRING, raw_plugin, plugin_checksum, "plugin_checksum", NULL,
-	    "SHA-256 of the plugin binary, in hexadecimal. A binary with a different checksum is not started"),
+	RESTRICTION(STRING, raw_plugin, plugin_checksum, "plugin_checksum", NULL,
+		    "the binary of an external plugin is not verified",
+		    "SHA-256 of the plugin binary, in hexadecimal. A binary with a different checksum is not started"),
 	OPT(NODE, raw_plugin, plugin_data, "plugin_data", NULL, "The plugin's own settings"),
 	OPT(STRING, raw_plugin, plugin_data_file, "plugin_data_file", NULL,
 	    "File with the plugin's own settings. Cannot be combined with `plugin_data`"),

@@ -10,18 +10,19 @@
 #include <strings.h>
 
 static const struct option options[] = {
-	OPT(STRING, raw_tls, min_version, "min_tls_version", "VersionTLS12",
-	    "Lowest TLS version to accept: `VersionTLS12` or `VersionTLS13`"),
-	OPT(STRINGS, raw_tls, cipher_suites, "cipher_suites", NULL,
-	    "TLS 1.2 cipher suites to accept, by their IANA names, such as `TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384`. "
-	    "Suites without ECDHE or with CBC are dropped with a warning. TLS 1.3 suites cannot be restricted. "
-	    "Default: all ECDHE suites with AES-GCM or ChaCha20-Poly1305"),
-	OPT(STRINGS, raw_tls, curves, "curve_preferences", NULL,
-	    "Key exchange groups to accept, by name or IANA number: `X25519`, `secp256r1`, `secp384r1`, `secp521r1`, "
-	    "and with OpenSSL 3.5 `X25519MLKEM768`, `SecP256r1MLKEM768` and `SecP384r1MLKEM1024`. TLS 1.2 needs one of "
-	    "the first four. The order has no effect, and post-quantum groups are preferred. A group that OpenSSL "
-	    "lacks is skipped with a warning, but at least one must remain. "
-	    "`require_pq_kem` overrides this key and the version. Default: all"),
+	RESTRICTION(STRING, raw_tls, min_version, "min_tls_version", "VersionTLS12", "TLS 1.2 is accepted",
+		    "Lowest TLS version to accept: `VersionTLS12` or `VersionTLS13`"),
+	RESTRICTION(STRINGS, raw_tls, cipher_suites, "cipher_suites", NULL, "all default cipher suites are accepted",
+		    "TLS 1.2 cipher suites to accept, by their IANA names, such as "
+		    "`TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384`. Suites without ECDHE or with CBC are dropped with a "
+		    "warning. TLS 1.3 suites cannot be restricted. Default: all ECDHE suites with AES-GCM or "
+		    "ChaCha20-Poly1305"),
+	RESTRICTION(STRINGS, raw_tls, curves, "curve_preferences", NULL, "all default key exchange groups are accepted",
+		    "Key exchange groups to accept, by name or IANA number: `X25519`, `secp256r1`, `secp384r1`, "
+		    "`secp521r1`, and with OpenSSL 3.5 `X25519MLKEM768`, `SecP256r1MLKEM768` and `SecP384r1MLKEM1024`. "
+		    "TLS 1.2 needs one of the first four. The order has no effect, and post-quantum groups are "
+		    "preferred. A group that OpenSSL lacks is skipped with a warning, but at least one must remain. "
+		    "`require_pq_kem` overrides this key and the version. Default: all"),
 	END,
 };
 const struct section section_tls = { NULL, 0, sizeof(struct raw_tls), options };

@@ -42,6 +42,7 @@ struct option {
 	bool empty_counts;   /* an empty string is a value, too */
 	const char *help;
 	const struct section *section; /* of blocks */
+	const char *if_empty;          /* see RESTRICTION */
 };
 
 struct section {
@@ -56,10 +57,20 @@ struct section {
 const char *labelled_twice(const struct blocks *blocks, const struct section *section);
 
 #define OPT(type_, of, member, key_, initial_, help_)                                                                  \
-	{                                                                                                              \
-		.key = (key_), .type = OPTION_##type_, .offset = offsetof(struct of, member), .initial = (initial_),   \
-		.help = (help_)                                                                                        \
-	}
+	{ .key = (key_),                                                                                               \
+	  .type = OPTION_##type_,                                                                                      \
+	  .offset = offsetof(struct of, member),                                                                       \
+	  .initial = (initial_),                                                                                       \
+	  .help = (help_) }
+/* A string or list that restricts nothing if it is empty. An unset variable or template value often causes that, so an
+ * empty value gets a warning, which states the effect `if_empty`. */
+#define RESTRICTION(type_, of, member, key_, initial_, if_empty_, help_)                                               \
+	{ .key = (key_),                                                                                               \
+	  .type = OPTION_##type_,                                                                                      \
+	  .offset = offsetof(struct of, member),                                                                       \
+	  .initial = (initial_),                                                                                       \
+	  .help = (help_),                                                                                             \
+	  .if_empty = (if_empty_) }
 #define BLOCK(type_, of, member, key_, section_, help_)                                                                \
 	{                                                                                                              \
 		.key = (key_), .type = OPTION_##type_, .offset = offsetof(struct of, member), .section = (section_),   \

@@ -30,6 +30,7 @@ static const struct option options[] = {
 	  .type = OPTION_STRING,
 	  .offset = offsetof(struct keys, spiffe_prefix),
 	  .empty_counts = true,
+	  .if_empty = "in spiffe mode, every workload can attest as an agent; if you want that, write /",
 	  .help = "In `spiffe` mode, only SVIDs under this path prefix may attest. Default: `/spire-exchange`" },
 	OPT(INT, keys, max_intermediates, "max_intermediates", NULL,
 	    "Maximum number of intermediate certificates in an agent's chain. Default: 4 (SPIRE 1.14)"),
