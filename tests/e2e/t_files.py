@@ -103,25 +103,26 @@ def half_done(w):
 
 @test("files-in-vain")
 def in_vain(w):
-    """What has no effect is told, with the key and the entry; the entries are made all the same."""
+    """Each note names its key and its entries. A lost value refuses the file, and other notes are warnings."""
     s = w.server().start()
     w.write("odd.json", json.dumps({"entries": [entry(1, expires_at=4102444800), entry(2, ttl=60), entry(3, x509SvidTtl=60, expires_at=1),
                                                 entry(4, bogus=1), dict(entry(5), selectors=[{"type": "unix", "value": " uid:1"}])]}))
     status, out, err = s.cli("entry", "create", "-data", w.dir + "/odd.json", code=None)
-    same("result", (status, out.count("Entry ID")), (0, 5))
+    same("result", (status, out.count("Entry ID")), (1, 0))
     same("standard error", err.splitlines(), [
-        'Warning: unknown key "expires_at" is ignored (did you mean "entryExpiry"?): '
+        'Mistake: unknown key "expires_at" (did you mean "entryExpiry"?): '
         'entries 1 (spiffe://example.org/w/1), 3 (spiffe://example.org/w/3)',
-        'Warning: unknown key "ttl" is ignored (did you mean "x509_svid_ttl"?): entry 2 (spiffe://example.org/w/2)',
-        'Warning: unknown key "x509SvidTtl" is ignored (did you mean "x509_svid_ttl"?): '
+        'Mistake: unknown key "ttl" (did you mean "x509_svid_ttl"?): entry 2 (spiffe://example.org/w/2)',
+        'Mistake: unknown key "x509SvidTtl" (did you mean "x509_svid_ttl"?): '
         'entry 3 (spiffe://example.org/w/3)',
-        'Warning: unknown key "bogus" is ignored: entry 4 (spiffe://example.org/w/4)',
+        'Mistake: unknown key "bogus": entry 4 (spiffe://example.org/w/4)',
         'Warning: selector "unix: uid:1" has leading or trailing whitespace, which must match exactly: '
-        'entry 5 (spiffe://example.org/w/5)'])
+        'entry 5 (spiffe://example.org/w/5)',
+        "Error: %s/odd.json has mistakes; nothing was changed" % w.dir])
     w.write("bare.json", json.dumps(entry(6)))
     status, out, err = s.cli("entry", "create", "-data", w.dir + "/bare.json", code=None)
-    same("a bare entry", (status, out, err),
-         (0, "", 'Warning: nothing to do: the file must have the form {"entries": [ ... ]}\n'))
+    same("a bare entry", (status, out, err.splitlines()[0]),
+         (1, "", 'Mistake: nothing to do: the file must have the form {"entries": [ ... ]}'))
     w.write("latin.json", json.dumps({"entries": [entry(7, hint="caf\xe9")]}, ensure_ascii=False).encode("latin-1"), "wb")
     status, out, err = s.cli("entry", "create", "-data", w.dir + "/latin.json", code=None)
     has("Latin-1", err, '"hint" contains invalid UTF-8')
@@ -134,15 +135,16 @@ def in_vain_federation(w):
     one = {"trustDomain": "a.test", "bundleEndpointURL": "https://127.0.0.1:1/", "bundleEndpointProfile": "https_web", "bogus": 1, "trust_domain_bundle": "x"}
     w.write("f.json", json.dumps({"federationRelationships": [dict(one, trustDomain="b.test", bogus=1), one]}))
     status, out, err = s.cli("federation", "create", "-data", w.dir + "/f.json", code=None)
-    same("result", (status, out.count("Trust domain ")), (0, 2))
+    same("result", (status, out.count("Trust domain ")), (1, 0))
     same("standard error", err.splitlines(),
-         ['Warning: unknown key "bogus" is ignored: relationships 1 (b.test), 2 (a.test)',
-          'Warning: unknown key "trust_domain_bundle" is ignored (did you mean "trustDomainBundle"?): '
-          'relationships 1 (b.test), 2 (a.test)'])
+         ['Mistake: unknown key "bogus": relationships 1 (b.test), 2 (a.test)',
+          'Mistake: unknown key "trust_domain_bundle" (did you mean "trustDomainBundle"?): '
+          'relationships 1 (b.test), 2 (a.test)',
+          "Error: %s/f.json has mistakes; nothing was changed" % w.dir])
     w.write("bare.json", json.dumps(one))
     status, out, err = s.cli("federation", "create", "-data", w.dir + "/bare.json", code=None)
-    same("a bare one", (status, err),
-         (0, 'Warning: nothing to do: the file must have the form {"federationRelationships": [ ... ]}\n'))
+    same("a bare one", (status, err.splitlines()[0]),
+         (1, 'Mistake: nothing to do: the file must have the form {"federationRelationships": [ ... ]}'))
 
 
 @test("files-from-windows")

@@ -156,10 +156,10 @@ def warnings(w):
                           entry(2, selectors=[{"type": "unix", "value": "uid:1,gid:2"}], x509_svid_ttl=300000),
                           entry(3, additional_attributes={"jti": True})], "entry": []},
              "entryExpiry 3600 is 1970-01-01T01:00:00Z", 'dns_names "a.org,b.org" is one value',
-             '"admn" is ignored (did you mean "admin"?)', "is one selector", "x509_svid_ttl 300000 is 3 days",
+             '"admn" (did you mean "admin"?)', "is one selector", "x509_svid_ttl 300000 is 3 days",
              'unknown key "jti"', 'unknown key "entry"'),
-            (["entry", "create", "-admin", "-data"], twice, 'key "selectors" is repeated', "-data is set"),
-            (["entry", "delete", "-file"], {"entry_ids": ["a"]}, '"entry_ids" is ignored (did you mean "ids"?)',
+            (["entry", "create", "-data"], twice, 'key "selectors" is repeated'),
+            (["entry", "delete", "-file"], {"entry_ids": ["a"]}, '"entry_ids" (did you mean "ids"?)',
              "nothing to do"),
             (["entry", "delete", "-file"], '{"ids": ["a"], "ids": []}', 'key "ids" is repeated'),
             (["federation", "create", "-data"], {"federation_relationships": [{}]},
@@ -169,7 +169,7 @@ def warnings(w):
              "entry 2: found null", "entry 3: its use is \"wit-svid\", and WIT-SVIDs are not supported")):
         path = w.write("file", content if isinstance(content, str) else json.dumps(content))
         status, out, err = s.cli(*args, path, code=None)
-        same("status of %s: %s" % (args, err), status, 0)
+        same("status of %s: %s" % (args, err), status, 0 if args[0] == "bundle" else 1)
         has("the warnings", err, *phrases)
 
 

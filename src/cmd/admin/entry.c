@@ -15,6 +15,7 @@
 #include "cmd/input/entry_input.h"
 #include "cmd/short_forms.h"
 #include "proto/pb.h"
+#include "store/codec.h"
 
 #include "entry.pb-c.h"
 
@@ -290,15 +291,103 @@ static enum code update_part(void *ctx, const struct entry_part *part, struct er
 	return CODE_OK;
 }
 
-static bool has_entry_flags(const struct write_options *o)
-{
-	Pb__Entry given = PB__ENTRY__INIT;
+/* --- flags beside -data, which have no effect --- */
 
-	return entry_input_copy(&o->in, &given, NULL) != CODE_OK ||
-	       protobuf_c_message_get_packed_size(&given.base) > 0 || o->entry_id[0] != '\0' ||
-	       o->parent_id[0] != '\0' || o->spiffe_id[0] != '\0' || o->selectors.n > 0 || o->node || o->no_prefetch ||
-	       o->include_jti;
+#define GIVEN(flag) strings_have(&cli->rest.given, flag)
+#define INPUT_NAME(field, type, key, flag, ...) flag,
+
+struct ignored_flags {
+	struct cli *cli;
+	const struct write_options *o;
+	bool update;
+};
+
+/* 0 stands for no limit, or for the server's default. */
+static bool exceeds(int64_t value, int64_t limit)
+{
+	return limit > 0 && (value == 0 || value > limit);
 }
+
+/* Beside -data, the short forms in flags are not expanded. */
+static bool is_other_id(const Pb__SPIFFEID *id, const char *given, bool is_parent, struct arena *arena)
+{
+	return given[0] != '\0' &&
+	       strcmp(spiffe_id_text(id, arena), convert_short_id(given, is_parent, id->trust_domain, arena)) != 0;
+}
+
+static bool lacks_selector(const Pb__Entry *entry, const struct strings *given, struct arena *arena)
+{
+	Pb__Selector **wanted;
+	size_t n;
+
+	return convert_selectors(given, arena, &wanted, &n, &(struct err){ 0 }) != CODE_OK ||
+	       !selectors_have_all(entry->selectors, entry->n_selectors, wanted, n);
+}
+
+/* The name of a flag that allows less than this entry of the file does, or NULL. */
+static const char *stricter_flag(const struct ignored_flags *flags, const Pb__Entry *entry, struct arena *arena)
+{
+	const struct write_options *o = flags->o;
+	const struct cli *cli = flags->cli;
+	const struct {
+		const char *name;
+		bool is_stricter;
+	} rules[] = {
+		{ "entryExpiry", exceeds(entry->expires_at, o->in.expires_at) },
+		{ "x509SVIDTTL", exceeds(entry->x509_svid_ttl, o->in.x509_svid_ttl) },
+		{ "jwtSVIDTTL", exceeds(entry->jwt_svid_ttl, o->in.jwt_svid_ttl) },
+		{ "selector", lacks_selector(entry, &o->selectors, arena) },
+		{ "spiffeID", is_other_id(entry->spiffe_id, o->spiffe_id, false, arena) },
+		{ "parentID", is_other_id(entry->parent_id, o->parent_id, true, arena) },
+		{ "entryID", flags->update && o->entry_id[0] != '\0' && strcmp(entry->id, o->entry_id) != 0 },
+		{ "admin", entry->admin && !o->in.admin },
+		{ "downstream", entry->downstream && !o->in.downstream },
+		{ "storeSVID", !entry->store_svid && o->in.store_svid },
+	};
+
+	for (size_t i = 0; i < sizeof rules / sizeof rules[0]; i++)
+		if (rules[i].is_stricter && GIVEN(rules[i].name))
+			return rules[i].name;
+	return NULL;
+}
+
+static enum code refuse_stricter_flags(void *flags, const struct entry_part *part, struct err *err)
+{
+	for (size_t i = 0; i < part->n; i++) {
+		const char *flag = stricter_flag(flags, part->entries[i], part->arena);
+
+		if (flag != NULL)
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "-%s has no effect with -data, and entry %zu (%s) allows more than the flag; "
+				       "nothing was changed. Put the value into the file, or remove the flag",
+				       flag, part->before + i + 1, printable(name_in(part, i)));
+	}
+	return CODE_OK;
+}
+
+static enum code check_ignored_flags(struct ignored_flags *flags, struct entry_file *file, struct err *err)
+{
+	static const char *const names[] = { ENTRY_INPUT_FIELDS(INPUT_NAME) "entryID",
+					     "spiffeID",
+					     "parentID",
+					     "selector",
+					     "node",
+					     "disableX509SVIDPrefetch",
+					     "jwtSVIDIncludeJTI" };
+	struct cli *cli = flags->cli;
+	struct strings given = { 0 };
+
+	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+		if (GIVEN(names[i]))
+			ARENA_PUSH(cli->arena, given.items, given.n, names[i]);
+	if (given.n > 0 && !flags_are_spires())
+		TRY(entry_file_parts(file, refuse_stricter_flags, flags, err));
+	for (size_t i = 0; i < given.n; i++)
+		terminal_say("Warning: -data is set, so -%s is ignored", given.items[i]);
+	return CODE_OK;
+}
+
+/* --- entry create and entry update --- */
 
 static enum code check_part(void *warnings, const struct entry_part *part, struct err *err __attribute__((unused)))
 {
@@ -319,9 +408,8 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 	enum code rc;
 
 	if (o->data[0] != '\0') {
-		if (has_entry_flags(o) && !flags_are_spires())
-			terminal_say("Warning: -data is set, so the flags that describe an entry are ignored");
 		TRY(entry_file_open(cli, o->data, ENTRY_FILE_DATA, &file, err));
+		TRY(check_ignored_flags(&(struct ignored_flags){ cli, o, update }, file, err));
 		w.total = entry_file_size(file);
 		rc = entry_file_parts(file, run, &w, err);
 	} else {
@@ -355,7 +443,6 @@ static enum code run_update(struct cli *cli, const void *options, struct err *er
 
 /* --- entry edit --- */
 
-#define GIVEN(flag) strings_have(&cli->rest.given, flag)
 #define MASK_INPUT(field, type, key, flag, ...) mask->field = GIVEN(flag);
 
 static enum code read_edits(struct cli *cli, const struct write_options *o, Pb__Entry *values, Pb__EntryMask *mask,

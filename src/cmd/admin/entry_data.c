@@ -268,7 +268,7 @@ enum code entry_file_open(struct cli *cli, const char *path, enum entry_file_kin
 	rc = judge(walk, arena, err);
 	arena_free(walk->arena);
 	TRY(rc);
-	entry_notes_print(&notes);
+	TRY(entry_notes_report(&notes, file->name, err));
 	*out = TAKE(file);
 	return CODE_OK;
 }

@@ -5,11 +5,13 @@
 #include "base/arena.h"
 #include "cmd/input/json_read.h"
 
-/* What a file of entries says in vain: the entries are made without it, as with SPIRE, and whoever wrote the file
- * learns it from here alone. One line for each thing, with the entries that have it. */
+/* The content of a -data or -file file that has no effect, or is probably wrong. Each note is one line, and names the
+ * entries that it concerns. If a command would lose a value that the file gives, the note is a mistake, and the file is
+ * refused. Under SPIRE's names, all notes are warnings. */
 struct entry_note {
 	const char *text, *entries; /* entries: the first few */
 	size_t n;
+	bool is_mistake;
 };
 enum { ENTRY_NOTES_MAX = 32 };
 
@@ -19,6 +21,7 @@ struct entry_notes { /* { .arena = ... } */
 	struct entry_note items[ENTRY_NOTES_MAX];
 	size_t n;
 	bool more; /* there are further kinds of warnings */
+	bool has_mistake;
 };
 
 /* `item`: what the file says of its entry number `number`, whose SPIFFE ID is `name`. `arena` may go at once. */
@@ -26,6 +29,7 @@ void entry_note(struct entry_notes *notes, const struct json *item, const struct
 		const char *name, struct arena *arena);
 /* Notes the keys of the outermost object, whose list is the first field of `shape`. */
 void entry_note_document(struct entry_notes *notes, const struct json *doc, const struct json_shape *shape);
-void entry_notes_print(const struct entry_notes *notes); /* on standard error */
+/* Prints the notes on standard error. INVALID_ARGUMENT: the file `name` has a mistake. */
+enum code entry_notes_report(const struct entry_notes *notes, const char *name, struct err *err);
 
 #endif

@@ -42,8 +42,8 @@ static enum code from_flags(const struct relationship_flags *flags, struct arena
 	return CODE_OK;
 }
 
-/* What the file says in vain, as for a file of entries. */
-static void tell_what_is_in_vain(const struct json *doc, const struct json_list *read, struct arena *arena)
+static enum code check_keys(const char *path, const struct json *doc, const struct json_list *read, struct arena *arena,
+			    struct err *err)
 {
 	struct entry_notes notes = { .arena = arena, .one = "relationship", .many = "relationships" };
 	const struct json *list = json_find(doc, relationships_json_shape.fields->name);
@@ -55,7 +55,7 @@ static void tell_what_is_in_vain(const struct json *doc, const struct json_list 
 		if (read->items[i] != NULL)
 			entry_note(&notes, item, &relationship_json_shape, i + 1,
 				   ((const struct relationship_data *)read->items[i])->trust_domain, arena);
-	entry_notes_print(&notes);
+	return entry_notes_report(&notes, input_name(path), err);
 }
 
 static enum code value_error(struct span text, const char *path, size_t offset, struct err *err)
@@ -82,7 +82,7 @@ static enum code from_file(const char *path, struct arena *arena, Pb__Federation
 		err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse JSON");
 		return value_error(text, path, offset, err);
 	}
-	tell_what_is_in_vain(doc, &list, arena);
+	TRY(check_keys(path, doc, &list, arena, err));
 	all = arena_alloc(arena, list.n * sizeof *all);
 	item = list.n > 0 ? json_find(doc, relationships_json_shape.fields->name)->first : NULL;
 	for (size_t i = 0; i < list.n; i++, item = item != NULL ? item->next : NULL)

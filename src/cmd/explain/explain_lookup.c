@@ -15,7 +15,6 @@
 
 enum {
 	AGENTS_MAX = 200,
-	SOME_MAX = 5000,
 	SOME_MIN = 500,         /* one page */
 	GUESS_MS = 100,         /* a suggestion must not hold up a command at an overloaded server */
 	GUESSES_MAX = 1000000,  /* comparisons for all suggestions together */
@@ -173,6 +172,14 @@ bool selectors_have(Pb__Selector *const *selectors, size_t n, const Pb__Selector
 	return false;
 }
 
+bool selectors_have_all(Pb__Selector *const *selectors, size_t n, Pb__Selector *const *wanted, size_t n_wanted)
+{
+	for (size_t i = 0; i < n_wanted; i++)
+		if (!selectors_have(selectors, n, wanted[i]))
+			return false;
+	return true;
+}
+
 /* The page stays in the cache, so its items outlive the reader. */
 static enum code fetch_cached(struct list_reader *list, struct arena *arena __attribute__((unused)), struct err *err)
 {
@@ -290,12 +297,8 @@ static enum code fetch_matching(struct list_reader *list, struct arena *arena __
 	}
 	for (size_t i = 0; i < rarest.n; i++) {
 		const Pb__Agent *agent = rarest.items[i];
-		size_t k = 0;
 
-		while (k < match->n_selectors &&
-		       selectors_have(agent->selectors, agent->n_selectors, match->selectors[k]))
-			k++;
-		if (k == match->n_selectors)
+		if (selectors_have_all(agent->selectors, agent->n_selectors, match->selectors, match->n_selectors))
 			group_add(list->ctx, &found, agent);
 	}
 	page->agents = (Pb__Agent **)found.items;
@@ -351,7 +354,7 @@ const Pb__ListEntriesResponse *lookup_some(struct lookups *lookups, Pb__ListEntr
 	struct err ignored;
 
 	request.filter = filter;
-	while (caller_may(lookups->roles, PERMIT_ENTRIES_READ) && list.n_kept < SOME_MAX &&
+	while (caller_may(lookups->roles, PERMIT_ENTRIES_READ) && list.n_kept < LOOKUP_SOME_MAX &&
 	       (list.n_kept < SOME_MIN || clock_mono_ms() < until_ms) && listing_next(&list, &ignored))
 		listing_keep(&list, page->entries[list.index]);
 	if (listing_end(&list) == CODE_OK) {

@@ -60,7 +60,8 @@ enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb
 enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias, Pb__ListAgentsResponse *out,
 				 struct err *err);
 
-/* The first few thousand matches; none after a failure. With a NULL filter, fewer if the server is slow. */
+enum { LOOKUP_SOME_MAX = 5000 };
+/* The first LOOKUP_SOME_MAX matches; none after a failure. With a NULL filter, fewer if the server is slow. */
 const Pb__ListEntriesResponse *lookup_some(struct lookups *lookups, Pb__ListEntriesRequest__Filter *filter);
 
 /* Contacts among which this agent's is, if it has one. NULL: the server does not tell. */
@@ -70,5 +71,6 @@ const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *ag
 const char *lookup_similar_parent(struct lookups *lookups, const char *path);
 
 bool selectors_have(Pb__Selector *const *selectors, size_t n, const Pb__Selector *wanted);
+bool selectors_have_all(Pb__Selector *const *selectors, size_t n, Pb__Selector *const *wanted, size_t n_wanted);
 
 #endif

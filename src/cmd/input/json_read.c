@@ -179,17 +179,10 @@ enum { KEY_MAX = 32 };
 
 /* Other names of a field, as letters_of returns them: in `entry show`, in older versions, and in Kubernetes. */
 static const char *const also[][2] = {
-	{ "expiresat", "entryExpiry" },
-	{ "expiry", "entryExpiry" },
-	{ "ttl", "x509_svid_ttl" },
-	{ "svidttl", "x509_svid_ttl" },
-	{ "id", "entry_id" },
-	{ "parent", "parent_id" },
-	{ "dns", "dns_names" },
-	{ "selector", "selectors" },
-	{ "federates", "federates_with" },
-	{ "entryids", "ids" },
-	{ "id", "ids" },
+	{ "expiresat", "entryExpiry" },    { "expiry", "entryExpiry" },    { "expires", "entryExpiry" },
+	{ "ttl", "x509_svid_ttl" },        { "svidttl", "x509_svid_ttl" }, { "id", "entry_id" },
+	{ "parent", "parent_id" },         { "dns", "dns_names" },         { "selector", "selectors" },
+	{ "federates", "federates_with" }, { "entryids", "ids" },          { "id", "ids" },
 };
 
 /* "x509SvidTtl" and "x509_svid_ttl" are the same name to whoever writes them. */
