@@ -415,7 +415,7 @@ def allowing_faults(argv, env):
 
 
 ENTRY_WARNING = re.compile(r"^(Warning: (\S+ (cannot|may not) be issued:|\d+ more entr\w+ ha\w+ such a problem)"
-                           r"|Warning: \S+ (clashes:|is in use by|may be in use on|was fetched)"
+                           r"|Warning: \S+ (clashes:|replaces /|is in use by|may be in use on|was fetched)"
                            r"|Warning: further workloads|Note: the (issued SVIDs|affected workloads)"
                            r"|Note: \d+ entr\w+ \w+ not checked for mistakes).*\n", re.M)
 

@@ -8,6 +8,7 @@
 #include "cmd/admin/entry_edit.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
+#include "cmd/explain/default_identity.h"
 #include "cmd/explain/deletion_warnings.h"
 #include "cmd/explain/entry_warnings.h"
 #include "cmd/explain/explain_chain.h"
@@ -169,6 +170,8 @@ struct writing {
 	size_t total;     /* entries of the file */
 	size_t deleted, failed;
 	struct buf json; /* the unprinted end of the JSON document; empty if none has been begun */
+	struct identity_check identities;
+	struct entry_write *writes; /* of the current part */
 };
 
 /* A server that answers without a status has failed the item. */
@@ -192,6 +195,22 @@ static const char *name_in(const struct entry_part *part, size_t i)
 	return arena_printf(part->arena, "spiffe://%s%s", id->trust_domain, id->path);
 }
 
+static void check_identities(struct writing *w, const struct entry_part *part)
+{
+	w->writes = arena_zalloc(part->arena, part->n * sizeof *w->writes);
+	for (size_t i = 0; i < part->n; i++) {
+		w->writes[i].after = part->ids == NULL ? part->entries[i] : NULL;
+		w->writes[i].id = part->ids == NULL ? part->entries[i]->id : part->ids[i];
+	}
+	identity_check_run(&w->identities, w->writes, part->n);
+}
+
+static void report_identities(struct writing *w, const struct entry_part *part, size_t i, const Pb__Status *status)
+{
+	if (i < part->n && status != NULL && status->code == CODE_OK)
+		identity_check_report(&w->identities, &w->writes[i]);
+}
+
 /* One call. If it fails among others, the text says which entries it was about, and that nothing stands in the way of a
  * second try. */
 static enum code call_part(struct writing *w, const struct entry_part *part, struct rpc rpc, struct err *err)
@@ -202,6 +221,7 @@ static enum code call_part(struct writing *w, const struct entry_part *part, str
 	terminal_busy(CLI_WAITING);
 	if (!alone)
 		terminal_progress("%zu of %zu entries", part->before, w->total);
+	check_identities(w, part);
 	rc = cli_call_in(w->cli, part->arena, rpc, err);
 	terminal_idle();
 	if (rc == CODE_OK || alone)
@@ -230,6 +250,7 @@ static void end_results(struct writing *w)
 	if (w->json.len > 0)
 		print_document(stdout, J_FROM(&w->json), J_END_ARRAY, J_END_OBJECT);
 	buf_done(&w->json);
+	identity_check_end(&w->identities);
 }
 
 /* Completes and prints result `i` of a part. A failed result gets the entry that was sent. */
@@ -242,6 +263,7 @@ static void take_result(struct writing *w, const struct entry_part *part, size_t
 	if (status->code != CODE_OK && i < part->n)
 		*result_entry = part->entries[i];
 	entry = *result_entry;
+	report_identities(w, part, i, status);
 	if (cli_json(w->cli))
 		return;
 	if (status->code == CODE_OK) {
@@ -400,7 +422,7 @@ static enum code check_part(void *warnings, const struct entry_part *part, struc
 /* -data wins over everything else. */
 static enum code run_write(struct cli *cli, const struct write_options *o, bool update, struct err *err)
 {
-	struct writing w = { .cli = cli, .verb = update ? "update" : "create", .total = 1 };
+	struct writing w = { .cli = cli, .verb = update ? "update" : "create", .total = 1, .identities = { cli } };
 	entry_part_fn *run = update ? update_part : create_part;
 	OWN_STRUCT(entry_file) file = NULL;
 	Pb__Entry entry, *entries[] = { &entry };
@@ -504,6 +526,8 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 	request.n_ids = part->n;
 	deletion_warn_entries(w->cli, part->ids, part->n);
 	TRY(call_part(w, part, RPC(BatchDeleteEntry, &request, &reply), err));
+	for (size_t i = 0; i < reply->n_results; i++)
+		report_identities(w, part, i, reply->results[i]->status);
 	if (cli_json(w->cli)) {
 		put_results(w, reply->results, reply->n_results);
 		return CODE_OK;
@@ -544,7 +568,7 @@ static enum code end_delete(const struct writing *w, struct err *err)
 static enum code run_delete(struct cli *cli, const void *options, struct err *err)
 {
 	const struct delete_options *o = options;
-	struct writing w = { .cli = cli, .verb = "delete", .total = 1 };
+	struct writing w = { .cli = cli, .verb = "delete", .total = 1, .identities = { cli } };
 	OWN_STRUCT(entry_file) file = NULL;
 	const char *id = o->entry_id;
 	Pb__Entry *entry;

@@ -4,6 +4,7 @@
 #include "cli/terminal.h"
 #include "cmd/agent_names.h"
 #include "cmd/changes/plan.h"
+#include "cmd/explain/default_identity.h"
 #include "cmd/explain/entry_warnings.h"
 #include "cmd/input/entry_set.h"
 #include "proto/mask.h"
@@ -78,11 +79,14 @@ enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values
 	struct plan plan = { .arena = cli->arena };
 	struct plan_step step = { PB__OBJECT_KIND__ENTRY, wanted.id };
 	OWN_WARNINGS warnings = { { cli } };
+	struct identity_check identities = { cli };
+	struct entry_write write = { wanted.id, *entry, &wanted };
 
 	mask_merge(&wanted, values, mask_of_entry(mask));
 	wanted.id = step.name;
 	step.before = object_value(step.kind, *entry, cli->arena);
 	step.after = object_value(step.kind, &wanted, cli->arena);
+	identity_check_run(&identities, &write, 1);
 	if (mask->additional_attributes) { /* a mask cannot select one attribute, so the write must be conditional */
 		plan_add(&plan, step);
 		TRY(plan_check(cli, &plan, err));
@@ -98,6 +102,8 @@ enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values
 		TRY(cli_print_json(*entry, err));
 	else
 		plan_print_step(stdout, &step, true);
+	identity_check_report(&identities, &write);
+	identity_check_end(&identities);
 	entry_warnings_check(&warnings, *entry);
 	return CODE_OK;
 }

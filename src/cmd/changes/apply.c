@@ -201,7 +201,7 @@ static enum code refuse(const struct job *job, struct err *err)
 	TRY(plan_refuse_problems(&job->plan, err));
 	TRY(refuse_mass_deletion(job, err));
 	warn_of_entries(job);
-	plan_warn_of_deletions(job->cli, &job->plan);
+	plan_warn_of_workloads(job->cli, &job->plan);
 	return CODE_OK;
 }
 

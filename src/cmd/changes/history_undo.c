@@ -260,7 +260,7 @@ static enum code execute(struct cli *cli, const struct options *o, struct plan *
 	if (!status->recording)
 		terminal_say("Warning: you cannot undo this undo, because changes are not being recorded: %s",
 			     printable(status->reason));
-	plan_warn_of_deletions(cli, plan);
+	plan_warn_of_workloads(cli, plan);
 	if (o->dry_run)
 		return CODE_OK;
 	TRY(plan_confirm(cli, plan, o->yes, err));

@@ -92,8 +92,8 @@ void plan_step_json(struct buf *out, const struct plan_step *step);
 /* Prints a JSON object with the steps, their counts, and the result. `members` (base/json_writer.h) may be NULL. */
 void plan_print_json(FILE *out, const struct plan *plan, struct buf *members);
 
-/* Says on standard error which workloads the pending deletions affect. */
-void plan_warn_of_deletions(struct cli *cli, const struct plan *plan);
+/* Says on standard error which workloads lose an identity through the pending steps, or get another default one. */
+void plan_warn_of_workloads(struct cli *cli, const struct plan *plan);
 /* Lists the steps with a problem on standard error. FAILED_PRECONDITION if there is one. */
 enum code plan_refuse_problems(const struct plan *plan, struct err *err);
 /* Fails if the plan could not be printed. Then asks for a "yes" on standard error, if standard input is a terminal and

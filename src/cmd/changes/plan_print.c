@@ -7,6 +7,7 @@
 #include "cli/print_json.h"
 #include "cli/terminal.h"
 #include "cmd/changes/field_diff.h"
+#include "cmd/explain/default_identity.h"
 #include "cmd/explain/deletion_warnings.h"
 #include "store/codec.h"
 #include "store/object.h"
@@ -299,7 +300,7 @@ static const char *delivery_of(const Pb__Entry *entry, struct arena *arena)
 }
 
 /* An entry that only gets another entry ID, as with -adopt, stays with its workloads. */
-void plan_warn_of_deletions(struct cli *cli, const struct plan *plan)
+static void warn_of_deletions(struct cli *cli, const struct plan *plan)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct strings created = { 0 }, deleted = { 0 };
@@ -313,4 +314,21 @@ void plan_warn_of_deletions(struct cli *cli, const struct plan *plan)
 		    !strings_sorted_have(created.items, created.n, delivery_of(step->before->entry, arena)))
 			ARENA_PUSH(arena, deleted.items, deleted.n, step->name);
 	deletion_warn_entries(cli, deleted.items, deleted.n);
+}
+
+void plan_warn_of_workloads(struct cli *cli, const struct plan *plan)
+{
+	struct entry_write *writes = arena_alloc(cli->arena, plan->n * sizeof *writes);
+	struct identity_check identities = { cli };
+	size_t n = 0;
+
+	warn_of_deletions(cli, plan);
+	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++)
+		if (step->state == STEP_PENDING && step->kind == PB__OBJECT_KIND__ENTRY)
+			writes[n++] = (struct entry_write){ step->name, object_message(step->kind, step->before),
+							    object_message(step->kind, step->after) };
+	identity_check_run(&identities, writes, n);
+	for (size_t i = 0; i < n; i++)
+		identity_check_report(&identities, &writes[i]);
+	identity_check_end(&identities);
 }

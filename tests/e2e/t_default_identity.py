@@ -1,0 +1,132 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A command that changes the default identity of a running workload says so."""
+import json
+import os
+
+from apply_files import entries_file
+from history import latest, recording
+from lib import OWN_UID, SERVER, check, has, run, same, test, until
+from roles import role_caller
+from t_holders import becomes, create, holders, warnings
+from t_mistakes import ID, named_agent
+from workloads import Caller, ask, names
+
+OWN_GID = "unix:gid:%d" % os.getgid()
+REPLACES = "as the default identity"
+
+
+class Service:
+    """A workload on the agent web1 that keeps a stream open."""
+
+    def __init__(self, w, first="payments"):
+        self.server = w.server(server="experimental { agent_spiffe_id_as_selector = true }").start()
+        recording(self.server)
+        self.agent = named_agent(w, self.server, "web1")
+        create(self.server, first)
+        self.gets(first)
+        self.caller = Caller(self.agent)
+        self.caller.begin().next()
+        self.gets(first, watched=True)
+
+    def gets(self, *identities, watched=False):
+        """Waits until the agent serves the identities in this order, and the server knows that they are in use."""
+        until("the workload gets %s" % (identities,),
+              lambda: isinstance(got := ask(self.agent), bytes) and names(got) == list(identities), 40)
+        for name in identities if watched else ():
+            becomes(lambda: holders(self.server, "/" + name)[:1], [("web1", "in use", 1)])
+
+
+def entry(name, *selectors, parent="/host/web1"):
+    return {"entry_id": name, "spiffe_id": "%s/%s" % (ID, name), "parent_id": ID + parent,
+            "selectors": [dict(zip(("type", "value"), s.split(":", 1))) for s in selectors or [OWN_UID]]}
+
+
+def quiet(what, err):
+    check(REPLACES not in err, "%s: %s" % (what, err))
+
+
+@test("default-identity")
+def new_entry(w):
+    """A generated ID precedes the ID `payments`. Both remedies work."""
+    service = Service(w)
+    s = service.server
+    flags = "entry", "create", "-spiffeID", "/monitoring", "-parentID", "/host/web1", "-selector", OWN_UID
+    status, out, err = s.cli(*flags, "-output", "json", code=None, entry_warnings=True)
+    same("the result", (status, len(json.loads(out)["results"])), (0, 1))
+    has("entry create", err, "Warning: /monitoring replaces /payments (entry payments) " + REPLACES, "on web1",
+        "add a selector that those workloads lack", 'sorts after "payments"')
+    service.gets("monitoring", "payments")
+    s.cli("entry", "edit", "/monitoring", "-selector", OWN_UID, "-selector", "unix:gid:4242")
+    service.gets("payments")
+    s.cli("entry", "delete", "/monitoring")
+    quiet("a later ID", warnings(s, *flags, "-entryID", "zz-monitoring"))
+    service.gets("payments", "monitoring")
+
+
+@test("default-identity-commands", slow=True)
+def commands(w):
+    service = Service(w, "web")
+    s = service.server
+    displaces, restores = "/app replaces /web (entry web)", "/web replaces /app (entry app)"
+    create(s, "app", selector="unix:uid:4242")
+    has("entry edit", warnings(s, "entry", "edit", "/app", "-selector", OWN_UID), displaces)
+    service.gets("app", "web", watched=True)
+    quiet("another field", warnings(s, "entry", "edit", "/app", "-x509SVIDTTL", "30m"))
+    has("entry update", warnings(s, "entry", "update", "-entryID", "app", "-spiffeID", "/app", "-parentID", "/host/db1",
+                                 "-selector", OWN_UID), restores, "history undo")
+    service.gets("web", watched=True)
+    has("history undo", warnings(s, "history", "undo", latest(s), "-yes"), displaces)
+    service.gets("app", "web", watched=True)
+    has("entry delete", warnings(s, "entry", "delete", "/app"), restores)
+    service.gets("web", watched=True)
+
+    path = entries_file(w, "a.json", [entry("other", "unix:uid:4242"), entry("app", OWN_UID, OWN_GID)])
+    for verb in "diff", "apply":
+        has(verb, warnings(s, verb, "-f", path, "-set", "a"), displaces, OWN_GID)
+    service.gets("app", "web", watched=True)
+    path = entries_file(w, "a.json", [entry("other", "unix:uid:4242")])
+    has("-prune", warnings(s, "apply", "-f", path, "-set", "a", "-prune"), "/web replaces /app (entry set.a.app)")
+    service.gets("web", watched=True)
+
+    # The workload's agent receives this entry through a node entry and a second parent.
+    agent_id = json.loads(s.cli("holders", "/web", "-output", "json"))["holders"][0]["id"]
+    s.cli("entry", "create", "-node", "-spiffeID", "/all", "-selector", "spiffe_id:" + agent_id)
+    s.cli("entry", "create", "-spiffeID", "/group", "-parentID", "/all", "-selector", "unix:uid:4243")
+    path = entries_file(w, "data.json", [entry("w%d" % i, "unix:uid:%d" % (5000 + i), OWN_GID) for i in range(30)]
+                        + [entry("app", parent="/group")])
+    has("-data", warnings(s, "entry", "create", "-data", path), displaces)
+    service.gets("app", "web")
+
+
+@test("default-identity-unrelated", slow=True)
+def unrelated(w):
+    service = Service(w)
+    s = service.server
+    named_agent(w, s, "db1")
+    quiet("another agent", create(s, "a", parent="db1"))
+    quiet("another workload", create(s, "b", selector="unix:uid:4242"))
+    quiet("an entry that no workload uses", create(s, "a2", selector="unix:uid:4242"))
+    quiet("a stored SVID", create(s, "c", "-storeSVID"))
+    quiet("the same SPIFFE ID", warnings(s, "entry", "create", "-entryID", "d", "-spiffeID", "/payments", "-parentID",
+                                         "/host/web1", "-selector", OWN_UID, "-selector", OWN_GID))
+    s.cli("entry", "delete", "-entryID", "d")
+    s.cli("entry", "edit", "/payments", "-hint", "h")
+    quiet("an entry that the hint hides", create(s, "e", "-hint", "h"))
+    s.cli("entry", "delete", "/e")
+    status, _, err = s.cli("entry", "create", "-entryID", "a", "-spiffeID", "/f", "-parentID", "/host/web1",
+                           "-selector", OWN_UID, code=None, entry_warnings=True)
+    same("a failed write", (status, REPLACES in err), (1, False))
+    service.gets("payments")
+
+    team = role_caller(w, s, "team", "-allow", "entries:write", "-path", "/team/", "-parent", "/host/")
+
+    def create_as_team(name):
+        status, _, err = run([SERVER, "entry", "create", "-entryID", name, "-spiffeID", "/team/" + name, "-parentID",
+                              "/host/web1", "-selector", OWN_UID], env={**os.environ, **team.env},
+                             entry_warnings=True)
+        same(err, status, 0)
+        return err
+
+    check("payments" not in create_as_team("h"), "the role sees /payments")
+    service.gets("team/h", "payments", watched=True)
+    has("a role's own entry", create_as_team("g"), "/team/g replaces /team/h (entry h)")
