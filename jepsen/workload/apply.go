@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	slots       = 8   // entry names in a set; -prune deletes up to 10 entries without -allowDelete
+	slots       = 8   // entry names in a set
 	padding     = 500 // with fewer entries, a server reuses revision numbers as SPIRE does
 	undoDepth   = 4   // an undo chooses among this many recent changes
 	historySize = 10_000_000
@@ -198,8 +198,8 @@ func (v invocation) command() (cli cluster.CLI, op history.Op) {
 	number := fmt.Sprint(v.Undoes)
 	switch {
 	case v.Undoes == 0:
-		cli = cluster.CLI{Args: []string{"apply", "-f", "-", "-set", v.Set, "-prune"},
-			Input: fileText(v.Set, v.File)}
+		cli = cluster.CLI{Args: []string{"apply", "-f", "-", "-set", v.Set, "-prune",
+			"-allowDelete", fmt.Sprint(slots)}, Input: fileText(v.Set, v.File)}
 		return cli, history.Op{Kind: "apply", Value: v.File.String()}
 	case v.Since:
 		cli.Args = []string{"history", "undo", "-since", number, "-path", setPath(v.Set) + "/"}

@@ -314,8 +314,8 @@ def in_cluster(w):
         return Process(w, name, [SERVER, "apply", "-f", path, "-set", "a", "-socketPath", node.sock, *flags]).spawn()
     for round in range(3):
         files = [many(5, "%s%d-" % (side, round)) for side in "xy"]
-        both = [start(node, "race%d%d" % (round, i), entries_file(w, "race%d.json" % i, files[i]), "-prune")
-                for i, node in enumerate(cluster.nodes[:2])]
+        both = [start(node, "race%d%d" % (round, i), entries_file(w, "race%d.json" % i, files[i]), "-prune",
+                      "-allowDelete", "5") for i, node in enumerate(cluster.nodes[:2])]
         codes = sorted(p.exit_code() for p in both)
         check(codes in ([0, 0], [0, 1]), lambda: "%s\n%s%s" % (codes, both[0].log(), both[1].log()))
         check(sorted(stored(cluster.nodes[2])) in [ids("a", f) for f in files], "the two files were mixed")
