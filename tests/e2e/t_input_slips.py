@@ -83,6 +83,9 @@ def data_file(w):
                            code=None)
     same("under SPIRE's name", (status, sorted(stored(s))), (0, ["a", "b", "c", "old"]))
     has("the warning", err, 'Warning: unknown key "entry_expiry" is ignored')
+    lists = '{"entries": [{}, %s], "ENTRIES": [%s]}' % (json.dumps(entry("first")), json.dumps(entry("last")))
+    s.cli("entry", "create", "-data", w.write("file", lists), binary=w.dir + "/spire-server")
+    same("the last list counts, as in SPIRE", sorted(stored(s)), ["a", "b", "c", "last", "old"])
 
 
 @test("slips-data-file-in-batches", slow=True)
@@ -109,7 +112,7 @@ def flags_with_data(w):
     has("the warnings", err, *("so %s is ignored" % flag.split("=")[0] for flag in flags))
     fails(s, "entry", "update", "-data", path, "-entryID", "b", says="-entryID has no effect")
     status, _, err = s.cli("entry", "update", "-data", path, "-x509SVIDTTL=60", binary=spire_name(w), code=None)
-    same("under SPIRE's name", (status, err), (0, "Warning: -data is set, so -x509SVIDTTL is ignored\n"))
+    same("under SPIRE's name", (status, err), (0, ""))
 
 
 def metrics(keys):

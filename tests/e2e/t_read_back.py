@@ -116,7 +116,7 @@ def read_back(w):
     s.cli("snapshot", "save", w.dir + "/all.snap")
     for restore in ["snapshot", "restore", w.dir + "/all.snap", "-missing-only"], None:
         s.cli("entry", "delete", "-file", w.write("ids.json", json.dumps(
-            {"entry_ids": ["set.a.big%d" % i for i in range(ENTRIES)]})))
+            {"ids": ["set.a.big%d" % i for i in range(ENTRIES)]})))
         s.cli(*restore or ["history", "undo", latest(s)], "-yes")
         s.cli("diff", "-set", "a", "-f", path)
 

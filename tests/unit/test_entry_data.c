@@ -94,7 +94,7 @@ TEST(an_entry_with_every_field)
 			  "\"spiffe_id\":\"spiffe://td/x\",\"parent_id\":\"spiffe://td/p\",\"x509_svid_ttl\":60,"
 			  "\"jwt_svid_ttl\":-5,\"federates_with\":[\"f\"],\"entry_id\":\"id\",\"admin\":true,"
 			  "\"downstream\":true,\"entryExpiry\":4102444800,\"dns_names\":[\"d1\",\"d2\"],"
-			  "\"revision_number\":9,\"store_svid\":true,\"hint\":\"h\",\"created_at\":7,\"other\":[{}]},"
+			  "\"revision_number\":9,\"store_svid\":true,\"hint\":\"h\",\"created_at\":7,\"other\":\"x\"},"
 			  "{\"spiffe_id\":\"spiffe://td/y\",\"parent_id\":\"spiffe://"
 			  "td\",\"selectors\":null,\"admin\":null}]}",
 			  arena, &entries, &n, &err),
@@ -258,16 +258,13 @@ TEST(a_mistake_at_the_end_is_found_before_anything_is_done)
 	}
 }
 
-TEST(of_several_lists_the_last_counts)
+TEST(several_lists_are_refused)
 {
-	static const struct {
-		const char *text;
-		size_t n;
-	} cases[] = {
+	static const char *const cases[] = {
 #define E(path) "{\"spiffe_id\":\"spiffe://td/" path "\",\"parent_id\":\"spiffe://td/p\"}"
-		{ "{\"entries\":[" E("a") "," E("b") "],\"ENTRIES\":[" E("z") "]}", 1 },
-		{ "{\"entries\":[{}],\"entries\":[" E("z") "],\"more\":[1,{\"entries\":[2]}]}", 1 },
-		{ "{\"entries\":[" E("a") "],\"entries\":[]}", 0 },
+		"{\"entries\":[" E("a") "," E("b") "],\"ENTRIES\":[" E("z") "]}",
+		"{\"entries\":[" E("a") "],\"entries\":[" E("z") "]}",
+		"{\"entries\":[" E("a") "],\"entries\":[]}",
 	};
 
 	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -276,10 +273,7 @@ TEST(of_several_lists_the_last_counts)
 		Pb__Entry **entries;
 		size_t n;
 
-		CHECK_CODE(read_text(cases[i].text, arena, &entries, &n, &err), CODE_OK);
-		CHECK_NUM(n, cases[i].n);
-		if (n > 0)
-			CHECK_STR(entries[0]->spiffe_id->path, "/z");
+		CHECK_CODE(read_text(cases[i], arena, &entries, &n, &err), CODE_INVALID_ARGUMENT);
 	}
 }
 

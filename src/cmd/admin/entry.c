@@ -399,10 +399,12 @@ static enum code check_ignored_flags(struct ignored_flags *flags, struct entry_f
 	struct cli *cli = flags->cli;
 	struct strings given = { 0 };
 
+	if (flags_are_spires())
+		return CODE_OK;
 	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
 		if (GIVEN(names[i]))
 			ARENA_PUSH(cli->arena, given.items, given.n, names[i]);
-	if (given.n > 0 && !flags_are_spires())
+	if (given.n > 0)
 		TRY(entry_file_parts(file, refuse_stricter_flags, flags, err));
 	for (size_t i = 0; i < given.n; i++)
 		terminal_say("Warning: -data is set, so -%s is ignored", given.items[i]);

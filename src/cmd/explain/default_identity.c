@@ -183,7 +183,7 @@ static void fetch_related(struct search *s, const Pb__Entry **changed, size_t n)
 
 /* --- a workload's first entry --- */
 
-/* Whether the agent receives the entries of this parent. Each parent is examined once, which also ends cycles. */
+/* Whether the agent receives the entries of this parent. Each parent is examined once, so a cycle cannot loop. */
 static bool receives(struct search *s, const char *agent_id, const Pb__SPIFFEID *parent, int depth)
 {
 	void **result = slot_of(s, "receives", agent_id, parent->path),
