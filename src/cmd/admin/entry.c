@@ -8,6 +8,7 @@
 #include "cmd/admin/entry_edit.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
+#include "cmd/explain/default_identity.h"
 #include "cmd/explain/deletion_warnings.h"
 #include "cmd/explain/entry_warnings.h"
 #include "cmd/explain/explain_chain.h"
@@ -15,6 +16,7 @@
 #include "cmd/input/entry_input.h"
 #include "cmd/short_forms.h"
 #include "proto/pb.h"
+#include "store/codec.h"
 
 #include "entry.pb-c.h"
 
@@ -168,6 +170,8 @@ struct writing {
 	size_t total;     /* entries of the file */
 	size_t deleted, failed;
 	struct buf json; /* the unprinted end of the JSON document; empty if none has been begun */
+	struct identity_check identities;
+	struct entry_write *writes; /* of the current part */
 };
 
 /* A server that answers without a status has failed the item. */
@@ -191,6 +195,22 @@ static const char *name_in(const struct entry_part *part, size_t i)
 	return arena_printf(part->arena, "spiffe://%s%s", id->trust_domain, id->path);
 }
 
+static void check_identities(struct writing *w, const struct entry_part *part)
+{
+	w->writes = arena_zalloc(part->arena, part->n * sizeof *w->writes);
+	for (size_t i = 0; i < part->n; i++) {
+		w->writes[i].after = part->ids == NULL ? part->entries[i] : NULL;
+		w->writes[i].id = part->ids == NULL ? part->entries[i]->id : part->ids[i];
+	}
+	identity_check_run(&w->identities, w->writes, part->n);
+}
+
+static void report_identities(struct writing *w, const struct entry_part *part, size_t i, const Pb__Status *status)
+{
+	if (i < part->n && status != NULL && status->code == CODE_OK)
+		identity_check_report(&w->identities, &w->writes[i]);
+}
+
 /* One call. If it fails among others, the text says which entries it was about, and that nothing stands in the way of a
  * second try. */
 static enum code call_part(struct writing *w, const struct entry_part *part, struct rpc rpc, struct err *err)
@@ -201,6 +221,7 @@ static enum code call_part(struct writing *w, const struct entry_part *part, str
 	terminal_busy(CLI_WAITING);
 	if (!alone)
 		terminal_progress("%zu of %zu entries", part->before, w->total);
+	check_identities(w, part);
 	rc = cli_call_in(w->cli, part->arena, rpc, err);
 	terminal_idle();
 	if (rc == CODE_OK || alone)
@@ -229,6 +250,7 @@ static void end_results(struct writing *w)
 	if (w->json.len > 0)
 		print_document(stdout, J_FROM(&w->json), J_END_ARRAY, J_END_OBJECT);
 	buf_done(&w->json);
+	identity_check_end(&w->identities);
 }
 
 /* Completes and prints result `i` of a part. A failed result gets the entry that was sent. */
@@ -241,6 +263,7 @@ static void take_result(struct writing *w, const struct entry_part *part, size_t
 	if (status->code != CODE_OK && i < part->n)
 		*result_entry = part->entries[i];
 	entry = *result_entry;
+	report_identities(w, part, i, status);
 	if (cli_json(w->cli))
 		return;
 	if (status->code == CODE_OK) {
@@ -290,15 +313,105 @@ static enum code update_part(void *ctx, const struct entry_part *part, struct er
 	return CODE_OK;
 }
 
-static bool has_entry_flags(const struct write_options *o)
-{
-	Pb__Entry given = PB__ENTRY__INIT;
+/* --- flags beside -data, which have no effect --- */
 
-	return entry_input_copy(&o->in, &given, NULL) != CODE_OK ||
-	       protobuf_c_message_get_packed_size(&given.base) > 0 || o->entry_id[0] != '\0' ||
-	       o->parent_id[0] != '\0' || o->spiffe_id[0] != '\0' || o->selectors.n > 0 || o->node || o->no_prefetch ||
-	       o->include_jti;
+#define GIVEN(flag) strings_have(&cli->rest.given, flag)
+#define INPUT_NAME(field, type, key, flag, ...) flag,
+
+struct ignored_flags {
+	struct cli *cli;
+	const struct write_options *o;
+	bool update;
+};
+
+/* 0 stands for no limit, or for the server's default. */
+static bool exceeds(int64_t value, int64_t limit)
+{
+	return limit > 0 && (value == 0 || value > limit);
 }
+
+/* Beside -data, the short forms in flags are not expanded. */
+static bool is_other_id(const Pb__SPIFFEID *id, const char *given, bool is_parent, struct arena *arena)
+{
+	return given[0] != '\0' &&
+	       strcmp(spiffe_id_text(id, arena), convert_short_id(given, is_parent, id->trust_domain, arena)) != 0;
+}
+
+static bool lacks_selector(const Pb__Entry *entry, const struct strings *given, struct arena *arena)
+{
+	Pb__Selector **wanted;
+	size_t n;
+
+	return convert_selectors(given, arena, &wanted, &n, &(struct err){ 0 }) != CODE_OK ||
+	       !selectors_have_all(entry->selectors, entry->n_selectors, wanted, n);
+}
+
+/* The name of a flag that allows less than this entry of the file does, or NULL. */
+static const char *stricter_flag(const struct ignored_flags *flags, const Pb__Entry *entry, struct arena *arena)
+{
+	const struct write_options *o = flags->o;
+	const struct cli *cli = flags->cli;
+	const struct {
+		const char *name;
+		bool is_stricter;
+	} rules[] = {
+		{ "entryExpiry", exceeds(entry->expires_at, o->in.expires_at) },
+		{ "x509SVIDTTL", exceeds(entry->x509_svid_ttl, o->in.x509_svid_ttl) },
+		{ "jwtSVIDTTL", exceeds(entry->jwt_svid_ttl, o->in.jwt_svid_ttl) },
+		{ "selector", lacks_selector(entry, &o->selectors, arena) },
+		{ "spiffeID", is_other_id(entry->spiffe_id, o->spiffe_id, false, arena) },
+		{ "parentID", is_other_id(entry->parent_id, o->parent_id, true, arena) },
+		{ "entryID", flags->update && o->entry_id[0] != '\0' && strcmp(entry->id, o->entry_id) != 0 },
+		{ "admin", entry->admin && !o->in.admin },
+		{ "downstream", entry->downstream && !o->in.downstream },
+		{ "storeSVID", !entry->store_svid && o->in.store_svid },
+	};
+
+	for (size_t i = 0; i < sizeof rules / sizeof rules[0]; i++)
+		if (rules[i].is_stricter && GIVEN(rules[i].name))
+			return rules[i].name;
+	return NULL;
+}
+
+static enum code refuse_stricter_flags(void *flags, const struct entry_part *part, struct err *err)
+{
+	for (size_t i = 0; i < part->n; i++) {
+		const char *flag = stricter_flag(flags, part->entries[i], part->arena);
+
+		if (flag != NULL)
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "-%s has no effect with -data, and entry %zu (%s) allows more than the flag; "
+				       "nothing was changed. Put the value into the file, or remove the flag",
+				       flag, part->before + i + 1, printable(name_in(part, i)));
+	}
+	return CODE_OK;
+}
+
+static enum code check_ignored_flags(struct ignored_flags *flags, struct entry_file *file, struct err *err)
+{
+	static const char *const names[] = { ENTRY_INPUT_FIELDS(INPUT_NAME) "entryID",
+					     "spiffeID",
+					     "parentID",
+					     "selector",
+					     "node",
+					     "disableX509SVIDPrefetch",
+					     "jwtSVIDIncludeJTI" };
+	struct cli *cli = flags->cli;
+	struct strings given = { 0 };
+
+	if (flags_are_spires())
+		return CODE_OK;
+	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+		if (GIVEN(names[i]))
+			ARENA_PUSH(cli->arena, given.items, given.n, names[i]);
+	if (given.n > 0)
+		TRY(entry_file_parts(file, refuse_stricter_flags, flags, err));
+	for (size_t i = 0; i < given.n; i++)
+		terminal_say("Warning: -data is set, so -%s is ignored", given.items[i]);
+	return CODE_OK;
+}
+
+/* --- entry create and entry update --- */
 
 static enum code check_part(void *warnings, const struct entry_part *part, struct err *err __attribute__((unused)))
 {
@@ -311,7 +424,7 @@ static enum code check_part(void *warnings, const struct entry_part *part, struc
 /* -data wins over everything else. */
 static enum code run_write(struct cli *cli, const struct write_options *o, bool update, struct err *err)
 {
-	struct writing w = { .cli = cli, .verb = update ? "update" : "create", .total = 1 };
+	struct writing w = { .cli = cli, .verb = update ? "update" : "create", .total = 1, .identities = { cli } };
 	entry_part_fn *run = update ? update_part : create_part;
 	OWN_STRUCT(entry_file) file = NULL;
 	Pb__Entry entry, *entries[] = { &entry };
@@ -319,9 +432,8 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 	enum code rc;
 
 	if (o->data[0] != '\0') {
-		if (has_entry_flags(o) && !flags_are_spires())
-			terminal_say("Warning: -data is set, so the flags that describe an entry are ignored");
 		TRY(entry_file_open(cli, o->data, ENTRY_FILE_DATA, &file, err));
+		TRY(check_ignored_flags(&(struct ignored_flags){ cli, o, update }, file, err));
 		w.total = entry_file_size(file);
 		rc = entry_file_parts(file, run, &w, err);
 	} else {
@@ -355,7 +467,6 @@ static enum code run_update(struct cli *cli, const void *options, struct err *er
 
 /* --- entry edit --- */
 
-#define GIVEN(flag) strings_have(&cli->rest.given, flag)
 #define MASK_INPUT(field, type, key, flag, ...) mask->field = GIVEN(flag);
 
 static enum code read_edits(struct cli *cli, const struct write_options *o, Pb__Entry *values, Pb__EntryMask *mask,
@@ -419,6 +530,8 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 	request.n_ids = part->n;
 	deletion_warn_entries(w->cli, part->ids, part->n);
 	TRY(call_part(w, part, RPC(BatchDeleteEntry, &request, &reply), err));
+	for (size_t i = 0; i < reply->n_results; i++)
+		report_identities(w, part, i, reply->results[i]->status);
 	if (cli_json(w->cli)) {
 		put_results(w, reply->results, reply->n_results);
 		return CODE_OK;
@@ -459,7 +572,7 @@ static enum code end_delete(const struct writing *w, struct err *err)
 static enum code run_delete(struct cli *cli, const void *options, struct err *err)
 {
 	const struct delete_options *o = options;
-	struct writing w = { .cli = cli, .verb = "delete", .total = 1 };
+	struct writing w = { .cli = cli, .verb = "delete", .total = 1, .identities = { cli } };
 	OWN_STRUCT(entry_file) file = NULL;
 	const char *id = o->entry_id;
 	Pb__Entry *entry;
