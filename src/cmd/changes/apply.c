@@ -330,7 +330,7 @@ static enum code run_apply(struct cli *cli, const void *options, struct err *err
 			  "Delete all federation relationships that are not in the files"),                            \
 		FLAG_INT(struct apply_options, allow_delete, "allowDelete", 0,                                         \
 			 "Allow pruning to delete up to this many objects. Required to delete more than 10 that are "  \
-			 "also more than a fifth, or if the files are empty"),                                         \
+			 "also more than a fifth, or if the files keep none of the set's SPIFFE IDs"),                 \
 		FLAG_BOOL(struct apply_options, rules.adopt, "adopt",                                                  \
 			  "Replace an entry that has the same SPIFFE ID, parent and selectors under another ID")
 
