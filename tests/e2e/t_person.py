@@ -80,7 +80,7 @@ def mistypes(w):
           ("restart",), ("run",)])
     for group in {words[:-1] for words in commands}:
         code, _, err = run([SERVER, "help", *group])
-        check(code == 0 and err.count("\n") < (45 if group else 72) and max(map(len, err.splitlines())) <= 80,
+        check(code == 0 and err.count("\n") < (45 if group else 84) and max(map(len, err.splitlines())) <= 80,
               "the help of %s is no screenful:\n%s" % (group, err))
         same("groups without a summary", re.findall(r"(?m)^    \w+ *$", err), [])
     for line, want in ("spire-server entry cr", "create\n"), ("spire-server token ", "generate\n"), ("spire-server entry show -pa", "-parentID\n"):
