@@ -163,5 +163,5 @@ def classes(w):
             check(status == 1 and phrase in err, err)
     s.cli("diff", *flags, "-className", "x")
     same("the entries after the refusals", names(), ["/a"])
-    s.cli("apply", *flags, "-className", "y", "-className", "")
+    s.cli("apply", *flags, "-className", "y", "-className", "", "-allowDelete", "1")
     same("the entries of the chosen classes", names(), ["/b", "/c"])
