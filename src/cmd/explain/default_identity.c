@@ -344,6 +344,8 @@ static void prepare_writes(struct search *s)
 			rand_uuid7(id);
 			write->id = named->id = arena_strdup(arena, id);
 			write->after = named;
+			/* It has no holders, and a hung member would delay the question. */
+			known_of(s, write->id)->has_holders = true;
 		}
 		known_of(s, write->id)->write = write;
 		queue_entry(s, write->id, write->before, &ids);
@@ -411,6 +413,6 @@ void identity_check_end(const struct identity_check *check)
 	if (check->n_warnings > PRINTED_MAX)
 		terminal_say("Warning: further workloads get another default identity too");
 	if (check->is_partial)
-		terminal_say("Note: the affected workloads are not all known. There are too many entries to check "
-			     "every default identity");
+		terminal_say("Note: the affected workloads are not all known. There were too many entries or slow "
+			     "members to check every default identity");
 }
