@@ -126,7 +126,7 @@ def enroll_bad_tokens(w):
     same("agents of the foreign server", count_agents(other), 0)
     for flags, cause in ((["-ttl", "720h"], "-ttl is too long"), (["-name", "a/b"], "use only letters"),
                          (["-spiffeID", "spiffe://other.org/a"], "invalid -spiffeID"),
-                         (["-address", 'a"b'], "HOST:PORT"), (["web1"], "pass -name")):
+                         (["-address", 'a"b'], "HOST:PORT"), (["web1", "web2"], "unexpected argument")):
         has("the error", node.cli("agent", "token", *flags, code=None)[2], cause)
 
     # The pinned root is still in the bundle, but the server's certificate no longer comes from it.

@@ -37,7 +37,7 @@ def follows_bind_address(w):
 def site_in(w, name, net):
     site = Site(w, name)
     site.prefix = ["nsenter", "--net=/proc/%d/ns/net" % net.holder.pid]
-    site.flags += ["-bindAddress", "::"]
+    site.flags[site.flags.index("-bindAddress") + 1] = "::"
     return site
 
 
