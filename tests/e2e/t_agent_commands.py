@@ -11,9 +11,9 @@ def plain(text):
     return [head] + sorted(bundles)
 
 
-def alike(status, *words):
+def alike(status, *words, warning=""):
     stock, ours = ((code, plain(out), err) for code, out, err in (run([cli, *words]) for cli in (STOCK_AGENT, AS_SPIRE)))
-    same(" ".join(words), ours, stock)
+    same(" ".join(words), ours, (*stock[:2], warning + stock[2]))
     same("exit code of " + " ".join(words), ours[0], status)
 
 
@@ -48,12 +48,14 @@ def compare_at(w, binary):
     same("Ctrl-C", ours.exit_code(), stock.exit_code())
 
     token = a.jwt("a,b", "web")
-    for status, line in ((0, "fetch x509"), (0, "fetch -silent -timeout 0"), (0, "fetch jwt -audience c -audience a,b"),
+    for status, line in ((0, "fetch x509"), (0, "fetch -silent -timeout 0"), (0, "fetch jwt -audience a,b"),
                          (1, "fetch jwt -audience a -spiffeID spiffe://example.org/none"),
                          (0, "validate jwt -audience b -svid " + token), (1, "validate jwt -audience c -svid " + token)):
         for output in "pretty", "json":
             alike(status, "api", *line.split(), "-output", output, *at)
     alike(0, "api", "fetch", "jwt", "-audience", "a", "-format", "json", *at)
+    alike(0, "api", "fetch", "jwt", "-audience", "c", "-audience", "a,b", *at,
+          warning="Warning: -audience is given twice, and only its last value counts\n")
     alike(1, "api", "fetch", "-write", w.dir + "/none", *at)
     alike(0, "healthcheck", "-verbose", "-shallow", *at)
     same("-write", *(written(cli, w.dir + "/out", a.sock) for cli in (AS_SPIRE, STOCK_AGENT)))
