@@ -85,7 +85,8 @@ static const struct command commands[] = {
 	  .description =
 		  "Adds root CAs to the local trust bundle, so that their owners can issue any identity. Use it to "
 		  "distribute a new root, or to undo a revocation that was a mistake; the cluster refuses a revoked "
-		  "CA from all other sources. To remove a CA again, run `" NAME " ca rotate -foreign`.",
+		  "CA from all other sources. To remove all such CAs again, run `" NAME
+		  " ca rotate -foreign -kind x509`.",
 	  .examples = "bundle append -path root.crt" },
 	{ "bundle count", "Counts trust bundles", &cmd_bundle_count,
 	  .description = "Prints the number of trust bundles, including the local one.", .examples = "bundle count" },

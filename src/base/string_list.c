@@ -74,6 +74,8 @@ const char *shell_word(struct arena *arena, const char *text)
 
 bool names_have(const char *names, const char *name)
 {
+	if (name[0] == '\0') /* it would match at the terminator, and the search would continue behind it */
+		return false;
 	for (const char *at = names; at != NULL && (at = strstr(at, name)) != NULL; at++)
 		if ((at == names || at[-1] == ' ') && strcspn(at, " ") == strlen(name))
 			return true;

@@ -19,7 +19,7 @@ struct scan {
 	struct arena *arena;
 	struct sorted_line out;
 	size_t at;                     /* the current argument */
-	const struct flag *previous;   /* the flag that ends just before it; NULL: none */
+	const struct flag *previous;   /* the flag directly before it; NULL: none */
 	bool previous_has_equals;      /* that flag was written as -NAME=VALUE */
 	const char *values[FLAGS_MAX]; /* the last value of each flag, by its row; NULL: it was not given */
 	const struct flag *argument;   /* the flag that a word has set; NULL: none */

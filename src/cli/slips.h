@@ -21,7 +21,7 @@ struct sorted_line {
 	struct strings warnings;
 };
 
-/* INVALID_ARGUMENT for the first slip. An unknown flag ends the search, and is left for the parser. */
+/* INVALID_ARGUMENT for the first slip. The search stops at an unknown flag, which the parser reports. */
 enum code slips_check(const struct flag_set *set, int argc, char **argv, struct arena *arena, struct sorted_line *out,
 		      struct err *err);
 

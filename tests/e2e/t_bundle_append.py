@@ -2,6 +2,7 @@
 """`bundle append` adds only what was meant, and what can be removed again."""
 import base64
 import json
+import os
 import pathlib
 import ssl
 
@@ -9,6 +10,7 @@ from lib import TD, check, has, same, test, tool
 from rotations import ids
 from t_missing_agents import on_terminal
 from t_offline_root import CA_USAGE, NEW_KEY, Pki, openssl_ca
+from t_person import Terminal
 from t_rights import Clock
 from t_states import code_of
 from t_stolen_ca import await_history, emergency_rotation
@@ -115,6 +117,23 @@ def revoked(w):
     check(is_admin(), "after the confirmation")
 
 
+@test("append-revoked-meanwhile", slow=True)
+def revoked_meanwhile(w):
+    """A confirmation does not cover a CA that is revoked while the question is open."""
+    s = w.server().start()
+    old = w.write("old.pem", s.cli("bundle", "show"))
+    emergency_rotation(s)
+    new = openssl_ca(w, "new")[0]
+    command = Terminal(s, "bundle", "append", "-path", joined(w, old, new))
+    command.shows("Type yes")
+    s.cli("bundle", "append", "-path", new)
+    s.cli("ca", "rotate", "-foreign", "-yes", "-kind", "x509", "-bundleWait", "0s", "-svidWait", "0s")
+    before = s.cli("bundle", "show")
+    os.write(command.fd, b"yes\n")
+    command.shows("revoked meanwhile")
+    same("the trust bundle", s.cli("bundle", "show"), before)
+
+
 @test("append-removal", slow=True)
 def removal(w):
     """Each refusal to revoke an appended CA names the command that works."""
@@ -126,7 +145,7 @@ def removal(w):
             for command in (["localauthority", "x509", step, "-authorityID"],
                             ["upstreamauthority", step, "-subjectKeyID"]):
                 has(" ".join(command), " ".join(s.cli(*command, key_id(root), code=None)[2].split()),
-                    "ca rotate -foreign")
+                    "ca rotate -foreign -kind x509")
         s.cli("ca", "rotate", "-foreign", "-yes", "-kind", "x509", "-bundleWait", "0s", "-svidWait", "0s")
         check(read(root) not in s.cli("bundle", "show"), "the CA is removed")
     chain = read(w.mint(s, "web", "spiffe://%s/web" % TD)[0]).split("-----BEGIN")

@@ -47,7 +47,8 @@ static enum code explain_foreign(struct call *call, const char *id, enum code rc
 
 		if (!a->jwt && a->state == PB__AUTHORITY__STATE__FOREIGN && a->revocable && strcmp(a->id, id) == 0)
 			return err_set(call->err, rc,
-				       "%s: no node has created this CA; `" NAME " ca rotate -foreign` revokes it",
+				       "%s: no node has created this CA; `" NAME
+				       " ca rotate -foreign -kind x509` revokes all such CAs",
 				       arena_strdup(call->arena, call->err->text));
 	}
 	return rc;

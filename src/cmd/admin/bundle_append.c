@@ -42,6 +42,7 @@ struct ca {
 	struct x509_facts facts;
 	struct span key;
 	bool is_valid_ca;
+	bool is_revoked;     /* according to the list that the user has seen */
 	const char *partner; /* the federated bundle that has it */
 	const char *doubt;   /* why it needs a confirmation; NULL: it needs none */
 };
@@ -205,7 +206,7 @@ static const char *doubt_about(const struct trust *trust, const struct ca *ca, s
 {
 	const char *other = other_trust_domain(trust, ca, arena);
 
-	if (is_revoked(trust, ca))
+	if (ca->is_revoked)
 		return "This cluster has revoked it. All certificates that it has issued become valid again.";
 	if (other != NULL)
 		return arena_printf(arena,
@@ -241,6 +242,7 @@ static enum code check_file(const struct certs *certs, const struct trust *trust
 			return err_set(err, CODE_INVALID_ARGUMENT,
 				       "cannot add certificate %zu of %s, %s: %s\nNothing was changed", i + 1, path,
 				       subject_of(&ca, arena), refusal);
+		ca.is_revoked = is_revoked(trust, &ca);
 		ca.doubt = doubt_about(trust, &ca, arena);
 		ARENA_PUSH(arena, out->items, out->n, ca);
 	}
@@ -283,14 +285,29 @@ static enum code confirm(struct cli *cli, const struct append_options *options, 
 		       cause);
 }
 
+/* The call lifts the revocations of all its CAs, including one that was revoked while the question was open. */
+static enum code check_no_new_revocation(struct cli *cli, const struct ca_list *added, struct err *err)
+{
+	struct trust now = { .revocations = PB__REVOCATIONS__INIT };
+
+	TRY(read_authorities(cli, &now, err));
+	for (size_t i = 0; i < added->n; i++)
+		if (!added->items[i].is_revoked && is_revoked(&now, &added->items[i]))
+			return err_set(err, CODE_ABORTED, "the CA %s was revoked meanwhile; nothing was changed",
+				       added->items[i].facts.subject_key_id);
+	return CODE_OK;
+}
+
 static enum code append(struct cli *cli, const struct ca_list *added, struct trust *trust, struct err *err)
 {
 	Pb__AppendBundleRequest request = PB__APPEND_BUNDLE_REQUEST__INIT;
 
 	for (size_t i = 0; i < added->n; i++) {
 		ARENA_PUSH(cli->arena, request.x509_authorities, request.n_x509_authorities, added->items[i].message);
-		cli->reinstates |= is_revoked(trust, &added->items[i]);
+		cli->reinstates |= added->items[i].is_revoked;
 	}
+	if (cli->reinstates)
+		TRY(check_no_new_revocation(cli, added, err));
 	TRY(cli_call(cli, RPC(AppendBundle, &request, &trust->bundle), err));
 	for (size_t i = 0; i < added->n; i++)
 		if (!publishes_cert(trust->bundle, &added->items[i].message->asn1))

@@ -150,7 +150,8 @@ static const char *advice_for(Pb__ObjectKind kind, Pb__HistoryAction action)
 	case PB__OBJECT_KIND__ADOPTION:
 		return "If another party has the agent's identity, run `" NAME " agent ban`.";
 	case PB__OBJECT_KIND__AUTHORITY:
-		return "Revoke the authority with `" NAME " ca rotate -foreign`.";
+		return "`" NAME " ca rotate -foreign` revokes all foreign authorities, including the JWT keys of "
+		       "nested servers. To revoke only CAs, add `-kind x509`.";
 	default:
 		return "Upgrade this program, which does not know this kind of object.";
 	}

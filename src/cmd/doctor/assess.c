@@ -3,6 +3,7 @@
 #include "cmd/doctor/checklist.h"
 
 #include "api/cluster/strays.h"
+#include "base/string_list.h"
 
 #include <string.h>
 
@@ -60,24 +61,14 @@ void assessment_add(struct assessment *assessment, enum result result, const cha
 
 /* --- the problems of `status` --- */
 
-static bool has_word(const char *words, const char *word)
-{
-	for (size_t len; words != NULL && *words != '\0'; words += len + (words[len] == ' ')) {
-		len = strcspn(words, " ");
-		if (len == strlen(word) && strncmp(words, word, len) == 0)
-			return true;
-	}
-	return false;
-}
-
 static bool claims(const struct checklist_item *item, const char *code)
 {
 	if (strcmp(code, "settings_differ") == 0) /* the checks of the members find the same, with the values */
 		return false;
-	if (!has_word(item->problems, "*"))
-		return has_word(item->problems, code);
+	if (!names_have(item->problems, "*"))
+		return names_have(item->problems, code);
 	for (size_t i = 0; i < n_checklist; i++)
-		if (&checklist[i] != item && has_word(checklist[i].problems, code))
+		if (&checklist[i] != item && names_have(checklist[i].problems, code))
 			return false;
 	return true;
 }
