@@ -26,6 +26,8 @@ enum {
 	REASON_LOGIN_UNCHECKED,  /* the server has answered that it cannot check a login now */
 	REASON_NO_BUNDLE,        /* for the trust domain of a JWT */
 	REASON_FILE_ACCESS,      /* a file cannot be read or written */
+	REASON_KEY_STORE,        /* the KeyManager has answered a request for a signature with an error */
+	REASON_PLUGIN_SERVICE,   /* a plugin's start failed or is slow, and the service behind it may be the cause */
 	REASON_JSON_TRUNCATED,
 	REASON_JSON_STRING, /* a control character in a string */
 	REASON_JSON_ESCAPE,

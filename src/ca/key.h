@@ -57,7 +57,8 @@ enum code key_of_pair(EVP_PKEY *pair, struct key **out, struct err *err);
 struct key_holder {
 	/* The signature of a digest as certificates want it: ECDSA as a SEQUENCE of r and s, RSA PKCS #1 v1.5. `out` has room for
 	 * SIGNATURE_MAX. In a task with nothing pinned, maybe in several at once; it waits by task_wait alone, and not for ever.
-	 * UNAVAILABLE, DEADLINE_EXCEEDED: another time, or another member of the cluster; the text is for callers. */
+	 * UNAVAILABLE, DEADLINE_EXCEEDED: another time, or another member of the cluster; the text is for callers.
+	 * key_sign turns any other failure into UNAVAILABLE with REASON_KEY_STORE. */
 	enum code (*sign)(void *ctx, enum digest digest, struct span hashed, uint8_t *out, size_t *out_len,
 			  struct err *err);
 	/* For health checks, which must not cost a signature: is it in reach, as far as is known? At once, on any thread. NULL: it is. */

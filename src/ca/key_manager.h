@@ -34,8 +34,8 @@ struct key_manager_ops {
 	 * answers. Waits. NULL: there is nothing to do. */
 	enum code (*claim)(struct key_manager *manager, const char *node, const struct key_claim *known, size_t n,
 			   struct err *err);
-	/* At a start, if the keys of these unexpired authorities are missing. OK: the server replaces the authorities.
-	 * After an error it exits. NULL: always OK. */
+	/* Replaces the common rule of authority/missing_keys.h with a stricter one. OK: the server may replace these
+	 * unexpired authorities, whose keys are missing. After an error it exits. May be NULL. */
 	enum code (*allow_missing)(struct key_manager *manager, const char *const *authority_ids, size_t n,
 				   struct err *err);
 	/* At once, also while the place where the keys are is not in reach. NOT_FOUND: there is none of that id. */
@@ -79,6 +79,10 @@ struct key_manager_plugin {
 	const void *keys; /* as the check has found them good */
 	/* Before anything is written, and outside of any loop: reads what is there already, and makes nothing. */
 	enum code (*open)(const struct config *config, const void *keys, struct key_manager **out, struct err *err);
+	/* Like `open`, but also succeeds while the key store is unreachable. `claim` then fails, and can be repeated.
+	 * NULL: the key store is local. */
+	enum code (*open_unreachable)(const struct config *config, const void *keys, struct key_manager **out,
+				      struct err *err);
 	/* For `validate`: what a start would stumble over, and, in the log, what it would do that is worth a word. `node`: this node's id; "":
 	 * it has none yet. NULL: there is nothing to look at. */
 	enum code (*look)(const struct config *config, const void *keys, const char *node, struct err *err);
@@ -89,6 +93,7 @@ struct key_manager_plugin {
 	const char *file; /* that has the keys (ca/keyfile.h); NULL: none */
 	const struct key_encryption *encryption; /* of its key files; NULL: none */
 	bool external;
+	bool is_volatile; /* a restart loses its keys */
 	bool is_local; /* it has the private keys in memory, so it belongs in the key process */
 };
 

@@ -175,6 +175,7 @@ struct config {
 	bool audit_log_exclude_agent_sync;
 	bool confinement; /* by Landlock and seccomp; also for an agent */
 	bool key_process;
+	struct strings abandon_authorities;
 	struct log_options log;
 	struct config_tls tls;
 

@@ -99,7 +99,7 @@ struct raw_server {
 	bool there;
 	const char *trust_domain, *data_dir, *bind_address, *socket_path, *plugin_dir, *initial_entries;
 	int64_t bind_port;
-	struct strings admin_ids;
+	struct strings admin_ids, abandon_authorities;
 	const char *agent_ttl, *ca_ttl, *default_x509_svid_ttl, *default_jwt_svid_ttl;
 	const char *ca_key_type, *jwt_key_type, *jwt_issuer;
 	struct raw_ca_subject ca_subject;

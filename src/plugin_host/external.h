@@ -22,6 +22,10 @@ enum code external_open(const struct config *config, const struct config_plugin 
 /* The same, but a plugin that fails to start is restarted like one that has exited. *out is then set too. */
 enum code external_open_optional(const struct config *config, const struct config_plugin *declared,
 				 struct external **out, struct err *err);
+/* For a plugin that needs its service, such as a KMS, in order to start. If the start fails with REASON_PLUGIN_SERVICE,
+ * *out is set too, and the plugin is restarted until it works. Until then, its calls fail at once. */
+enum code external_open_unreachable(const struct config *config, const struct config_plugin *declared,
+				    struct external **out, struct err *err);
 /* Tells it to end, and waits; no call may be under way. Blocks as well. NULL is fine. */
 void external_close(struct external *plugin);
 
