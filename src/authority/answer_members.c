@@ -197,7 +197,7 @@ enum code deputy_sign(const struct server *server, struct span body, struct aren
 		sign_stall_begin(kind);
 	rc = kind == AUTHORITY_JWT ? sign_any_jwt(server, keyring, in->jwt, arena, &out, err)
 				   : sign_any_x509(server, keyring, in, arena, &out, err);
-	TRY(needs_plugin ? sign_stall_end(kind, rc) : rc);
+	TRY(needs_plugin ? sign_stall_end(kind, rc, err) : rc);
 	list_composers(server->config, arena, &out);
 	pb_encode(&out, answer);
 	return CODE_OK;

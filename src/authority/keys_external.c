@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* KeyManagers that are external plugins. Each signature is a call; the public halves are kept here, so all that needs no signature
- * goes on while the plugin does not run. There a key that is made replaces the former one of its id, so ours have ids of their own: a
- * SPIRE server that had this plugin before finds its keys when it comes back. Unless its state was imported: then its keys are ours, under
- * its ids, and so it finds those that sign by then. */
+/* KeyManagers that are external plugins. Each signature is a call. The public keys are cached here, so everything that
+ * needs no signature continues while the plugin is down.
+ *
+ * In the plugin's key store, a new key destroys the former key of its name. Nodes may share a store, so each node has
+ * names of its own, such as "3fa9c2d1-xA". A node whose journal has a key under other names keeps those names. Then no
+ * key is left behind, and SPIRE finds the current keys after a rollback. */
+#include "authority/slots.h"
 #include "base/clock.h"
 #include "base/list.h"
+#include "base/rand.h"
 #include "ca/key_manager.h"
 #include "config/plugin.h"
 #include "plugin.pb-c.h"
@@ -19,13 +23,16 @@
 
 enum { CALL_MS = 30 * 1000 }; /* as in SPIRE */
 enum { GENERATE_MS = 2 * 60 * 1000 }; /* an HSM can take more than 30 s for an RSA key */
-enum { ID_MAX = 128 };
+enum { ID_MAX = 128, NODE_PREFIX_LEN = 8 }; /* gcp_kms leaves room for 12 characters */
 
 struct holder {
 	struct key_manager manager; /* first: what the others see */
 	const char *name;
 	struct external *plugin;
-	bool imported;        /* the state knows a key that has an id of SPIRE's */
+	struct naming {
+		char prefix[ID_MAX / 2];
+		bool is_short; /* "xA" follows the prefix, instead of SPIRE's "x509-CA-A" */
+	} naming;
 	pthread_mutex_t lock; /* for the table */
 	struct named {
 		char *id;
@@ -45,10 +52,53 @@ static struct holder *holder_of(struct key_manager *manager)
 	return LIST_ITEM(manager, struct holder, manager);
 }
 
+/* --- names --- */
+
+static const char *name_suffix(const char *id, bool is_short)
+{
+	static const char *const suffixes[KEY_SLOTS] = { "xA", "xB", "jA", "jB" };
+
+	for (size_t i = 0; is_short && i < KEY_SLOTS; i++)
+		if (strcmp(key_slot_name(i), id) == 0)
+			return suffixes[i];
+	return id;
+}
+
 static const char *id_there(const struct holder *holder, const char *id, char out[ID_MAX])
 {
-	snprintf(out, ID_MAX, "%s%s", holder->imported ? "" : NAME "-", id);
+	snprintf(out, ID_MAX, "%s%s", holder->naming.prefix, name_suffix(id, holder->naming.is_short));
 	return out;
+}
+
+/* Finds the naming under which the key `id` has that name. */
+static bool parse_naming(const char *name, const char *id, struct naming *out)
+{
+	for (int is_short = 0; is_short < 2; is_short++) {
+		size_t len = strlen(name), suffix_len = strlen(name_suffix(id, is_short));
+
+		if (len < suffix_len || len - suffix_len >= sizeof out->prefix ||
+		    strcmp(name + len - suffix_len, name_suffix(id, is_short)) != 0)
+			continue;
+		snprintf(out->prefix, sizeof out->prefix, "%.*s", (int)(len - suffix_len), name);
+		out->is_short = is_short;
+		return true;
+	}
+	return false;
+}
+
+/* `import spire -publish` creates keys before there is a node. */
+static struct naming new_naming(const char *node)
+{
+	struct naming naming = { .is_short = true };
+	uint32_t random;
+
+	if (node[0] != '\0') {
+		snprintf(naming.prefix, sizeof naming.prefix, "%.*s-", NODE_PREFIX_LEN, node);
+	} else {
+		rand_bytes(&random, sizeof random);
+		snprintf(naming.prefix, sizeof naming.prefix, "%0*x-", NODE_PREFIX_LEN, random);
+	}
+	return naming;
 }
 
 /* --- one key --- */
@@ -153,25 +203,40 @@ static void keep(struct holder *holder, const char *id, struct key *key) /* take
 
 /* --- the manager --- */
 
-/* What is there; whose key is whose, the journal knows. */
-static enum code claim(struct key_manager *manager, const char *node __attribute__((unused)), const struct key_claim *known, size_t n,
+static struct naming choose_naming(const struct holder *holder, const char *node, const struct key_claim *known,
+				   size_t n)
+{
+	struct naming naming;
+
+	for (size_t k = 0; k < n; k++)
+		for (const struct named *named = holder->keys; named < holder->keys + holder->n; named++)
+			if (key_claim_matches(&known[k], key_public(named->key)) &&
+			    parse_naming(named->id, known[k].id, &naming))
+				return naming;
+	return new_naming(node);
+}
+
+/* Lists all keys of the store. The journal knows which of them are this node's. */
+static enum code claim(struct key_manager *manager, const char *node, const struct key_claim *known, size_t n,
 		       struct err *err)
 {
 	struct holder *holder = holder_of(manager);
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__PluginPublicKeysRequest request = PB__PLUGIN_PUBLIC_KEYS_REQUEST__INIT;
 	Pb__PluginPublicKeysResponse *answer;
+	enum code rc =
+		external_call(holder->plugin, "GetPublicKeys", &request, &pb__plugin_public_keys_response__descriptor,
+			      arena, (void **)&answer, clock_mono_ms() + CALL_MS, err);
 
-	TRY(external_call(holder->plugin, "GetPublicKeys", &request, &pb__plugin_public_keys_response__descriptor, arena, (void **)&answer,
-			  clock_mono_ms() + CALL_MS, err));
+	if (rc != CODE_OK)
+		return rc == CODE_CANCELLED ? rc : err_wrap(err, CODE_UNAVAILABLE, "cannot list the keys");
 	for (size_t i = 0; i < answer->n_public_keys; i++) {
 		struct key *key;
 
 		TRY(take_key(holder, answer->public_keys[i], &key, err));
-		for (size_t k = 0; k < n; k++)
-			holder->imported |= strcmp(known[k].id, answer->public_keys[i]->id) == 0 && EVP_PKEY_eq(known[k].public_key, key_public(key)) == 1;
 		keep(holder, answer->public_keys[i]->id, key);
 	}
+	holder->naming = choose_naming(holder, node, known, n);
 	return CODE_OK;
 }
 
@@ -228,22 +293,43 @@ static void close_holder(struct key_manager *manager)
 	free(holder);
 }
 
-static enum code open_holder(const struct config *config, const void *keys, struct key_manager **out, struct err *err)
+static struct key_manager *holder_new(const struct config_plugin *declared, struct external *plugin)
 {
 	static const struct key_manager_ops ops = {
-		.claim = claim, .get = get, .get_spires = get_spires, .prepare = prepare, .close = close_holder, .keeps_private = true
+		.claim = claim,
+		.get = get,
+		.get_spires = get_spires,
+		.prepare = prepare,
+		.close = close_holder,
+		.keeps_private = true,
 	};
-	const struct config_plugin *declared = keys;
-	struct external *plugin;
-	struct holder *holder;
+	struct holder *holder = xcalloc(1, sizeof *holder);
 
-	TRY(external_open(config, declared, &plugin, err));
-	holder = xcalloc(1, sizeof *holder);
 	holder->manager.ops = &ops;
 	holder->name = declared->name;
 	holder->plugin = plugin;
 	pthread_mutex_init(&holder->lock, NULL);
-	*out = &holder->manager;
+	return &holder->manager;
+}
+
+static enum code open_holder(const struct config *config, const void *keys, struct key_manager **out, struct err *err)
+{
+	struct external *plugin;
+
+	TRY(external_open(config, keys, &plugin, err));
+	*out = holder_new(keys, plugin);
+	return CODE_OK;
+}
+
+static enum code open_unreachable(const struct config *config, const void *keys, struct key_manager **out,
+				  struct err *err)
+{
+	struct external *plugin = NULL;
+	enum code rc = external_open_unreachable(config, keys, &plugin, err);
+
+	if (plugin == NULL)
+		return rc;
+	*out = holder_new(keys, plugin);
 	return CODE_OK;
 }
 
@@ -255,7 +341,14 @@ static enum code look(const struct config *config, const void *keys, const char 
 static enum code check(struct check *c, void *data, struct err *err)
 {
 	const struct config_plugin *declared = data;
-	const struct key_manager_plugin plugin = { .name = declared->name, .keys = declared, .open = open_holder, .look = look, .external = true };
+	const struct key_manager_plugin plugin = {
+		.name = declared->name,
+		.keys = declared,
+		.open = open_holder,
+		.open_unreachable = open_unreachable,
+		.look = look,
+		.external = true,
+	};
 
 	TRY(external_check(declared, err));
 	c->out->key_manager = arena_memdup(c->arena, &plugin, sizeof plugin);

@@ -183,7 +183,9 @@ static enum code open_memory(const struct config *config, const void *keys __att
 
 static enum code check(struct check *c, void *data __attribute__((unused)), struct err *err __attribute__((unused)))
 {
-	static const struct key_manager_plugin plugin = { .name = "memory", .open = open_memory, .is_local = true };
+	static const struct key_manager_plugin plugin = {
+		.name = "memory", .open = open_memory, .is_volatile = true, .is_local = true
+	};
 
 	c->out->key_manager = &plugin;
 	if (c->out->bundle_endpoint.enabled && c->out->bundle_endpoint.acme)

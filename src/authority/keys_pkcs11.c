@@ -17,6 +17,7 @@
 #include "base/file.h"
 #include "base/file_later.h"
 #include "base/list.h"
+#include "base/offload.h"
 #include "base/rand.h"
 
 #include <assert.h>
@@ -198,6 +199,8 @@ enum code keys_pkcs11_restore(const struct config *config, const void *own, cons
 
 /* The keys of KeyManager "disk", and those of an import or a restore. */
 struct key_files {
+	struct hsm *hsm;
+	const char *node;
 	struct key_table tables[2];
 };
 
@@ -207,9 +210,14 @@ static void key_files_done(struct key_files *files)
 	key_table_done(&files->tables[1]);
 }
 
-static enum code read_key_files(struct hsm *hsm, const char *node, struct key_files *out, struct err *err)
+/* On a worker thread, because the server may be running already. */
+static enum code read_key_files(void *arg, struct err *err)
 {
-	TRY(keys_pkcs11_read_previous(hsm->own, node, &out->tables[0], err));
+	struct key_files *out = arg;
+	struct hsm *hsm = out->hsm;
+
+	TRY(keys_pkcs11_read_previous(hsm->own, out->node, &out->tables[0], err));
+	hsm->imported_path.len = 0; /* a claim is repeated while the token is unreachable */
 	buf_printf(&hsm->imported_path, "%s/" KEY_FILE_OF_TAKEOVER, hsm->config->data_dir);
 	TRY(read_key_file(hsm->own, buf_text(&hsm->imported_path), &out->tables[1], err));
 	if (!out->tables[1].there)
@@ -239,10 +247,10 @@ static enum code find_key(struct hsm *hsm, const struct key_slot *slot, EVP_PKEY
 static enum code claim(struct key_manager *manager, const char *node, const struct key_claim *known, size_t n,
 		       struct err *err)
 {
-	__attribute__((cleanup(key_files_done))) struct key_files files = { 0 };
 	struct hsm *hsm = hsm_of(manager);
+	__attribute__((cleanup(key_files_done))) struct key_files files = { hsm, node };
 
-	TRY(read_key_files(hsm, node, &files, err));
+	TRY(offload_call(read_key_files, &files, err));
 	for (size_t i = 0; i < KEY_SLOTS; i++) {
 		struct key_slot *slot = &hsm->slots[i];
 		struct slot_key found = slot->current;

@@ -34,7 +34,7 @@ static const struct option options[] = {
 	OPT(STRING, pkcs11_config, encryption.credential, "encryption_key_credential", NULL,
 	    "Name of a systemd credential that contains the identity file, instead of encryption_key_file"),
 	OPT(STRINGS, pkcs11_config, abandon_authorities, "abandon_authorities", NULL,
-	    "IDs of authorities whose keys are lost. The server replaces them instead of refusing to start"),
+	    "The same as `server.abandon_authorities`"),
 	END,
 };
 
@@ -57,16 +57,29 @@ static struct pkcs11_settings settings_of(const struct config *config, const str
 	};
 }
 
-static enum code open_manager(const struct config *config, const void *data, struct key_manager **out, struct err *err)
+static enum code open_token(const struct config *config, const void *data, bool may_be_unreachable,
+			    struct key_manager **out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct pkcs11_settings settings = settings_of(config, data);
 
+	settings.may_be_unreachable = may_be_unreachable;
 	if (find_pin(data, arena, &settings.pin_path, err) != CODE_OK ||
 	    pkcs11_pin_check_data_dir(config->data_dir, err) != CODE_OK ||
 	    keys_pkcs11_open(config, data, &settings, out, err) != CODE_OK)
 		return err_wrap(err, CODE_FAILED_PRECONDITION, "keymanager(pkcs11)");
 	return CODE_OK;
+}
+
+static enum code open_manager(const struct config *config, const void *data, struct key_manager **out, struct err *err)
+{
+	return open_token(config, data, false, out, err);
+}
+
+static enum code open_unreachable(const struct config *config, const void *data, struct key_manager **out,
+				  struct err *err)
+{
+	return open_token(config, data, true, out, err);
 }
 
 static enum code look_at_previous_keys(const struct pkcs11_config *own, const char *node, struct err *err)
@@ -126,6 +139,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 		.name = "pkcs11",
 		.keys = own,
 		.open = open_manager,
+		.open_unreachable = open_unreachable,
 		.look = look,
 		.restore = keys_pkcs11_restore,
 		.encryption = &own->encryption,

@@ -2,6 +2,7 @@
 #include "authority/missing_keys.h"
 
 #include "base/file.h"
+#include "base/string_list.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -14,7 +15,7 @@ struct census {
 	bool is_seen[SLOTS];
 	const char *missing[SLOTS];
 	size_t n_missing;
-	bool lacks_active, has_key;
+	bool lacks_active, has_key, lacks_self_signed;
 };
 
 static bool has_key(struct key_manager *keys, const char *prefix, const char *slot, EVP_PKEY *public_key)
@@ -23,14 +24,14 @@ static bool has_key(struct key_manager *keys, const char *prefix, const char *sl
 	char id[32];
 
 	snprintf(id, sizeof id, "%s-%s", prefix, slot);
-	return public_key != NULL && key_manager_get(keys, id, &key, NULL) == CODE_OK &&
+	return keys != NULL && public_key != NULL && key_manager_get(keys, id, &key, NULL) == CODE_OK &&
 	       EVP_PKEY_eq(key_public(key), public_key) == 1;
 }
 
 struct entry {
 	const char *slot, *authority_id;
 	Pb__Journal__Status status;
-	bool is_expired;
+	bool is_expired, is_self_signed;
 };
 
 /* Call it for the newest entry first, because only the newest entry of a slot counts. Frees `public_key`. */
@@ -50,6 +51,7 @@ static void count(struct census *census, struct key_manager *keys, struct entry 
 	}
 	census->missing[census->n_missing++] = entry.authority_id;
 	census->lacks_active |= entry.status == PB__JOURNAL__STATUS__ACTIVE;
+	census->lacks_self_signed |= entry.is_self_signed;
 }
 
 /* A prepared authority can be prepared again without harm while the active one still signs. */
@@ -65,12 +67,14 @@ struct missing_keys missing_keys_find(const Pb__Journal *journal, struct key_man
 	struct census x509 = { X509_KEY }, jwt = { JWT_KEY };
 	struct missing_keys missing = { 0 };
 
-	if (journal == NULL || keys->ops->allow_missing == NULL)
+	if (journal == NULL)
 		return missing;
 	for (size_t i = journal->n_x509; i-- > 0;) {
 		const Pb__Journal__X509Authority *ca = journal->x509[i];
 
-		count(&x509, keys, (struct entry){ ca->slot, ca->authority_id, ca->status, ca->not_after <= now_s },
+		count(&x509, keys,
+		      (struct entry){ ca->slot, ca->authority_id, ca->status, ca->not_after <= now_s,
+				      ca->n_upstream_chain == 0 },
 		      key_of_cert(&ca->certificate));
 	}
 	for (size_t i = with_jwt ? journal->n_jwt : 0; i-- > 0;) {
@@ -80,6 +84,9 @@ struct missing_keys missing_keys_find(const Pb__Journal *journal, struct key_man
 		      key_of_public(&key->public_key));
 	}
 	add_missing(&x509, &missing);
+	missing.has_ca = x509.has_key;
+	missing.lacks_ca = missing.n > 0;
+	missing.is_self_signed = x509.lacks_self_signed;
 	add_missing(&jwt, &missing);
 	return missing;
 }
@@ -103,18 +110,46 @@ enum code missing_keys_abandon(const struct missing_keys *missing, const char *d
 	return file_replace(abandoned_path(data_dir, arena), (struct span){ text.data, text.len }, NULL, err);
 }
 
-enum code missing_keys_check(const struct missing_keys *missing, struct key_manager *keys, const char *data_dir,
-			     struct err *err)
+static bool locks_out_agents(const struct missing_keys *missing, const struct config *config)
+{
+	if (config->key_manager->is_volatile || !missing->lacks_ca || missing->has_ca)
+		return false;
+	return missing->is_self_signed || config->upstream == NULL;
+}
+
+static enum code refuse(const struct config *config, const char *const *ids, size_t n, struct arena *arena,
+			struct err *err)
+{
+	const struct key_manager_plugin *plugin = config->key_manager;
+	const char *check = plugin->file != NULL ? arena_printf(arena, "check keys_path (%s)", plugin->file)
+						 : "check its region, account and key identifier";
+
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "KeyManager \"%s\" lacks the key of this server's CA, and a new CA would lock out all agents; "
+		       "%s, or return to the previous KeyManager; if the key is lost, set abandon_authorities = "
+		       "[\"%s\"] in the server block, and give each agent a new bootstrap bundle "
+		       "(docs/deploy/key-storage.md)",
+		       plugin->name, check, strings_join(arena, ids, n, "\", \""));
+}
+
+/* The consent names the authorities, so it cannot cover a later loss if it stays in the configuration. */
+enum code missing_keys_check(const struct missing_keys *missing, struct key_manager *keys, const struct config *config,
+			     bool others_sign, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *ids[MISSING_KEYS_MAX], *abandoned = "";
 	struct span text;
 	size_t n = 0;
 
-	if (missing->n > 0 && file_read(abandoned_path(data_dir, arena), arena, &text, NULL) == CODE_OK)
+	if (missing->n > 0 && file_read(abandoned_path(config->data_dir, arena), arena, &text, NULL) == CODE_OK)
 		abandoned = (const char *)text.data;
 	for (size_t i = 0; i < missing->n; i++)
-		if (strstr(abandoned, arena_printf(arena, "\n%s\n", missing->ids[i])) == NULL)
+		if (strstr(abandoned, arena_printf(arena, "\n%s\n", missing->ids[i])) == NULL &&
+		    !strings_have(&config->abandon_authorities, missing->ids[i]))
 			ids[n++] = missing->ids[i];
-	return n == 0 ? CODE_OK : keys->ops->allow_missing(keys, ids, n, err);
+	if (n == 0)
+		return CODE_OK;
+	if (keys->ops->allow_missing != NULL)
+		return keys->ops->allow_missing(keys, ids, n, err);
+	return others_sign || !locks_out_agents(missing, config) ? CODE_OK : refuse(config, ids, n, arena, err);
 }

@@ -3,6 +3,7 @@
 #define AUTHORITY_MISSING_KEYS_H
 
 #include "authority/slots.h"
+#include "config/config.h"
 
 enum { MISSING_KEYS_MAX = 4 }; /* two slots for each kind of authority */
 
@@ -10,18 +11,23 @@ enum { MISSING_KEYS_MAX = 4 }; /* two slots for each kind of authority */
 struct missing_keys {
 	const char *ids[MISSING_KEYS_MAX]; /* borrowed from the journal */
 	size_t n;
+	bool has_ca;         /* another unexpired CA of this node still has its key */
+	bool lacks_ca;       /* one of the IDs is a CA */
+	bool is_self_signed; /* one of these CAs */
 };
 
-/* Call it after journal_claim_keys. Finds nothing without a journal, or if the KeyManager has no `allow_missing`
- * (ca/key_manager.h). JWT authorities count only with `with_jwt`. */
+/* Call it after journal_claim_keys. With `keys` NULL, all keys count as missing. Finds nothing without a journal. JWT
+ * authorities count only with `with_jwt`. */
 struct missing_keys missing_keys_find(const Pb__Journal *journal, struct key_manager *keys, bool with_jwt,
 				      int64_t now_s);
 
 /* For a restore: records in the new data directory that the server may replace these authorities. */
 enum code missing_keys_abandon(const struct missing_keys *missing, const char *data_dir, struct err *err);
 
-/* At a start: returns the KeyManager's decision about the authorities that no restore has abandoned. */
-enum code missing_keys_check(const struct missing_keys *missing, struct key_manager *keys, const char *data_dir,
-			     struct err *err);
+/* At a start: may the server replace these authorities? A wrong key store must not lock out agents, or cost the CA for
+ * good. So the server replaces its last CA only below an upstream CA, or if `others_sign` until agents know the new
+ * one, or with the consent of a restore or of abandon_authorities. Otherwise FAILED_PRECONDITION. */
+enum code missing_keys_check(const struct missing_keys *missing, struct key_manager *keys, const struct config *config,
+			     bool others_sign, struct err *err);
 
 #endif

@@ -14,6 +14,7 @@ struct pkcs11_settings {
 	const char *pin_path;                   /* NULL: find the token, but do not log in */
 	const char *data_dir;                   /* holds the record of a rejected PIN */
 	bool read_only;                         /* do not write or remove that record */
+	bool may_be_unreachable;                /* when it is opened; each call then tries to connect */
 	size_t sessions;
 };
 

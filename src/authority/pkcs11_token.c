@@ -304,6 +304,8 @@ enum code pkcs11_token_connect(struct pkcs11_token *token, struct err *err)
 
 	pthread_mutex_lock(&token->lock);
 	rc = connect_locked(token, err);
+	if (rc != CODE_OK)
+		token->failure = *err;
 	pthread_mutex_unlock(&token->lock);
 	return rc;
 }

@@ -263,6 +263,8 @@ enum code pkcs11_workers_open(const struct pkcs11_settings *settings, struct pkc
 	list_init(&workers->ready);
 	list_init(&workers->running);
 	rc = run_request((struct request){ workers, run_connect, &call, .err = err });
+	if (settings->may_be_unreachable && (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED))
+		rc = CODE_OK;
 	if (rc == CODE_OK)
 		*out = workers;
 	else

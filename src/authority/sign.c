@@ -2,7 +2,7 @@
 /* Own or other: who signs. A member is asked only if it has said itself, a second ago, that it has an authority that
  * may be used; the one that signed last comes first. What it refuses for reasons of the request is the answer; for all
  * else the next one is asked, until the time is over or the local authority may be used. Members also sign while a
- * plugin of this node does not answer (sign_stall.h). */
+ * plugin of this node does not answer, or its KeyManager fails (sign_stall.h). */
 #include "authority/sign.h"
 
 #include "authority/compose.h"
@@ -117,18 +117,44 @@ enum code sign_check_jwt(const struct server *server, struct err *err)
 	return CODE_OK;
 }
 
+static bool is_stalled_without_help(const struct server *server, enum authority_kind kind)
+{
+	return sign_stall_ms(kind) >= SIGN_STALL_UNREADY_MS &&
+	       (sign_stall_is_unaided(kind) || !sign_by_others(server, kind));
+}
+
 enum code sign_check_plugins(const struct server *server, struct err *err)
 {
-	for (enum authority_kind kind = AUTHORITY_X509; kind <= AUTHORITY_JWT; kind++)
-		if (sign_stall_ms(kind) >= SIGN_STALL_UNREADY_MS &&
-		    (sign_stall_is_unaided(kind) || !sign_by_others(server, kind))) {
-			TRY(sign_check_key_process(server, kind, err));
+	for (enum authority_kind kind = AUTHORITY_X509; kind <= AUTHORITY_JWT; kind++) {
+		int seconds = (int)(sign_stall_ms(kind) / 1000);
+		struct err cause;
+
+		if (!is_stalled_without_help(server, kind))
+			continue;
+		TRY(sign_check_key_process(server, kind, err));
+		if (sign_stall_error(kind, &cause) != CODE_OK)
 			return err_set(err, CODE_UNAVAILABLE,
-				       "the KeyManager or a CredentialComposer has not responded for %d s, and no "
-				       "other member can sign",
-				       (int)(sign_stall_ms(kind) / 1000));
-		}
+				       "the KeyManager has been failing for %d s, and no other member can sign: %s",
+				       seconds, cause.text);
+		return err_set(err, CODE_UNAVAILABLE,
+			       "the KeyManager or a CredentialComposer has not responded for %d s, and no other member "
+			       "can sign",
+			       seconds);
+	}
 	return CODE_OK;
+}
+
+/* Closing the port sends clients to the other members. If this node has a leader and no member signs, they all fail
+ * alike, as with one cloud account. Closed ports would then only stop entry syncs and administration too. */
+static bool others_may_do_better(const struct server *server)
+{
+	struct replica_view view;
+
+	replica_view(server->replica, &view);
+	for (enum authority_kind kind = AUTHORITY_X509; kind <= AUTHORITY_JWT; kind++)
+		if (is_stalled_without_help(server, kind) && (!view.hears_leader || sign_by_others(server, kind)))
+			return true;
+	return false;
 }
 
 bool sign_is_ready(const struct server *server)
@@ -139,8 +165,9 @@ bool sign_is_ready(const struct server *server)
 	struct replica_member *members = NULL;
 	size_t n = 0;
 
-	if (keyring == NULL || keyring->server_key == NULL || keyring->server_not_after_s <= replica_now_ms(server->replica) / 1000 ||
-	    sign_check_begun(server, NULL) != CODE_OK || sign_check_plugins(server, NULL) != CODE_OK)
+	if (keyring == NULL || keyring->server_key == NULL ||
+	    keyring->server_not_after_s <= replica_now_ms(server->replica) / 1000 ||
+	    sign_check_begun(server, NULL) != CODE_OK || others_may_do_better(server))
 		return false;
 	if (!sign_may_use(server, keyring, AUTHORITY_X509) || !sign_may_use(server, keyring, last))
 		n = replica_members(server->replica, arena, &members);
@@ -302,7 +329,7 @@ static enum code sign_here(const struct work *work, const struct keyring *keyrin
 	if (!sign_needs_plugin(work->server, keyring, work->kind))
 		return work->here(work, keyring, arena, err);
 	sign_stall_begin(work->kind);
-	return sign_stall_end(work->kind, work->here(work, keyring, arena, err));
+	return sign_stall_end(work->kind, work->here(work, keyring, arena, err), err);
 }
 
 /* With a plugin, when a member could sign just as well. */
@@ -326,8 +353,8 @@ static enum code wait_here(const struct work *work, const struct keyring *keyrin
 	return CODE_OK;
 }
 
-/* *answer: of the member that has signed; NULL: it was this node. A member also signs if a plugin does not
- * answer in time, and at once if the plugin is known to be stalled. */
+/* *answer: of the member that has signed; NULL: it was this node. A member also signs if the KeyManager fails or a
+ * plugin does not answer in time, and at once if the plugin is known to be stalled. */
 static enum code sign(struct server *server, const struct work *work, struct keyring *keyring, int64_t deadline_ms,
 		      struct arena *arena, Pb__SignAnswer **answer, struct err *err)
 {
@@ -346,8 +373,8 @@ static enum code sign(struct server *server, const struct work *work, struct key
 		return sign_here(work, keyring, arena, err);
 	if (keyring != NULL && clock_mono_ms() < atomic_load(&patient_until_ms) &&
 	    sign_stall_ms(work->kind) < SIGN_STALL_UNREADY_MS)
-		return wait_here(work, keyring, arena, err);
-	if (keyring != NULL && !sign_is_stalled(work->kind))
+		rc = wait_here(work, keyring, arena, err);
+	else if (keyring != NULL && !sign_is_stalled(work->kind))
 		rc = try_here(work, keyring, arena, err);
 	if (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED)
 		return rc;
@@ -447,7 +474,7 @@ struct signed_x509 *sign_x509_many(const struct keyring *keyring, const struct x
 		return NULL;
 	former_ms = task_limit(clock_mono_ms() + TRY_MS);
 	sign_stall_begin(AUTHORITY_X509);
-	rc = sign_stall_end(AUTHORITY_X509, x509_issue_many(keyring->x509, requests, n, arena, svids, NULL));
+	rc = sign_stall_end(AUTHORITY_X509, x509_issue_many(keyring->x509, requests, n, arena, svids, NULL), NULL);
 	task_limit(former_ms);
 	if (rc != CODE_OK)
 		return NULL;

@@ -4,17 +4,23 @@
 #include "authority/sign_stall.h"
 
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/progress.h"
+#include "base/reason.h"
 
 #include <pthread.h>
 
 enum { PROBE_AFTER_MS = 1250 }; /* a plugin that answers within a second gets no extra calls, which may cost money */
+
+enum { LOG_MS = 60 * 1000 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct stall {
 	struct progress progress;
 	bool open, unaided;
 	unsigned waiting; /* signatures */
+	struct err error;
+	int64_t logged_ms;
 } stalls[AUTHORITY_JWT + 1];
 
 static void open_stall(struct stall *stall)
@@ -29,6 +35,7 @@ static void restart_stall(struct stall *stall)
 	if (stall->open)
 		progress_end(&stall->progress);
 	stall->open = stall->unaided = false;
+	stall->error.code = CODE_OK;
 	if (stall->waiting > 0)
 		open_stall(stall);
 }
@@ -48,14 +55,31 @@ void sign_stall_begin(enum authority_kind kind)
 	pthread_mutex_unlock(&lock);
 }
 
-enum code sign_stall_end(enum authority_kind kind, enum code rc)
+enum code sign_stall_end(enum authority_kind kind, enum code rc, const struct err *err)
+{
+	struct stall *stall = &stalls[kind];
+	bool logs = false;
+
+	pthread_mutex_lock(&lock);
+	stall->waiting--;
+	if (proves_an_answer(rc))
+		restart_stall(stall);
+	if (rc == CODE_UNAVAILABLE && err != NULL && err->reason == REASON_KEY_STORE) {
+		stall->error = *err;
+		logs = log_is_due(&stall->logged_ms, LOG_MS);
+	}
+	pthread_mutex_unlock(&lock);
+	if (logs) /* if another member signs instead, no failed request shows the cause */
+		log_error("The KeyManager failed to sign", KV("subsystem_name", "ca_manager"), KV("error", err->text));
+	return rc;
+}
+
+enum code sign_stall_error(enum authority_kind kind, struct err *err)
 {
 	pthread_mutex_lock(&lock);
-	stalls[kind].waiting--;
-	if (proves_an_answer(rc))
-		restart_stall(&stalls[kind]);
+	*err = stalls[kind].error;
 	pthread_mutex_unlock(&lock);
-	return rc;
+	return err->code;
 }
 
 void sign_stall_clear(enum authority_kind kind)

@@ -186,15 +186,17 @@ static void watch(void *self)
 
 static enum code open_above(struct upstream *upstream, const struct config *config, struct err *err)
 {
-	struct external *plugin;
+	struct external *plugin = NULL;
 	struct above *above;
+	enum code rc = external_open_unreachable(config, upstream->keys, &plugin, err);
 
-	TRY(external_open(config, upstream->keys, &plugin, err));
+	if (plugin == NULL)
+		return rc;
 	above = xcalloc(1, sizeof *above);
 	above->upstream = upstream;
 	above->plugin = plugin;
 	upstream->self = above;
-	return CODE_OK;
+	return rc;
 }
 
 static void close_above(void *self)

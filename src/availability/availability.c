@@ -93,7 +93,7 @@ static bool has_budget(const struct availability_machine *m, const struct availa
 static const char *lack(const struct availability_machine *m, const struct availability_facts *facts)
 {
 	if (!facts->can_sign)
-		return "its authorities have not propagated to agents yet, or a signing plugin is not responding";
+		return "its authorities have not propagated to agents yet, or a signing plugin fails";
 	if (!facts->hears_leader && !has_budget(m, facts))
 		return "it has no contact with the leader, and its signing budget (max_staleness) is used up";
 	return NULL;

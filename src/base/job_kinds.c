@@ -53,14 +53,13 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"Remove the cause on that node. The feature then starts without a restart.",
 	},
 	[JOB_SIGNING] = {
-		"signing_failing", JOB_RETRIED, "a test signature has failed",
+		"signing_failing", JOB_RETRIED, "the KeyManager cannot sign",
 		"Check the KeyManager, its permissions, and the service behind it.",
 		.degrades = true,
 	},
 	[JOB_ROTATION] = {
 		"rotation_failing", JOB_CONDITION, "cannot rotate the CA or the JWT key",
-		"Remove the cause before the CA expires. Avoid restarts until then: the server retries "
-		"automatically, but may fail to start.",
+		"Remove the cause before the CA expires. The server retries automatically.",
 	},
 	[JOB_COMPOSER] = {
 		"composer_failing", JOB_REQUESTS, "cannot sign because of CredentialComposer",

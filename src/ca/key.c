@@ -6,6 +6,7 @@
 #include "base/arena.h"
 #include "base/log.h"
 #include "base/loop.h"
+#include "base/reason.h"
 #include "base/task.h"
 #include "base/text_file.h"
 #include "ca/der.h"
@@ -446,16 +447,31 @@ static bool has_signed(const struct key *key, struct span hashed, struct span si
 	       EVP_PKEY_verify(ctx, signature.data, signature.len, hashed.data, hashed.len) == 1;
 }
 
+/* A cloud's refusal arrives with any code. It says nothing about the request, which another member may sign. */
+static enum code holder_failed(enum code rc, struct err *err)
+{
+	if (rc == CODE_UNAVAILABLE || rc == CODE_CANCELLED)
+		return rc;
+	if (rc != CODE_DEADLINE_EXCEEDED)
+		rc = CODE_UNAVAILABLE;
+	if (err != NULL)
+		err->code = rc;
+	err_reason(err, REASON_KEY_STORE);
+	return rc;
+}
+
 /* What comes from elsewhere is checked: nobody would take a certificate with another key's signature. */
 static enum code ask_holder(const struct key *key, struct span hashed, uint8_t *out, size_t *out_len, struct err *err)
 {
 	size_t len = 0;
+	enum code rc;
 
 	assert(task_self() != NULL);
-	TRY(key->holder.sign(key->holder.ctx, key->kind->digest, hashed, out, &len, err));
-	if (!has_signed(key, hashed, (struct span){ out, len }))
-		return err_crypto(err, CODE_INTERNAL,
-				  "the KeyManager returned a signature that does not match the key");
+	rc = key->holder.sign(key->holder.ctx, key->kind->digest, hashed, out, &len, err);
+	if (rc == CODE_OK && !has_signed(key, hashed, (struct span){ out, len }))
+		rc = err_crypto(err, CODE_INTERNAL, "the KeyManager returned a signature that does not match the key");
+	if (rc != CODE_OK)
+		return holder_failed(rc, err);
 	*out_len = len;
 	return CODE_OK;
 }

@@ -587,6 +587,7 @@ static enum code check_server(struct check *c, struct err *err)
 	out->ratelimit_signing = server->ratelimit.signing == TRI_TRUE;
 	out->confinement = server->confinement == TRI_TRUE;
 	out->key_process = server->key_process == TRI_TRUE;
+	out->abandon_authorities = server->abandon_authorities;
 	check_audit(c);
 	TRY(check_federation(c, err));
 	if (server->max_attested_node_info_staleness != NULL)

@@ -227,6 +227,8 @@ static const struct option server_options[] = {
 	    "Restrict the server with Landlock and seccomp. See docs/reference/confinement.md"),
 	OPT(BOOL, raw_server, key_process, "key_process", "true",
 	    "Keep the keys of KeyManagers `disk` and `memory` and of UpstreamAuthority `disk` in a separate process"),
+	OPT(STRINGS, raw_server, abandon_authorities, "abandon_authorities", NULL,
+	    "IDs of authorities whose keys are lost. The server replaces them instead of refusing to start"),
 	OPT(STRING, raw_server, log_level, "log_level", "INFO",
 	    "Lowest severity to log: `panic`, `fatal`, `error`, `warn`, `info`, `debug` or `trace`"),
 	OPT(STRING, raw_server, log_format, "log_format", NULL,

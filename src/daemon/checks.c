@@ -309,8 +309,15 @@ static enum code check_upstream(struct preflight *preflight, struct err *err)
 	const struct upstream *upstream = config->upstream;
 	enum code rc;
 
-	if (preflight->mode == PREFLIGHT_RUN || upstream == NULL)
-		return upstream_open(config, err);
+	if (upstream == NULL)
+		return CODE_OK;
+	if (preflight->mode == PREFLIGHT_RUN) {
+		rc = upstream_open(config, err);
+		/* A first start needs a CA. Later, the upstream CA is needed only for the next rotation. */
+		if (upstream->self == NULL || generations_peek(config->data_dir, preflight->arena) == NULL)
+			return rc;
+		return preflight_feature(preflight, "plugins.UpstreamAuthority", rc, err);
+	}
 	if (upstream->external)
 		return external_validate(config, upstream->keys, err);
 	if (has_hidden_file(preflight, &upstream->files))

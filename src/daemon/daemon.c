@@ -62,6 +62,7 @@
 #include "raft/departure.h"
 #include "raft/leader_requests.h"
 #include "raft/node.h"
+#include "raft/state_files.h"
 #include "registrar/registrar.h"
 #include "server/admin_ids.h"
 #include "server/history_settings.h"
@@ -214,6 +215,17 @@ static void log_key_exchange(void)
 		log_info("Post-quantum key exchange is not available for TLS connections", KV("reason", why.text));
 }
 
+/* A member must be able to vote while its key store is unreachable. A first start and a single server need the keys. */
+static enum code open_keys(struct run *run)
+{
+	const struct key_manager_plugin *plugin = run->config.key_manager;
+
+	if (plugin->open_unreachable != NULL && run->config.cluster.enabled &&
+	    generations_peek(run->config.data_dir, run->arena) != NULL)
+		return plugin->open_unreachable(&run->config, plugin->keys, &run->keys, &run->err);
+	return plugin->open(&run->config, plugin->keys, &run->keys, &run->err);
+}
+
 /* What can be wrong without our having written anything: another server's port, keys that cannot be read, bad options.
  */
 static enum code check(struct run *run)
@@ -238,7 +250,7 @@ static enum code check(struct run *run)
 	TRY(key_process_start(&run->config, run->arena, &run->err));
 	TRY(checks_run(&preflight, NULL, &run->err));
 	TRY(initial_entries_read(&run->config, may_create_state(run), run->arena, &run->initial_entries, &run->err));
-	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
+	TRY(open_keys(run));
 	if (run->config.exchange != NULL)
 		run->server.exchange = oidc_new(&run->config.exchange->issuers, "exchange");
 	TRY(serve_bind(&run->server, run->loop, &run->serve, &run->err));

@@ -198,7 +198,8 @@ static void open_stream(struct letter *letter)
 		begin(stream);
 	else if (stream->early)
 		refuse(stream, &lost);
-	else if (plugin->phase == PHASE_PAUSES && stream->deadline_ms <= plugin->next_start_ms)
+	else if (plugin->awaits_service ||
+		 (plugin->phase == PHASE_PAUSES && stream->deadline_ms <= plugin->next_start_ms))
 		refuse(stream, &plugin->seen.why); /* written on this thread alone */
 }
 

@@ -4,9 +4,11 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/fault.h"
 #include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
+#include "base/reason.h"
 #include "plugin_host/process.h"
 
 #include <ctype.h>
@@ -309,13 +311,30 @@ void external_each(void (*each)(const struct external_state *state, void *ctx), 
 
 /* --- opening, closing --- */
 
+/* A service that drops packets makes the plugin hang, and the node cannot vote while it waits here. */
+static void await_service(struct external *plugin)
+{
+	enum { SERVICE_MS = 10 * 1000 };
+
+	while (task_wait(&plugin->settled, clock_mono_ms() + fault_number("plugin.service_ms", SERVICE_MS)) != CODE_OK)
+		if (plugin->configures) {
+			err_because(&plugin->first_error, CODE_UNAVAILABLE, REASON_PLUGIN_SERVICE,
+				    "plugin \"%s\" has not finished its configuration yet", plugin->name);
+			host_show(plugin, PHASE_STARTS, &plugin->first_error);
+			wait_done(&plugin->settled);
+		}
+}
+
 static void begin_life(void *arg)
 {
 	struct external *plugin = arg;
 
 	while (task_spawn(loop_self(), "plugin", life_run, plugin) == NULL)
 		task_sleep(1); /* the process has none left at the moment */
-	task_wait(&plugin->settled, INT64_MAX);
+	if (plugin->awaits_service)
+		await_service(plugin);
+	else
+		task_wait(&plugin->settled, INT64_MAX);
 }
 
 /* One that is just starting has nothing to be told: it is ended. */
@@ -413,6 +432,21 @@ enum code external_open_optional(const struct config *config, const struct confi
 	plugin->is_optional = true;
 	TRY(begin(plugin, out, err));
 	*err = plugin->first_error;
+	return err->code;
+}
+
+enum code external_open_unreachable(const struct config *config, const struct config_plugin *declared,
+				    struct external **out, struct err *err)
+{
+	struct external *plugin = external_new(config, declared);
+
+	plugin->is_optional = plugin->awaits_service = true;
+	TRY(begin(plugin, &plugin, err));
+	*err = plugin->first_error;
+	if (err->code == CODE_OK || err->reason == REASON_PLUGIN_SERVICE)
+		*out = plugin;
+	else
+		external_close(plugin);
 	return err->code;
 }
 

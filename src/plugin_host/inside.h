@@ -56,6 +56,7 @@ struct external {
 	bool validates; /* it is asked by `validate`, and never called */
 	bool is_optional;       /* it is restarted even if its first start fails */
 	struct err first_error; /* of that start */
+	bool awaits_service;    /* see external_open_unreachable; ends with the first successful start */
 	bool told_to_end, told_to_reload;
 	bool configures; /* it is being asked something that may take long */
 	char sum[65];    /* of the text that it is configured with */

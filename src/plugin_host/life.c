@@ -5,7 +5,7 @@
  *     |                      |
  *     |                      +--told to end--> OVER
  *     +--the first time, and it failed--> OVER: the server does not start
- *     +--later: PAUSES
+ *     +--later, or it is optional: PAUSES
  */
 #include "plugin_host/inside.h"
 
@@ -146,6 +146,7 @@ static int64_t run(struct external *plugin, struct err *why)
 	struct err cause = { 0 };
 	enum code rc;
 
+	plugin->awaits_service = false;
 	host_show(plugin, PHASE_RUNS, NULL);
 	wait_done(&plugin->settled);
 	watch_start(plugin);
@@ -231,7 +232,7 @@ void life_run(void *arg)
 			log_error("Failed to restart plugin", ABOUT(plugin), KV("error", why.text));
 		if (plugin->told_to_end || (first && rc != CODE_OK && !plugin->is_optional))
 			break;
-		if (first && rc != CODE_OK) {
+		if (!plugin->settled.done) {
 			plugin->first_error = why;
 			wait_done(&plugin->settled);
 		}

@@ -9,6 +9,7 @@
 #include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
+#include "base/reason.h"
 #include "base/resolve.h"
 #include "base/string_list.h"
 #include "net/dialing.h"
@@ -255,12 +256,16 @@ static enum code configure(struct external *plugin, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *text;
 	void *ignored;
+	enum code rc;
 
 	TRY(read_text(plugin, arena, &text, err));
 	if (!plugin->has_config)
 		return text == NULL ? CODE_OK : err_set(err, CODE_FAILED_PRECONDITION, "no supported configuration interface found");
 	sum_up(text != NULL ? text : "", plugin->sum);
-	return ask_config(plugin, "Configure", text, &pb__empty__descriptor, arena, &ignored, err);
+	rc = ask_config(plugin, "Configure", text, &pb__empty__descriptor, arena, &ignored, err);
+	if (rc != CODE_OK && rc != CODE_INVALID_ARGUMENT) /* the code of a mistake in plugin_data */
+		err_reason(err, REASON_PLUGIN_SERVICE);
+	return rc;
 }
 
 static enum code validate(struct external *plugin, struct err *err)
@@ -342,8 +347,11 @@ enum code session_begin(struct external *plugin, struct err *err)
 	}
 	log_info("Plugin loaded", ABOUT(plugin));
 	rc = configure(plugin, &why);
-	if (rc != CODE_OK)
-		return as_rpc_error(err, rc, "configure", plugin, &why);
+	if (rc != CODE_OK) {
+		as_rpc_error(err, rc, "configure", plugin, &why);
+		err_reason(err, why.reason);
+		return rc;
+	}
 	log_info("Configured plugin", ABOUT(plugin), KV_BOOL("reconfigurable", plugin->declared->data_file != NULL));
 	return CODE_OK;
 }

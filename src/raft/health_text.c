@@ -19,7 +19,7 @@ static const struct {
 				  "Check the volume of its data_dir and its kernel log." },
 	[HEALTH_APPLY_STALLED] = { "apply_stalled", "has not been able to write its state database for", true,
 				   "Check the volume of its data_dir. A large restore also causes this for a while." },
-	[HEALTH_SIGNING_STALLED] = { "signing_stalled", "has been waiting for a signing plugin for", true,
+	[HEALTH_SIGNING_STALLED] = { "signing_stalled", "has had no signature from a signing plugin for", true,
 				     "Check its log, its KeyManager and CredentialComposer plugins, and their "
 				     "services." },
 	[HEALTH_RECOVERING] = { "rolled_back", "has lost log entries, and does not vote until it has caught up", false,

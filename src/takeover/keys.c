@@ -5,6 +5,7 @@
 #include "authority/slots.h"
 #include "base/secret.h"
 #include "base/task.h"
+#include "takeover/publish.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +17,7 @@ struct use {
 	keys_use_fn *use;
 	void *ctx;
 	struct key_manager *manager;
+	const Pb__Journal *published; /* tells the names of the keys from an earlier -publish */
 	enum code code;
 	struct err *err;
 };
@@ -24,7 +26,7 @@ static void run_use(void *arg)
 {
 	struct use *u = arg;
 
-	u->code = u->manager == NULL ? CODE_OK : key_manager_claim(u->manager, "", NULL, 0, u->err);
+	u->code = u->manager == NULL ? CODE_OK : journal_claim_keys(u->published, u->manager, "", u->err);
 	if (u->code == CODE_OK)
 		u->code = u->use(u->ctx, u->manager, u->err);
 	loop_stop(loop_self());
@@ -32,7 +34,8 @@ static void run_use(void *arg)
 
 enum code keys_with_manager(const struct config *config, keys_use_fn *use, void *ctx, struct err *err)
 {
-	struct use u = { .use = use, .ctx = ctx, .err = err };
+	OWN_STRUCT(arena) arena = arena_new();
+	struct use u = { .use = use, .ctx = ctx, .published = published_journal(config->data_dir, arena), .err = err };
 	struct loop *loop;
 
 	if (config->key_manager->external)

@@ -19,7 +19,7 @@ from t_plugins import Plugin, attest
 from workloads import Caller, ask, names, served
 
 HUNG = "Plugin is hung; restarting it"
-STALLED, RECOVERED = "is not responding; other members sign instead if they can", "Signing plugins are responding again"
+STALLED, RECOVERED = "does not sign; other members sign instead if they can", "Signing plugins are responding again"
 MINT_JWT = {"id": {"trust_domain": TD, "path": "/web"}, "audience": ["x"]}
 COMPOSE = "ComposeWorkloadX509SVID ComposeWorkloadJWTSVID"
 HEALTH = 'health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }\n'
@@ -211,9 +211,9 @@ def single(w):
 class PluginCluster(Cluster):
     """Each node has its own plugin process, `node.plugin`. name_of: the plugin's name at a node."""
 
-    def __init__(self, w, kind, name_of=lambda node: "own", **more):
+    def __init__(self, w, kind, name_of=lambda node: "own", limits="", **more):
         self.kind, self.name_of = kind, name_of
-        super().__init__(w, env={"TREFOIL_SET": "sign.probe_ms=2000"}, metrics=True, **more)
+        super().__init__(w, env={"TREFOIL_SET": limits + "sign.probe_ms=2000"}, metrics=True, **more)
         until("each node signs with its own key", lambda: len(set(map(key_id, self.nodes))) == len(self.nodes), 30)
         self.exchange_reports()
 

@@ -208,3 +208,23 @@ def failover(w):
     rotate(node)
     signs(node)
     same("exit status", node.stop(), 0)
+
+
+@test("pkcs11-unreachable-at-start", needs="softhsm", limit=300)
+def unreachable_at_start(w):
+    """A member starts and votes while its HSM is unreachable, and then uses the keys that it had."""
+    c = WrappedCluster(w)
+    for node in c.nodes:
+        await_authorities(node)
+    node, hsm = c.nodes[0], c.wrappers[0]
+    before = authorities(node)
+    for function in "C_Initialize", "C_FindObjectsInit":
+        node.stop()
+        since = node.mark()
+        hsm.set(function, "fail %d" % DEVICE_ERROR)
+        signs(node.start())
+        node.wait_log("Cannot load this node's CA keys", 30, since)
+        has("the log", node.log(since), "CKR_DEVICE_ERROR")
+        hsm.clear(function)
+        node.wait_log("Loaded this node's CA keys", 30, since)
+        same("the authorities", authorities(node), before)

@@ -360,7 +360,7 @@ def keeps_the_keys(w):
     s.stop()
     s.start()
     with open(w.dir + "/keys.json", encoding="utf-8") as f:
-        check(all(id.startswith("trefoil-") for id in json.load(f)["keys"]), "a SPIRE server's keys would have kept their names")
+        same("the keys, which have no names of SPIRE's", sorted(id[8:] for id in json.load(f)["keys"]), ["-jA", "-xA"])
     same("the CA after a restart", json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["active"], show)
 
 

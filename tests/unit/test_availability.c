@@ -68,8 +68,7 @@ TEST(without_an_authority_it_is_out_from_the_start)
 	course.facts.can_sign = false;
 	pass(&course, 30 * S);
 	CHECK_IN(course, NODE_OUT, false);
-	CHECK_STR(course.machine.why,
-		  "its authorities have not propagated to agents yet, or a signing plugin is not responding");
+	CHECK_STR(course.machine.why, "its authorities have not propagated to agents yet, or a signing plugin fails");
 	course.facts.can_sign = true;
 	pass(&course, 200);
 	CHECK_IN(course, NODE_LED, true);

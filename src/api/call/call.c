@@ -233,9 +233,10 @@ int64_t call_sign_until_ms(struct call *call)
 
 enum code call_sign_failed(struct call *call, const char *what)
 {
-	if (call->err->code == CODE_UNAVAILABLE || call->err->code == CODE_CANCELLED)
+	if (call->err->code == CODE_CANCELLED ||
+	    (call->err->code == CODE_UNAVAILABLE && call->err->reason != REASON_KEY_STORE))
 		return call->err->code;
-	return err_wrap(call->err, CODE_INTERNAL, "%s", what);
+	return err_wrap(call->err, CODE_INTERNAL, "%s", what); /* as in SPIRE */
 }
 
 Pb__Command *call_command(struct call *call, Pb__Command__KindCase kind)

@@ -6,6 +6,7 @@
 #include "authority/compose.h"
 #include "authority/missing_keys.h"
 #include "authority/node_report.h"
+#include "authority/sign.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -44,29 +45,52 @@ static void note_late_keys(struct rotation *r, struct slots *slots, const Pb__Jo
 			key_manager_noted(r->keys, slots->slots[i].key_id, &(struct err){ 0 });
 }
 
+static bool has_other_members(const struct rotation *r)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct replica_member *members;
+
+	return !has_no_cluster(r->server->availability) && replica_members(r->server->replica, arena, &members) > 1;
+}
+
+/* All members may have been given the wrong key store at once. So a member whose CA key is missing waits until another
+ * member signs. */
+static enum code find_keys(struct rotation *r, const Pb__Journal *stored, struct err *err)
+{
+	const struct config *config = r->server->config;
+	struct missing_keys missing;
+	enum code rc;
+
+	r->has_journal = stored != NULL;
+	if (!r->is_claimed)
+		TRY(journal_claim_keys(stored, r->keys, r->server->node, err));
+	r->is_claimed = true;
+	missing = missing_keys_find(stored, r->keys, !config->disable_jwt_svids, rotate_now_s(r));
+	rc = missing_keys_check(&missing, r->keys, config, sign_by_others(r->server, AUTHORITY_X509), err);
+	if (rc != CODE_OK && r->keys->ops->allow_missing == NULL && has_other_members(r))
+		return err_wrap(err, CODE_UNAVAILABLE, "waiting for a member that can sign");
+	return rc;
+}
+
 enum code rotate_load(struct rotation *r, bool is_first, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Journal *stored = NULL;
 	Pb__Bundle *bundle = NULL;
-	struct missing_keys missing;
 
 	TRY(read_state(r, arena, &stored, &bundle, err));
 	if (is_first)
-		TRY(journal_claim_keys(stored, r->keys, r->server->node, err));
+		TRY(find_keys(r, stored, err));
 	if (stored == NULL)
 		return CODE_OK;
-	if (is_first) {
-		missing = missing_keys_find(stored, r->keys, !r->server->config->disable_jwt_svids, rotate_now_s(r));
-		TRY(missing_keys_check(&missing, r->keys, r->server->config->data_dir, err));
-	} else {
+	if (!is_first) {
 		log_info("The stored CA journal is newer than this node's; loading it", CA_MANAGER);
 		note_late_keys(r, &r->x509, stored);
 		note_late_keys(r, &r->jwt, stored);
 	}
 	TRY(journal_load(r->journal, stored, bundle, r->keys, &r->x509, &r->jwt, rotate_now_s(r), err));
 	TRY(rotate_refresh_trust(r, err));
-	if (!is_first)
+	if (r->running)
 		rotate_publish_keyring(r);
 	return CODE_OK;
 }

@@ -198,7 +198,9 @@ enum code rotate_collect(struct rotation *r, struct slots *slots, struct rotatio
 	for (int i = 0; i < 2; i++)
 		facts->slots[i] = describe_slot(r, slots, &slots->slots[i], stored);
 	facts->current = slots->current;
-	facts->journal = compare_journals(journal_message(r->journal), stored, slots->kind);
+	facts->journal = r->load_error.code != CODE_OK
+				 ? JOURNAL_SAME /* only the task's next attempt loads it */
+				 : compare_journals(journal_message(r->journal), stored, slots->kind);
 	facts->has_abandoned = rotate_find_abandoned(r, slots) != NULL;
 	facts->svid = slots->kind == AUTHORITY_X509 && clock_mono_ms() >= r->server_retry_ms ? rotate_svid_trust(r)
 											     : TRUST_GOOD;

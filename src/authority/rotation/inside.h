@@ -37,6 +37,11 @@ struct rotation {
 	struct slots x509, jwt;
 	struct journal *journal;
 	bool running; /* the start is over, so each wait has a deadline */
+	bool has_journal; /* in the state, at the start: this node has had authorities before */
+	bool is_claimed;  /* the KeyManager has listed its keys */
+	/* Why a member runs without its authorities; OK once they are loaded. Until then it changes none. */
+	struct err load_error;
+	int64_t load_retry_ms, load_logged_ms;
 	atomic_uint failures;
 	struct link requests;
 	const Pb__CallerRight *requester; /* of the request that is being served; NULL between requests */
@@ -119,6 +124,7 @@ Pb__Command *rotate_retire_command(const struct rotation *r, enum authority_kind
 
 /* --- actions.c --- */
 
+/* UNAVAILABLE, DEADLINE_EXCEEDED: a member can run without its authorities, and try again. */
 enum code rotate_load(struct rotation *r, bool is_first, struct err *err);
 /* The slot loses its former authority, also after a failure. */
 enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *slot, struct err *err);

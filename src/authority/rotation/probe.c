@@ -65,16 +65,19 @@ static enum code sign_test_svid(const struct server *server, const struct keyrin
 static void probe(const struct server *server, enum authority_kind kind)
 {
 	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
+	struct err err = { 0 };
 	int64_t former_ms;
 	enum code rc;
 
+	if (keyring == NULL)
+		return; /* the attempts to sign the server's first SVID test the plugins */
 	if (!sign_needs_plugin(server, keyring, kind) || !sign_may_use(server, keyring, kind)) {
 		sign_stall_clear(kind); /* no signature of this kind can wait for a plugin */
 		return;
 	}
 	former_ms = task_limit(clock_mono_ms() + fault_number("sign.probe_ms", PROBE_MS));
 	sign_stall_begin(kind);
-	rc = sign_stall_end(kind, sign_test_svid(server, keyring, kind, true, &(struct err){ 0 }));
+	rc = sign_stall_end(kind, sign_test_svid(server, keyring, kind, true, &err), &err);
 	task_limit(former_ms);
 	if (rc == CODE_INVALID_ARGUMENT) /* the request is valid, so this is a plugin's answer */
 		sign_stall_clear(kind);
@@ -105,13 +108,22 @@ static void log_change(enum authority_kind kind, bool stalled)
 	const char *name = kind == AUTHORITY_X509 ? "x509" : "jwt";
 
 	if (stalled)
-		log_warn("KeyManager or CredentialComposer is not responding; other members sign instead if they can",
+		log_warn("KeyManager or CredentialComposer does not sign; other members sign instead if they can",
 			 KV("subsystem_name", "ca_manager"), KV("kind", name),
 			 KV("remedy",
 			    "`" NAME " status` names the plugin or the key process; check its log output, its "
 			    "disk and the services that it calls"));
 	else
 		log_info("Signing plugins are responding again", KV("subsystem_name", "ca_manager"), KV("kind", name));
+}
+
+/* Does not wait for the next run of test_keys. */
+static void report_error(void)
+{
+	struct err err = { 0 };
+	enum code rc = sign_stall_error(AUTHORITY_X509, &err) ?: sign_stall_error(AUTHORITY_JWT, &err);
+
+	job_report(JOB_SIGNING, NULL, rc, err.text);
 }
 
 static void report_stalls(void *arg)
@@ -124,6 +136,7 @@ static void report_stalls(void *arg)
 				continue;
 			stalled[kind] = !stalled[kind];
 			log_change(kind, stalled[kind]);
+			report_error();
 			rotate_report(arg);
 		}
 }

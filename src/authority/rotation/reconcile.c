@@ -72,7 +72,8 @@ static enum code perform(struct rotation *r, struct slots *slots, struct rotatio
 
 enum code rotate_reconcile(struct rotation *r, struct slots *slots, struct reconciliation how, struct err *err)
 {
-	bool is_due = how.is_due && (slots->kind == AUTHORITY_X509 || !r->server->config->disable_jwt_svids);
+	bool is_due = how.is_due && r->load_error.code == CODE_OK &&
+		      (slots->kind == AUTHORITY_X509 || !r->server->config->disable_jwt_svids);
 	struct rotation_facts facts = {
 		.is_confirmed = has_no_cluster(r->server->availability),
 		.is_due = is_due,

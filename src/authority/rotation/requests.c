@@ -401,6 +401,9 @@ static void serve_for_caller(struct rotation *r, struct request *request)
 
 	r->requester = &request->right;
 	request->code = rotate_check_requester(r, &request->err);
+	if (request->code == CODE_OK && r->load_error.code != CODE_OK)
+		request->code = err_set(&request->err, CODE_UNAVAILABLE, "this node has not loaded its keys: %s",
+					r->load_error.text);
 	if (request->code == CODE_OK)
 		serve_request(r, request);
 	/* The operations report a refusal as INTERNAL, like any other failure. */

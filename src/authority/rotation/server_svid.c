@@ -64,8 +64,8 @@ static enum code sign_leaf(struct rotation *r, const struct x509_request *reques
 			   struct signed_x509 *out, struct err *err)
 {
 	OWN_STRUCT(keyring) keyring = keyring_current(r->server->keyring);
-	bool needs_plugin = sign_needs_plugin(r->server, keyring, AUTHORITY_X509);
 	const struct slot *own = slots_current(&r->x509);
+	bool needs_plugin;
 	enum code rc;
 
 	if (!has_no_cluster(r->server->availability) && !rotate_is_usable(r, own))
@@ -74,10 +74,11 @@ static enum code sign_leaf(struct rotation *r, const struct x509_request *reques
 		return err_set(err, CODE_UNAVAILABLE, "the server has no usable X.509 CA");
 	if (sign_is_stalled(AUTHORITY_X509) && sign_by_others(r->server, AUTHORITY_X509))
 		return sign_x509(r->server, keyring, request, clock_mono_ms() + SIGN_MS, arena, out, err);
+	needs_plugin = r->server->config->composers != NULL || key_waits(own->x509->key); /* also without a keyring */
 	if (needs_plugin)
 		sign_stall_begin(AUTHORITY_X509);
 	rc = x509_issue(own->x509, request, arena, &out->svid, err);
-	TRY(needs_plugin ? sign_stall_end(AUTHORITY_X509, rc) : rc);
+	TRY(needs_plugin ? sign_stall_end(AUTHORITY_X509, rc, err) : rc);
 	out->above = own->x509->upstream;
 	out->n_above = own->x509->n_upstream;
 	return CODE_OK;

@@ -6,14 +6,20 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/job.h"
+#include "base/reason.h"
 
 #include <stdlib.h>
 #include <sys/param.h>
+
+#define LOAD_JOB "since the start"
 
 enum {
 	LOOK_MS = 500,
 	CHECK_AUTHORITIES_MS = 10 * 1000,
 	CHECK_SERVER_SVID_MS = 5 * 1000,
+	CLAIM_AGAIN_MS = 2000,
+	LOAD_QUIET_MS = 5000,
+	LOAD_LOG_MS = 60 * 1000,
 	CHECK_PRUNE_MS = 60 * 1000,
 	PRUNE_MS = 6 * 3600 * 1000,
 	HUNG_MS = 80 * 1000,
@@ -72,27 +78,76 @@ unsigned rotation_failures(const struct rotation *r)
 	return atomic_load_explicit(&r->failures, memory_order_relaxed);
 }
 
-/* A member starts without a leader or a member that signs, and does the rest later. */
-static enum code put_off(struct rotation *r, enum code rc, const char *msg, const struct err *err)
+/* --- the start --- */
+
+static bool is_member(const struct rotation *r)
 {
-	if (rc != CODE_UNAVAILABLE || has_no_cluster(r->server->availability))
-		return rc;
+	return !has_no_cluster(r->server->availability);
+}
+
+static enum code put_off(const char *msg, const struct err *err)
+{
 	log_warn(msg, KV("subsystem_name", "ca_manager"), KV("error", err->text));
 	return CODE_OK;
 }
 
+/* A member starts without a leader or a member that signs, and does the rest later. It also starts while its KeyManager
+ * fails, except for the first time, when the cause is likely a mistake in its settings. */
+static bool can_start_anyway(const struct rotation *r, enum code rc, const struct err *err)
+{
+	return is_member(r) && (err->reason == REASON_KEY_STORE ? r->has_journal : rc == CODE_UNAVAILABLE);
+}
+
+static enum code load_keys(struct rotation *r, struct err *err)
+{
+	enum code rc = rotate_load(r, true, err);
+
+	r->load_error = rc == CODE_OK ? (struct err){ 0 } : *err;
+	r->load_retry_ms = r->is_claimed ? 0 : clock_mono_ms() + CLAIM_AGAIN_MS;
+	job_report(JOB_SIGNING, LOAD_JOB, rc, err->text);
+	return rc;
+}
+
+/* An upstream CA can be slow or unreachable, so a start does not ask it for a successor. */
+static enum code start_kind(struct rotation *r, struct slots *slots, bool *is_due, struct err *err)
+{
+	bool is_usable = rotate_is_usable(r, slots_current(slots));
+	struct reconciliation how = { .is_due = *is_due && !(is_usable && rotate_has_upstream(r)) };
+	enum code rc = rotate_reconcile(r, slots, how, err);
+
+	*is_due = rc == CODE_OK;
+	if (rc == CODE_OK || rc == CODE_CANCELLED)
+		return rc;
+	if (can_start_anyway(r, rc, err) || (is_member(r) ? r->has_journal : is_usable))
+		return put_off("Authorities are not ready yet", err);
+	return rc;
+}
+
 enum code rotation_init(struct rotation *r, struct err *err)
 {
-	enum code rc;
+	enum code rc = load_keys(r, err);
+	bool is_due = true;
 
-	TRY(rotate_load(r, true, err));
 	rotate_load_links(r);
-	rc = rotate_reconcile(r, &r->x509, (struct reconciliation){ .is_due = true }, err);
-	TRY(put_off(r, rc, "Authorities are not ready yet", err));
-	rc = rotate_reconcile(r, &r->jwt, (struct reconciliation){ .is_due = rc == CODE_OK }, err);
-	TRY(put_off(r, rc, "Authorities are not ready yet", err));
+	if (rc == CODE_OK) {
+		TRY(start_kind(r, &r->x509, &is_due, err));
+		TRY(start_kind(r, &r->jwt, &is_due, err));
+	} else if (is_member(r) && r->has_journal && (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED)) {
+		log_info("Starting without this node's CA keys; other members sign instead if they can", CA_MANAGER);
+	} else {
+		return rc;
+	}
 	rotate_report(r);
-	return put_off(r, rotate_server_svid(r, err), "No member can sign this server's SVID yet", err);
+	rc = rotate_server_svid(r, err);
+	if (rc != CODE_OK && can_start_anyway(r, rc, err))
+		return put_off("No member can sign this server's SVID yet", err);
+	return rc;
+}
+
+static void follow_upstream(struct rotation *r)
+{
+	if (rotate_has_upstream(r) && r->load_error.code == CODE_OK)
+		upstream_watch(r->server->config->upstream, r->loop, rotate_receive_bundle, r);
 }
 
 /* --- the timers --- */
@@ -120,6 +175,23 @@ static void check_schedule(struct rotation *r)
 	if (rotation_failures(r) == 0)
 		job_forget(JOB_ROTATION, NULL);
 	rotate_report(r);
+}
+
+/* The other members need a moment to report that they sign, so the first failures are not logged. */
+static void retry_load(struct rotation *r)
+{
+	struct err err = { 0 };
+
+	if (r->load_error.code == CODE_OK || clock_mono_ms() < r->load_retry_ms)
+		return;
+	if (load_keys(r, &err) == CODE_OK) {
+		log_info("Loaded this node's CA keys", CA_MANAGER);
+		follow_upstream(r);
+		check_schedule(r);
+	} else if (clock_mono_ms() - r->server->started_ms >= LOAD_QUIET_MS &&
+		   log_is_due(&r->load_logged_ms, LOAD_LOG_MS)) {
+		log_error("Cannot load this node's CA keys; retrying", CA_MANAGER, KV("error", err.text));
+	}
 }
 
 /* A distrusted authority does not wait for the schedule, but is replaced only once for each change of trust. */
@@ -195,6 +267,7 @@ static void run(void *arg)
 		int64_t every_ms, next_ms;
 	} timers[] = {
 		{ look, LOOK_MS },
+		{ retry_load, LOOK_MS },
 		{ check_schedule, fault_number("rotate.check_ms", CHECK_AUTHORITIES_MS) },
 		{ rotate_check_server_svid, fault_number("rotate.check_ms", CHECK_SERVER_SVID_MS) },
 		{ rotate_link, CHECK_AUTHORITIES_MS },
@@ -228,8 +301,7 @@ static void run(void *arg)
 void rotation_run(struct rotation *r)
 {
 	r->running = true;
-	if (rotate_has_upstream(r))
-		upstream_watch(r->server->config->upstream, r->loop, rotate_receive_bundle, r);
+	follow_upstream(r);
 	task_spawn(r->loop, "rotation", run, r);
 	rotate_start_probes(r);
 }
