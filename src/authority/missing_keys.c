@@ -91,13 +91,24 @@ struct missing_keys missing_keys_find(const Pb__Journal *journal, struct key_man
 	return missing;
 }
 
-/* Each ID in this file stands between two line breaks. */
-static const char *abandoned_path(const char *data_dir, struct arena *arena)
+/* Each ID in such a file stands between two line breaks. */
+static const char *record_path(enum missing_keys_record record, const char *data_dir, struct arena *arena)
 {
-	return arena_printf(arena, "%s/node/abandoned-authorities", data_dir);
+	return arena_printf(arena, "%s/node/%s-authorities", data_dir,
+			    record == KEYS_ABANDONED ? "abandoned" : "unchecked");
 }
 
-enum code missing_keys_abandon(const struct missing_keys *missing, const char *data_dir, struct err *err)
+static bool is_recorded(enum missing_keys_record record, const char *data_dir, const char *id)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct span text;
+
+	return file_read(record_path(record, data_dir, arena), arena, &text, NULL) == CODE_OK &&
+	       strstr((const char *)text.data, arena_printf(arena, "\n%s\n", id)) != NULL;
+}
+
+enum code missing_keys_record(const struct missing_keys *missing, enum missing_keys_record record, const char *data_dir,
+			      struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF text = { 0 };
@@ -107,7 +118,7 @@ enum code missing_keys_abandon(const struct missing_keys *missing, const char *d
 	buf_puts(&text, "\n");
 	for (size_t i = 0; i < missing->n; i++)
 		buf_printf(&text, "%s\n", missing->ids[i]);
-	return file_replace(abandoned_path(data_dir, arena), (struct span){ text.data, text.len }, NULL, err);
+	return file_replace(record_path(record, data_dir, arena), buf_span(&text), NULL, err);
 }
 
 static bool locks_out_agents(const struct missing_keys *missing, const struct config *config)
@@ -132,20 +143,22 @@ static enum code refuse(const struct config *config, const char *const *ids, siz
 		       plugin->name, check, strings_join(arena, ids, n, "\", \""));
 }
 
-/* The consent names the authorities, so it cannot cover a later loss if it stays in the configuration. */
+/* The consent names the authority, so it cannot cover a later loss if it stays in the configuration. */
+static bool has_consent(const struct key_manager *keys, const struct config *config, const char *id)
+{
+	return strings_have(&config->abandon_authorities, id) || is_recorded(KEYS_ABANDONED, config->data_dir, id) ||
+	       (keys->ops->allow_missing == NULL && is_recorded(KEYS_UNCHECKED, config->data_dir, id));
+}
+
 enum code missing_keys_check(const struct missing_keys *missing, struct key_manager *keys, const struct config *config,
 			     bool others_sign, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *ids[MISSING_KEYS_MAX], *abandoned = "";
-	struct span text;
+	const char *ids[MISSING_KEYS_MAX];
 	size_t n = 0;
 
-	if (missing->n > 0 && file_read(abandoned_path(config->data_dir, arena), arena, &text, NULL) == CODE_OK)
-		abandoned = (const char *)text.data;
 	for (size_t i = 0; i < missing->n; i++)
-		if (strstr(abandoned, arena_printf(arena, "\n%s\n", missing->ids[i])) == NULL &&
-		    !strings_have(&config->abandon_authorities, missing->ids[i]))
+		if (!has_consent(keys, config, missing->ids[i]))
 			ids[n++] = missing->ids[i];
 	if (n == 0)
 		return CODE_OK;

@@ -22,7 +22,12 @@ struct missing_keys missing_keys_find(const Pb__Journal *journal, struct key_man
 				      int64_t now_s);
 
 /* For a restore: records in the new data directory that the server may replace these authorities. */
-enum code missing_keys_abandon(const struct missing_keys *missing, const char *data_dir, struct err *err);
+enum missing_keys_record {
+	KEYS_ABANDONED,
+	KEYS_UNCHECKED, /* a restore without -config has warned of a new CA; this does not count for an HSM */
+};
+enum code missing_keys_record(const struct missing_keys *missing, enum missing_keys_record record, const char *data_dir,
+			      struct err *err);
 
 /* At a start: may the server replace these authorities? A wrong key store must not lock out agents, or cost the CA for
  * good. So the server replaces its last CA only below an upstream CA, or if `others_sign` until agents know the new

@@ -370,6 +370,15 @@ class Server(Process):
         return until("%s has an active %s authority" % (self.name, kind),
                      lambda: json.loads(self.cli("localauthority", kind, "show", "-output", "json")).get("active"), 30)
 
+    def abandon_authorities(self):
+        """Lets the next start replace the present authorities if their keys are lost."""
+        states = (json.loads(self.cli("localauthority", kind, "show", "-output", "json")) for kind in ("x509", "jwt"))
+        ids = [slot["authority_id"] for state in states for slot in state.values() if slot]
+        with open(self.conf) as f:
+            config = f.read()
+        with open(self.conf, "w") as f:
+            f.write(config.replace("server {", "server {\n  abandon_authorities = " + json.dumps(ids), 1))
+
     def stock_cli(self, *args, **more):
         return self.cli(*args, binary=STOCK_SERVER, **more)
 

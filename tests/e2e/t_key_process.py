@@ -269,7 +269,7 @@ def concurrent_calls(w):
     os.kill(key_process(s), signal.SIGSTOP)
     with concurrent.futures.ThreadPoolExecutor(len(requests)) as pool:
         answers = pool.map(lambda request: s.call("SVID.MintX509SVID", request), requests)
-        until("signing has stalled", lambda: "is not responding" in s.log(), 10)
+        until("signing has stalled", lambda: "does not sign" in s.log(), 10)
         os.kill(key_process(s), signal.SIGCONT)
         for answer in answers:
             verify(w, s, w.save_chain("minted", answer["svid"]["cert_chain"]))

@@ -83,6 +83,8 @@ class Fleet:
         for name, agent in self.agents.items():
             if agent.alive():
                 served(agent, name)
+        if loses_cas:
+            self.server.abandon_authorities()
         self.server.kill()
         end = time.time() + 13
         until("all SVIDs have expired", lambda: time.time() > end, 20)

@@ -233,6 +233,9 @@ def keys_lost(w):
     and signs for the others until agents can know theirs."""
     c = Cluster(w)
     for n in c.nodes:
+        n.await_own_authorities()
+        n.abandon_authorities()
+    for n in c.nodes:
         n.kill()
         os.unlink(n.data + "/keys.json")
         set_spread(n, "1h")

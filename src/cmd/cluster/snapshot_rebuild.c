@@ -295,16 +295,20 @@ static enum code write_file(const struct rebuild *r, const char *name, const cha
 	return unlink(path) == 0 || errno == ENOENT ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "remove", path);
 }
 
-/* Only a key store outside this machine was asked for each key. */
+/* Otherwise the server would refuse to start without the keys that this restore has declared unnecessary. */
 static enum code abandon_missing_keys(const struct rebuild *r, struct err *err)
 {
 	const struct assessment *a = &r->assessment;
-	struct missing_keys missing = r->missing;
+	const Pb__Journal *journal = a->node != NULL ? validity_journal(&r->file->authorities, a->node->id) : NULL;
+	struct missing_keys all = missing_keys_find(journal, NULL, true, clock_wall_s());
 
-	if ((r->config == NULL || r->config->key_manager->file != NULL) && a->node != NULL && a->keys != KEYS_MATCH)
-		missing = missing_keys_find(validity_journal(&r->file->authorities, a->node->id), NULL, true,
-					    clock_wall_s());
-	return missing_keys_abandon(&missing, r->data_dir, err);
+	if (r->config == NULL)
+		return missing_keys_record(&all, KEYS_UNCHECKED, r->data_dir, err);
+	if (!r->options->new_ca && !a->validity.upstream)
+		return CODE_OK;
+	if (r->config->key_manager->file != NULL && a->keys != KEYS_MATCH) /* `missing` covers no key files */
+		return missing_keys_record(&all, KEYS_ABANDONED, r->data_dir, err);
+	return missing_keys_record(&r->missing, KEYS_ABANDONED, r->data_dir, err);
 }
 
 static enum code write_before_state(void *ctx, struct err *err)
@@ -315,9 +319,7 @@ static enum code write_before_state(void *ctx, struct err *err)
 	TRY(write_file(r, SETTINGS_FILE, r->options->settings, err));
 	TRY(write_file(r, REBUILD_RECORD, r->options->record, err));
 	rc = r->writes_keys ? snapshot_restore_keys(r->config, &r->assessment, err) : CODE_OK;
-	/* Otherwise the server would refuse to start without the keys that this restore has declared unnecessary. */
-	if (rc == CODE_OK && (r->options->new_ca || r->assessment.validity.upstream))
-		rc = abandon_missing_keys(r, err);
+	rc = rc ?: abandon_missing_keys(r, err);
 	return rc == CODE_OK ? CODE_OK : err_wrap(err, rc, "cannot store the keys");
 }
 
