@@ -191,6 +191,8 @@ def start_hangs(w):
     """Without its keys, the server waits for a CA from the new upstream server."""
     s = w.server(env={"TREFOIL_SET": "settings.trial_ms=3000"}).start()
     s.abandon_authorities()
+    s.stop()
+    s.start()
     os.unlink(s.data + "/keys.json")
     values = "server_address=127.0.0.1", "server_port=%d" % free_port(), "workload_api_socket=%s/none" % w.dir
     has("the failure", refused(s, "settings", "set", *("plugins.UpstreamAuthority.spire.plugin_data." + value

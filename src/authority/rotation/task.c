@@ -2,6 +2,7 @@
 /* The one task that changes this node's authorities: its start and its timers. */
 #include "authority/rotation/inside.h"
 
+#include "authority/sign.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -18,7 +19,7 @@ enum {
 	CHECK_AUTHORITIES_MS = 10 * 1000,
 	CHECK_SERVER_SVID_MS = 5 * 1000,
 	CLAIM_AGAIN_MS = 2000,
-	LOAD_QUIET_MS = 5000,
+	POLL_MS = 50,
 	LOAD_LOG_MS = 60 * 1000,
 	CHECK_PRUNE_MS = 60 * 1000,
 	PRUNE_MS = 6 * 3600 * 1000,
@@ -108,6 +109,17 @@ static enum code load_keys(struct rotation *r, struct err *err)
 	return rc;
 }
 
+/* The other members report within a moment that they sign. A member whose key is missing then starts as usual. */
+static enum code load_keys_at_start(struct rotation *r, struct err *err)
+{
+	int64_t until_ms = clock_mono_ms() + SIGN_REACH_MS;
+	enum code rc = load_keys(r, err);
+
+	while (rc == CODE_UNAVAILABLE && r->is_claimed && clock_mono_ms() < until_ms && task_sleep(POLL_MS) == CODE_OK)
+		rc = load_keys(r, err);
+	return rc;
+}
+
 /* An upstream CA can be slow or unreachable, so a start does not ask it for a successor. */
 static enum code start_kind(struct rotation *r, struct slots *slots, bool *is_due, struct err *err)
 {
@@ -125,7 +137,7 @@ static enum code start_kind(struct rotation *r, struct slots *slots, bool *is_du
 
 enum code rotation_init(struct rotation *r, struct err *err)
 {
-	enum code rc = load_keys(r, err);
+	enum code rc = load_keys_at_start(r, err);
 	bool is_due = true;
 
 	rotate_load_links(r);
@@ -133,7 +145,7 @@ enum code rotation_init(struct rotation *r, struct err *err)
 		TRY(start_kind(r, &r->x509, &is_due, err));
 		TRY(start_kind(r, &r->jwt, &is_due, err));
 	} else if (is_member(r) && r->has_journal && (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED)) {
-		log_info("Starting without this node's CA keys; other members sign instead if they can", CA_MANAGER);
+		put_off("Starting without this node's CA keys; other members sign instead if they can", err);
 	} else {
 		return rc;
 	}
@@ -177,7 +189,6 @@ static void check_schedule(struct rotation *r)
 	rotate_report(r);
 }
 
-/* The other members need a moment to report that they sign, so the first failures are not logged. */
 static void retry_load(struct rotation *r)
 {
 	struct err err = { 0 };
@@ -188,8 +199,7 @@ static void retry_load(struct rotation *r)
 		log_info("Loaded this node's CA keys", CA_MANAGER);
 		follow_upstream(r);
 		check_schedule(r);
-	} else if (clock_mono_ms() - r->server->started_ms >= LOAD_QUIET_MS &&
-		   log_is_due(&r->load_logged_ms, LOAD_LOG_MS)) {
+	} else if (log_is_due(&r->load_logged_ms, LOAD_LOG_MS)) {
 		log_error("Cannot load this node's CA keys; retrying", CA_MANAGER, KV("error", err.text));
 	}
 }
