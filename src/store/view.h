@@ -165,7 +165,8 @@ enum code view_join(struct view *view, struct span hash, struct arena *arena, Pb
 enum code join_check(const Pb__Join *join, int64_t now_ms, bool let_in, struct err *err);
 enum code view_members(struct view *view, struct arena *arena, Pb__Member ***out, size_t *n, struct err *err);
 
-/* In place of a node: the journal with the CAs of the SPIRE servers whose state was imported. Agents may have SVIDs of theirs. */
+/* In place of a node: the journal with the CAs and JWT keys of the SPIRE servers whose state was imported. Agents may
+ * have SVIDs of theirs. */
 #define JOURNAL_OF_SPIRE "spire"
 /* The CA journal of a node; NOT_FOUND before the first. */
 enum code view_journal(struct view *view, const char *node, struct arena *arena, Pb__Journal **out, struct err *err);

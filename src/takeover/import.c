@@ -96,7 +96,9 @@ static enum code pass_journal(struct passing *p, const char *node, const Pb__Jou
 
 	record.node = node;
 	record.journal = (Pb__Journal *)journal;
-	return journal == NULL || journal->n_x509 == 0 ? CODE_OK : pass(p, SNAPSHOT_JOURNAL, &record, arena, err);
+	if (journal == NULL || journal->n_x509 + journal->n_jwt == 0)
+		return CODE_OK;
+	return pass(p, SNAPSHOT_JOURNAL, &record, arena, err);
 }
 
 static enum code read_records(const struct record_source *source, const struct record_sink *to, struct err *err)

@@ -73,18 +73,22 @@ static bool take(Pb__Journal *journal, const struct key_table *keys, const Pb__B
 
 static void list_others(const Pb__SnapshotJournal *rows, size_t n, struct arena *arena, struct succession *out)
 {
-	OWN_BUF list = { 0 };
+	Pb__Journal *others = &out->others;
+	int64_t now_s = clock_wall_s();
 
 	for (size_t i = 0; i < n; i++) {
 		const Pb__Journal *journal = rows[i].journal;
 
-		out->n_others += journal != out->journal;
-		for (size_t k = 0; journal != out->journal && k < journal->n_x509; k++)
-			if (journal->x509[k]->not_after > clock_wall_s())
-				buf_append(&list, &journal->x509[k], sizeof journal->x509[k]);
+		if (journal == out->journal)
+			continue;
+		out->n_others++;
+		for (size_t k = 0; k < journal->n_x509; k++)
+			if (journal->x509[k]->not_after > now_s)
+				ARENA_PUSH(arena, others->x509, others->n_x509, journal->x509[k]);
+		for (size_t k = 0; k < journal->n_jwt; k++)
+			if (journal->jwt[k]->not_after > now_s)
+				ARENA_PUSH(arena, others->jwt, others->n_jwt, journal->jwt[k]);
 	}
-	out->others.x509 = arena_memdup(arena, list.data, list.len);
-	out->others.n_x509 = list.len / sizeof *out->others.x509;
 }
 
 /* An UpstreamAuthority that comes into the file with the move has a root that no agent knows. */

@@ -24,7 +24,7 @@ struct succession {
 	Pb__Journal *journal;         /* the new node's; NULL: none */
 	const struct key_table *keys; /* of that journal */
 	const char *place;            /* where they are now */
-	Pb__Journal others;           /* the CAs of the other journals that have not ended */
+	Pb__Journal others;           /* the unexpired CAs and JWT keys of the other journals */
 	size_t n_others;              /* journals */
 	const char *why_none;
 };

@@ -9,7 +9,7 @@ import time
 from cluster import Cluster, Node
 from history import changes
 from lib import (OUR_AGENT, SERVER, STOCK_AGENT, TD, answer, check, claims, free_port, has, peer_tool, run, same, test,
-                 until)
+                 tool, until)
 from logins import Laptop, login_token
 from rotations import FAST_CONTACTS, Rotation, Workload, bundle_keys, check_replaced, ids, listed
 from t_contacts import received, sequence
@@ -275,6 +275,25 @@ def agent_that_syncs_once(world, server):
         until("the agent has the bundle", lambda: answer(link.call("Bundle.GetBundle", [{}])) and
               received(server, agent_id) == sequence(server), 30)
     return agent_id
+
+
+@test("ca-rotate-after-import", slow=True)
+def after_import(w):
+    """The CAs and the JWT keys of the other SPIRE servers are orphaned, and an emergency rotation revokes them."""
+    datastore = 'DataStore "sql" { plugin_data { database_type = "sqlite3" connection_string = "%s/spire.db" } }'
+    n1, n2 = Cluster(w, 2, plugins=datastore % w.dir).nodes
+    n2.await_own_authorities()
+    until("n1 knows both authorities of n2", lambda: len(ids(n1, node="n2", state="active")) == 2, 30)
+    theirs = ids(n1, node="n2")
+    for node in n2, n1:
+        node.stop()
+    tool(SERVER, "export", "spire", "-config", n1.conf)  # it has a journal for each member
+    tool("sh", "-c", 'rm -r "$0"/node "$0"/raft "$0"/state.*', n1.data)
+    tool(SERVER, "import", "spire", "-config", n1.conf)
+    n1.start("-bootstrap")
+    same("orphaned authorities", ids(n1, state="orphaned"), theirs)
+    Rotation(w, n1, "-yes", "-emergency").finishes()
+    same("their authorities after the rotation", ids(n1) & theirs, set())
 
 
 def rotate_with_login(world, kill_after, defaults=False):

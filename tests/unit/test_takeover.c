@@ -186,6 +186,8 @@ TAKEOVER_TEST(the_keys_select_one_of_several_spire_servers)
 	CHECK_NUM(found.n_others, 2);
 	CHECK_NUM(found.others.n_x509, 1);
 	CHECK_STR(found.others.x509[0]->authority_id, live->x509[0]->authority_id);
+	CHECK_NUM(found.others.n_jwt, 1);
+	CHECK_STR(found.others.jwt[0]->authority_id, live->jwt[0]->authority_id);
 }
 
 static void check_no_succession(const char *reason)
