@@ -754,11 +754,15 @@ static const struct term environment[] = {
 	{ "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN",
 	  "Static credentials for the built-in AWS plugins." },
 	{ "AWS_REGION", "Default for -region of `init -restore` and `snapshot schedule`." },
-	{ "AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN, AWS_ROLE_SESSION_NAME, AWS_ENDPOINT_URL_STS",
+	{ "AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN, AWS_ROLE_SESSION_NAME",
 	  "Web identity credentials for the built-in AWS plugins, as in the AWS SDKs." },
 	{ "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI, AWS_CONTAINER_CREDENTIALS_FULL_URI, "
 	  "AWS_CONTAINER_AUTHORIZATION_TOKEN, AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
 	  "Container credentials for the built-in AWS plugins, as in the AWS SDKs." },
+	{ "AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL_STS, AWS_ENDPOINT_URL_ROLESANYWHERE, AWS_ENDPOINT_URL",
+	  "URL that the built-in AWS plugins and backups use for one service, or else for all services. An `endpoint` "
+	  "in the configuration takes precedence." },
+	{ "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "If `true`, the AWS_ENDPOINT_URL variables are ignored." },
 	{ "AWS_EC2_METADATA_SERVICE_ENDPOINT, AWS_EC2_METADATA_DISABLED",
 	  "Redirect or disable requests to the EC2 instance metadata service." },
 	{ "GOOGLE_APPLICATION_CREDENTIALS, GCE_METADATA_HOST",

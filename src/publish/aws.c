@@ -32,6 +32,59 @@ static const char *setting(const char *name) /* NULL: not set */
 	return value == NULL || value[0] == '\0' ? NULL : value;
 }
 
+/* The value of a line NAME=VALUE, as systemd reads the common forms; NULL: there is none. */
+static const char *assigned(const char *text, const char *name, struct arena *arena)
+{
+	char *rest = arena_strdup(arena, text);
+	const char *value = NULL;
+
+	for (char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
+		const char *key = strsep(&line, "=");
+
+		key += strspn(key, " \t");
+		if (line == NULL || strcspn(key, " \t") != strlen(name) || strncmp(key, name, strlen(name)) != 0)
+			continue;
+		line += strspn(line, " \t\"'");
+		value = arena_strndup(arena, line, strcspn(line, " \t\r\"'"));
+	}
+	return value == NULL || value[0] == '\0' ? NULL : value;
+}
+
+static bool is_true(const char *value)
+{
+	return value != NULL && strcasecmp(value, "true") == 0;
+}
+
+/* A command in a shell lacks the service's environment, but must reach the same bucket as the server. */
+static const char *service_setting(const char *name, const char *service_file, struct arena *arena)
+{
+	return setting(name) ?: assigned(service_file, name, arena);
+}
+
+enum code aws_endpoint(const char *variable, const char *configured, struct arena *arena, const char **out,
+		       struct err *err)
+{
+	const char *const names[] = { variable, "AWS_ENDPOINT_URL" }, *file = "";
+	struct span bytes;
+
+	*out = configured;
+	if (configured != NULL)
+		return CODE_OK;
+	if (file_read(SETTINGS_ENVIRONMENT, arena, &bytes, NULL) == CODE_OK)
+		file = (const char *)bytes.data;
+	if (is_true(service_setting("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", file, arena)))
+		return CODE_OK;
+	for (size_t i = 0; i < sizeof names / sizeof *names && *out == NULL; i++) {
+		*out = service_setting(names[i], file, arena);
+		if (*out != NULL && !url_is_endpoint(*out)) /* the URL is not shown, because it can hold a password */
+			return err_set(
+				err, CODE_INVALID_ARGUMENT,
+				"%s must be an http or https URL with a host, and without credentials or a query",
+				names[i]);
+	}
+	return CODE_OK;
+}
+
 const char *aws_domain(const char *region)
 {
 	static const char *const partitions[][2] = {
@@ -89,17 +142,15 @@ static enum code by_web_identity(struct fetcher *fetcher, const char *region, st
 {
 	static const char *const headers[] = { "Content-Type: application/x-www-form-urlencoded" };
 	const char *role = setting("AWS_ROLE_ARN"), *session = setting("AWS_ROLE_SESSION_NAME");
-	const char *endpoint = setting("AWS_ENDPOINT_URL_STS"), *token, *text;
-	struct fetch_request request = { .method = "POST",
-					 .headers = headers,
-					 .n_headers = 1,
-					 .max = ANSWER_MAX,
-					 .timeout_ms = STS_MS,
-					 .plain = endpoint != NULL };
+	const char *endpoint, *token, *text;
+	struct fetch_request request = {
+		.method = "POST", .headers = headers, .n_headers = 1, .max = ANSWER_MAX, .timeout_ms = STS_MS
+	};
 	OWN_BUF form = { 0 };
 
 	if (role == NULL)
 		return err_set(err, CODE_UNAVAILABLE, "AWS_WEB_IDENTITY_TOKEN_FILE is set, but AWS_ROLE_ARN is not");
+	TRY(aws_endpoint("AWS_ENDPOINT_URL_STS", NULL, arena, &endpoint, err));
 	TRY(text_file_read_token(setting("AWS_WEB_IDENTITY_TOKEN_FILE"), arena, &token, err));
 	buf_puts(&form, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=");
 	url_escape(&form, role, "");
@@ -108,6 +159,7 @@ static enum code by_web_identity(struct fetcher *fetcher, const char *region, st
 	buf_puts(&form, "&WebIdentityToken=");
 	url_escape(&form, token, "");
 	request.body = (struct span){ form.data, form.len };
+	request.plain = endpoint != NULL;
 	request.url =
 		endpoint != NULL ? endpoint : arena_printf(arena, "https://sts.%s.%s/", region, aws_domain(region));
 	TRY(ask(fetcher, &request, "STS (AWS_WEB_IDENTITY_TOKEN_FILE)", arena, &text, err));
@@ -215,24 +267,6 @@ static enum code by_instance(struct fetcher *fetcher, struct arena *arena, struc
 	return read_document(text, whom, arena, out, err);
 }
 
-/* The value of a line NAME=VALUE, as systemd reads the common forms; NULL: there is none. */
-static const char *assigned(const char *text, const char *name, struct arena *arena)
-{
-	char *rest = arena_strdup(arena, text);
-	const char *value = NULL;
-
-	for (char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
-		const char *key = strsep(&line, "=");
-
-		key += strspn(key, " \t");
-		if (line == NULL || strcspn(key, " \t") != strlen(name) || strncmp(key, name, strlen(name)) != 0)
-			continue;
-		line += strspn(line, " \t\"'");
-		value = arena_strndup(arena, line, strcspn(line, " \t\r\"'"));
-	}
-	return value == NULL || value[0] == '\0' ? NULL : value;
-}
-
 /* systemd reads this file only when the service starts, and only for the service. */
 static bool by_service_file(struct arena *arena, struct aws_credentials *out)
 {
@@ -249,8 +283,6 @@ static bool by_service_file(struct arena *arena, struct aws_credentials *out)
 enum code aws_credentials(struct fetcher *fetcher, const struct aws_credentials *fixed, const char *region,
 			  struct arena *arena, struct aws_credentials *out, struct err *err)
 {
-	const char *disabled = setting("AWS_EC2_METADATA_DISABLED");
-
 	if (fixed != NULL) {
 		*out = *fixed;
 		return CODE_OK;
@@ -266,7 +298,7 @@ enum code aws_credentials(struct fetcher *fetcher, const struct aws_credentials 
 		return by_container(fetcher, arena, out, err);
 	if (by_service_file(arena, out))
 		return CODE_OK;
-	if (disabled != NULL && strcasecmp(disabled, "true") == 0)
+	if (is_true(setting("AWS_EC2_METADATA_DISABLED")))
 		return err_set(err, CODE_UNAVAILABLE,
 			       "no AWS credentials found in the configuration or the environment (" NO_PROFILES ")");
 	if (by_instance(fetcher, arena, out, err) != CODE_OK)

@@ -35,6 +35,13 @@ enum code aws_fetch(struct fetcher *fetcher, const struct aws_credentials *fixed
 		    const char *service, const struct fetch_request *request, struct fetch_answer *out,
 		    struct err *err);
 
+/* Finds the URL that replaces AWS's own for a service, in the order of the SDKs: `configured`, the service's `variable`
+ * (such as AWS_ENDPOINT_URL_S3), and AWS_ENDPOINT_URL. AWS_IGNORE_CONFIGURED_ENDPOINT_URLS turns both variables off.
+ * A variable that the environment lacks is looked up in /etc/trefoil/server.env. *out is NULL if there is no such URL.
+ * INVALID_ARGUMENT: the variable holds no http or https URL. */
+enum code aws_endpoint(const char *variable, const char *configured, struct arena *arena, const char **out,
+		       struct err *err);
+
 /* "amazonaws.com", or what the region's partition has in its place ("amazonaws.com.cn"). */
 const char *aws_domain(const char *region);
 

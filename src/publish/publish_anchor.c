@@ -3,6 +3,7 @@
  * Anywhere. */
 #include "base/gojson.h"
 #include "base/json_writer.h"
+#include "base/url.h"
 #include "config/plugin.h"
 #include "publish/aws.h"
 #include "publish/publish.h"
@@ -43,6 +44,7 @@ static enum code put(struct publish_attempt *attempt, const void *at, struct err
 	const struct aws_credentials fixed = { anchor->access_key_id, anchor->secret_access_key, NULL };
 	const char *pem = arena_strndup(arena, (const char *)document.data, document.len);
 	const char *slash = strrchr(anchor->id, '/'); /* of an ARN, whose last part is the id */
+	const char *endpoint;
 	struct fetch_request request = {
 		.method = "PATCH", .headers = headers, .n_headers = 1, .max = ANSWER_MAX, .timeout_ms = PUT_MS
 	};
@@ -54,12 +56,17 @@ static enum code put(struct publish_attempt *attempt, const void *at, struct err
 			       "bundle too large: %zu characters; a trust anchor accepts at most %d characters and two "
 			       "CAs; use an UpstreamAuthority so that all servers share one root CA",
 			       document.len, PEM_MAX);
+	TRY(aws_endpoint("AWS_ENDPOINT_URL_ROLESANYWHERE", NULL, arena, &endpoint, err));
 	TRY(publish_confirm(attempt, err));
 	json_write_object(&body, J_OBJECT("source", J_STR("sourceType", "CERTIFICATE_BUNDLE"),
 					  J_OBJECT("sourceData", J_STR("x509CertificateData", pem))));
 	request.body = (struct span){ body.data, body.len };
-	request.url = arena_printf(arena, "https://rolesanywhere.%s.%s/trustanchor/%s", anchor->region,
-				   aws_domain(anchor->region), slash == NULL ? anchor->id : slash + 1);
+	request.plain = endpoint != NULL;
+	if (endpoint == NULL)
+		endpoint =
+			arena_printf(arena, "https://rolesanywhere.%s.%s", anchor->region, aws_domain(anchor->region));
+	request.url = url_join(endpoint, arena_printf(arena, "/trustanchor/%s", slash == NULL ? anchor->id : slash + 1),
+			       arena);
 	if (aws_fetch(attempt->fetcher, anchor->access_key_id == NULL ? NULL : &fixed, anchor->region, "rolesanywhere",
 		      &request, &answer, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to update trust anchor");

@@ -10,7 +10,7 @@ enum { PUT_MS = 30 * 1000, ANSWER_MAX = 64 << 10 };
 struct s3 {
 	const char *region, *bucket, *object_key, *format, *refresh_hint;
 	const char *access_key_id, *secret_access_key; /* NULL: both are looked for elsewhere (publish/aws.h) */
-	const char *endpoint;                          /* NULL: AWS's own; else an http or https URL */
+	const char *endpoint;                          /* an http or https URL; NULL: see aws_endpoint */
 };
 
 static const struct option options[] = {

@@ -83,15 +83,17 @@ enum code s3_send(struct s3_client *client, const struct s3_request *request, st
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *headers[4];
-	struct fetch_request http = { .url = s3_url(&client->bucket, request->key, arena),
-				      .method = request->method,
+	struct s3_bucket bucket = client->bucket;
+	struct fetch_request http = { .method = request->method,
 				      .body = request->body,
 				      .max = request->max,
 				      .timeout_ms = request->timeout_ms,
-				      .plain = client->bucket.endpoint != NULL,
 				      .headers = headers };
 	uint8_t digest[SHA256_DIGEST_LENGTH];
 
+	TRY(aws_endpoint("AWS_ENDPOINT_URL_S3", client->bucket.endpoint, arena, &bucket.endpoint, err));
+	http.url = s3_url(&bucket, request->key, arena);
+	http.plain = bucket.endpoint != NULL;
 	if (request->query != NULL)
 		http.url = arena_printf(arena, "%s?%s", http.url, request->query);
 	if (request->method != NULL) /* the type that S3 gives an object that has none */

@@ -8,7 +8,7 @@
 
 struct s3_bucket {
 	const char *region, *name;
-	const char *endpoint;                          /* NULL: AWS; else an http or https URL */
+	const char *endpoint;                          /* an http or https URL; NULL: see aws_endpoint */
 	const char *access_key_id, *secret_access_key; /* both NULL: see publish/aws.h */
 };
 

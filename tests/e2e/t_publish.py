@@ -15,7 +15,7 @@ XML = "<R><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretA
 
 
 class Store:
-    """S3, STS, and the credentials services of an instance and a container, on one port.
+    """S3, STS, Roles Anywhere, and the credentials services of an instance and a container, on one port.
     readable: the account may get objects. preconditions: "checked", "ignored", or the status that rejects them."""
 
     def __init__(self, world):
@@ -60,6 +60,11 @@ class Store:
                 good = (form["Action"], form["RoleArn"], form["WebIdentityToken"]) == (
                     ["AssumeRoleWithWebIdentity"], ["arn:aws:iam::1:role/r"], ["web+token/="])
                 self.reply(200 if good else 403, XML)
+
+            def do_PATCH(self):
+                self.body()
+                store.asked.append(self.path)
+                self.reply(200, "{}")
 
             def do_PUT(self):
                 body = self.body()
@@ -166,6 +171,27 @@ def publish_credentials(w):
         published(store, "/spire-bundles/" + name)
         same("%s: asked for" % name, store.asked, asked)
         server.stop()
+
+
+@test("publish-endpoint-variables")
+def publish_endpoint_variables(w):
+    """S3, STS and Roles Anywhere follow AWS_ENDPOINT_URL, unless the service or the plugin has its own endpoint."""
+    common, own = Store(w), Store(w)
+    plugins = """BundlePublisher "aws_s3" { plugin_data { region = "eu-west-2" bucket = "spire-bundles" %s } }
+        BundlePublisher "aws_rolesanywhere_trustanchor" { plugin_data { region = "r" trust_anchor_id = "%s" } }"""
+    env = dict(QUIET, AWS_WEB_IDENTITY_TOKEN_FILE=w.write("token", "web+token/="), AWS_ROLE_ARN="arn:aws:iam::1:role/r",
+               AWS_ENDPOINT_URL=common.url, HTTPS_PROXY=common.url, https_proxy=common.url)  # no request leaves
+    specific = {"AWS_ENDPOINT_URL_" + service: own.url + "/" for service in ("S3", "STS", "ROLESANYWHERE")}
+    for name, variables, endpoint, bucket, others in (("common", {}, "", common, common),
+                                                      ("specific", specific, "", own, own),
+                                                      ("explicit", specific, common.url, common, own)):
+        common.asked, own.asked = [], []
+        keys = 'object_key = "%s" format = "pem" %s' % (name, endpoint and 'endpoint = "%s"' % endpoint)
+        server = w.server(name, home=name, plugins=plugins % (keys, name), env=dict(env, **variables)).start()
+        published(bucket, "/spire-bundles/" + name)
+        until("the trust anchor is updated", lambda: "/trustanchor/" + name in others.asked, 15)
+        server.stop()
+        same(name + ": the stores that were asked", [s for s in (common, own) if s.asked], [others])
 
 
 @test("publish-snippet")
