@@ -71,6 +71,12 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"Check that the upstream server runs, and that its agent on this machine is "
 		"healthy. Until then, this node gets no new CA and learns of no revocation.",
 	},
+	[JOB_UPSTREAM_MISSING] = {
+		"upstream_missing", JOB_CONDITION, "the node creates no CA, to avoid a self-signed root",
+		"Add that block to the node's configuration, and restart the node. Until then, it depends on the "
+		"other members to sign. To stop using the upstream CA, see docs/deploy/upstream-ca.md.",
+		.degrades = true,
+	},
 	[JOB_PUBLISHER] = {
 		"publisher_failing", JOB_RETRIED, "cannot publish the trust bundle with",
 		"Check the destination and the credentials before the next CA signs. The leader "

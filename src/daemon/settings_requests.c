@@ -92,19 +92,21 @@ enum code settings_handle(void *arg, const Pb__SettingsCheckRequest *request, st
 
 /* --- joining --- */
 
-/* Its first CA would put another root into the trust bundle. A hand-written file has the last word even here. */
+/* Its first CA would put another root into the trust bundle. A hand-written file has the last word even here. A node
+ * without an UpstreamAuthority may join, because it creates no CA (rotation_needs_upstream). */
 static enum code check_same_upstream(const struct config *config, const struct join_offer *offer, struct arena *arena,
 				     struct err *err)
 {
-	const char *name = config->upstream != NULL ? config->upstream->name : "", *roots;
 	const struct settings shared = settings_split(config->settings, arena);
 	Pb__SettingsReport *theirs;
+	const char *roots;
 
-	if (pb_parse(&pb__settings_report__descriptor, offer->report, arena, (void **)&theirs, NULL) != CODE_OK ||
+	if (config->upstream == NULL ||
+	    pb_parse(&pb__settings_report__descriptor, offer->report, arena, (void **)&theirs, NULL) != CODE_OK ||
 	    theirs->upstream[0] == '\0' ||
 	    !(config->is_generated || settings_have(&shared, "plugins.UpstreamAuthority")))
 		return CODE_OK;
-	if (config->is_generated && strcmp(name, theirs->upstream) != 0)
+	if (config->is_generated && strcmp(config->upstream->name, theirs->upstream) != 0)
 		return err_set(
 			err, CODE_INVALID_ARGUMENT,
 			"%s has UpstreamAuthority \"%s\" in its own configuration file, and without it this node "
@@ -112,8 +114,7 @@ static enum code check_same_upstream(const struct config *config, const struct j
 			"node the same plugin (docs/operate/settings.md)",
 			offer->member, theirs->upstream, offer->member);
 	roots = key_process_upstream_roots(config, arena);
-	if (config->upstream != NULL && roots[0] != '\0' && theirs->upstream_roots[0] != '\0' &&
-	    strcmp(roots, theirs->upstream_roots) != 0)
+	if (roots[0] != '\0' && theirs->upstream_roots[0] != '\0' && strcmp(roots, theirs->upstream_roots) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "%s has the root %s, but the upstream CA of %s has the root %s; copy the files from %s",
 			       config->upstream->roots_file, roots, offer->member, theirs->upstream_roots,

@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/job.h"
 #include "base/reason.h"
+#include "ca/key_manager.h"
 #include "config/settings_effect.h"
 #include "proto/pb.h"
 #include "raft/settings_reports.h"
@@ -81,6 +82,7 @@ void settings_publish(struct settings_task *task)
 	describe_progress(task, &report);
 	report.upstream_roots = task->roots;
 	report.upstream = config->upstream != NULL ? config->upstream->name : "";
+	report.key_manager = config->key_manager->name;
 	report.overridden = task->sync.overridden.items;
 	report.n_overridden = task->sync.overridden.n;
 	report.takes_backups = config->n_backups > 0;

@@ -11,6 +11,7 @@ from rotations import Rotation, ids
 from t_health import Disks, await_healthy
 from t_nesting import BELOW
 from t_offline_root import Pki, openssl_ca
+from t_upstream_missing import prepare, restart_with
 from workloads import served
 
 CALM = "No action is needed, unless a disk or its keys were stolen (docs/operate/ca-rotation.md#"
@@ -67,8 +68,13 @@ def former_members(name, cluster_has, member_has, revocable):
     def run(w):
         """Former members get one note. `status -all` and `remove -revoke` revoke what can be revoked, and no more."""
         plugins = {make: make(w) for make in {cluster_has, member_has}}
-        v1, _ = two_voters(w, plugins=plugins[cluster_has])
+        switches = member_has is self_signed and cluster_has is not self_signed  # or the members would get no CA
+        v1, v2 = two_voters(w, plugins="" if switches else plugins[cluster_has])
         lost = {name: lost_member(w, v1, name, plugins[member_has]) for name in ("n2", "n3")}
+        for voter in (v1, v2) if switches else ():
+            voter.active_authority()
+            restart_with(voter, plugins[cluster_has])
+            until("%s prepares a CA" % voter.name, lambda: not prepare(voter), 30)
         in_use = ids(v1, node="v1") | ids(v1, state="upstream")
         outputs = [v1.cli("cluster", "remove", name, code=None)[2] for name in lost] + [v1.cli("status")]
         for text in outputs:
@@ -110,10 +116,10 @@ def root_in_use(w):
     pki = Pki(w)
     v1, v2 = two_voters(w, plugins=pki.plugin)
     n2 = Node(w, "n2").start("-join", v1.token("-spare"))
-    for node in v2, n2:
-        node.active_authority()
+    v2.active_authority()
+    n2.active_authority("jwt")
     has("doctor", v1.cli("doctor"), "Give this node the other members' upstream CA")
-    for node, refusal in (v1, "if there is an upstream authority"), (n2, "is the upstream CA of member 'v1'"):
+    for node, refusal in (v1, "if there is an upstream authority"), (n2, "lacks the block UpstreamAuthority"):
         has("a taint of the root", node.cli("localauthority", "x509", "taint", "-authorityID", pki.root_id,
                                             code=None)[2], refusal)
     v1.cli("cluster", "remove", "n2", "-revoke", "-renewIn", "0s")

@@ -205,18 +205,17 @@ def upstream(w):
 
 @test("settings-join-beside-edited-files", slow=True)
 def edited_files(w):
-    """`join` refuses to add a root to a cluster whose files have an upstream CA, and its remedy works."""
+    """`join` adds no root to a cluster whose files have an upstream CA, and `settings import` gives the node a CA."""
     files = make_pki(w)
     plugin = """UpstreamAuthority "disk" { plugin_data { cert_file_path = "%s/ca.crt" key_file_path = "%s/ca.key"
                 bundle_file_path = "%s/root.crt" } }""" % (files, files, files)
     n1 = Node(w, "n1", plugins=plugin).start("-bootstrap")
     n2, token = Site(w, "n2"), n1.token()
-    printed = n2.join(token)
-    same("exit status", n2.spawn(printed).exit_code(), 1)
-    has("the refusal", n2.server.log(), "would add a root", "`trefoil settings import` on n1")
+    has("join", n2.start(n2.join(token)).join(token), "as a voter", 'lacks the block UpstreamAuthority "disk" of n1')
     n1.cli("settings", "import", "-config", n1.conf)
     same("restarts of n1", restarts(n1), 0)
-    has("join", n2.start(printed).join(token), "as a voter", "differ from those of n1: server.agent_ttl")
+    n2.server.wait_log("X509 CA prepared", 30)
+    has("join", n2.join(token), "differ from those of n1: server.agent_ttl")
     n1.cli("settings", "set", "server.agent_ttl=2h")  # the generated file has 4h, but is not hand-written
     same("the cluster", (roots(n1), problems(n1)), (1, {}))
 

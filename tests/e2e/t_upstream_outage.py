@@ -5,6 +5,7 @@ import json
 
 from cluster import Node
 from lib import PATIENCE, free_port, same, test, until
+from t_offline_root import Pki
 from t_plugins import Plugin
 from t_rights import Clock
 
@@ -56,7 +57,7 @@ def member(w):
     """A member stays ready while it can sign, and the other members show its failure."""
     outage = Outage(w)
     n1 = Node(w, "n1", **outage.options).start("-bootstrap")
-    n2 = Node(w, "n2", env=outage.clock.env, server='ca_ttl = "240h"').start("-join", n1.token())
+    n2 = Node(w, "n2", env=outage.clock.env, server='ca_ttl = "240h"', plugins=Pki(w).plugin).start("-join", n1.token())
     outage.begin()
     until("n1 is ready despite the failures", lambda: outage.probe() == (200, True), 10)
     until("n2 warns", lambda: failing(n2) == [["n1"]], 10)

@@ -24,6 +24,8 @@ static enum planted {
 	IGNORES_TAINT,
 	IGNORES_PROPAGATION,
 	FORGETS_ORIGIN,
+	IGNORES_OTHERS_UPSTREAM,
+	IGNORES_OTHERS_ABSENCE,
 } planted;
 static const char *violation;
 
@@ -44,6 +46,7 @@ struct world {
 	uint8_t has_late, trust[IDS], propagated, revoked;  /* the last two have a bit for each ID */
 	uint8_t issuing_root, upstream, polled, has_origin; /* the last three are about OLD_ROOT */
 	uint8_t has_leader, ttl, clock, faults;
+	uint8_t others_use_upstream; /* all of them, while this node has no UpstreamAuthority */
 };
 
 enum clock { RIGHT, AHEAD, BEHIND, SPLIT };
@@ -230,6 +233,12 @@ static void collect(const struct world *w, struct step step, struct rotation_fac
 		    f->journal == JOURNAL_SAME)
 			f->journal = JOURNAL_UNSTORED;
 	}
+	f->issuers = (struct issuer_facts){
+		.is_self_signed = source == SELF_SIGNED && (w->known[0] != 0 || w->known[1] != 0),
+		.other_is_self_signed = source == SELF_SIGNED && !w->others_use_upstream,
+		.other_uses_upstream = w->others_use_upstream && planted != IGNORES_OTHERS_UPSTREAM,
+		.upstream_user_signs = w->others_use_upstream && (!step.is_alone || planted == IGNORES_OTHERS_ABSENCE),
+	};
 	f->current = w->current;
 	f->has_abandoned = w->has_abandoned;
 	f->svid = w->svid_root == 0 || planted == IGNORES_SVID ? TRUST_GOOD : w->trust[w->svid_root];
@@ -260,6 +269,7 @@ static bool prepare(struct world *w, int slot, enum outcome outcome)
 	struct authority *a = &w->slots[slot];
 
 	assert_true(id < IDS);
+	require(!w->others_use_upstream, "a self-signed root joins the upstream CA");
 	forget_unused(w);
 	w->has_abandoned |= a->status == SLOT_PREPARED;
 	*a = (struct authority){
@@ -321,6 +331,10 @@ static bool perform(struct world *w, struct step step, struct rotation_facts *f,
 		load(w);
 		return true;
 	case DO_DISCARD:
+		w->slots[d.slot].status = SLOT_OLD;
+		return true;
+	case DO_RETIRE:
+		require(!step.is_alone, "the last member that signs gives up its CA");
 		w->slots[d.slot].status = SLOT_OLD;
 		return true;
 	case DO_REVIVE:
@@ -427,6 +441,7 @@ static void happen(struct world *w, enum event event)
 	}
 	if (event == HEAL) {
 		w->has_leader = true;
+		w->others_use_upstream = false;
 		w->clock = RIGHT;
 	}
 	if (event == REPLACE_ROOT && source != SELF_SIGNED)
@@ -443,7 +458,17 @@ static void happen(struct world *w, enum event event)
 }
 
 /* The first nine are each request with each outcome. */
-enum fault { LOSE_LEADER = 9, CHANGE_TTL, JUMP_AHEAD, JUMP_BEHIND, SPLIT_CLOCKS, TAINT_A, TAINT_B, FAULTS };
+enum fault {
+	LOSE_LEADER = 9,
+	CHANGE_TTL,
+	OTHERS_USE_UPSTREAM,
+	JUMP_AHEAD,
+	JUMP_BEHIND,
+	SPLIT_CLOCKS,
+	TAINT_A,
+	TAINT_B,
+	FAULTS
+};
 
 static void inject(struct world *w, int fault)
 {
@@ -455,6 +480,8 @@ static void inject(struct world *w, int fault)
 		w->has_leader = false;
 	if (fault == CHANGE_TTL)
 		w->ttl = w->ttl == long_ttl() ? long_ttl() / 2 : long_ttl();
+	if (fault == OTHERS_USE_UPSTREAM && source == SELF_SIGNED)
+		w->others_use_upstream = true;
 	if (fault >= JUMP_AHEAD && fault <= SPLIT_CLOCKS)
 		w->clock = (uint8_t)(AHEAD + fault - JUMP_AHEAD);
 	if (fault >= TAINT_A && source == SELF_SIGNED && w->journal.slots[fault - TAINT_A].id != 0)
@@ -538,6 +565,8 @@ SLOW_TEST(planted_faults_are_found)
 	CHECK_STR(explore(SELF_SIGNED, IGNORES_SPLIT, 1), "one wrong clock replaces an authority");
 	CHECK_STR(explore(SELF_SIGNED, IGNORES_LATE_COMMIT, 1), "the node and its stored journal disagree");
 	CHECK_STR(explore(SELF_SIGNED, IGNORES_PROPAGATION, 0), "an authority signs before it has propagated");
+	CHECK_STR(explore(SELF_SIGNED, IGNORES_OTHERS_UPSTREAM, 1), "a self-signed root joins the upstream CA");
+	CHECK_STR(explore(SELF_SIGNED, IGNORES_OTHERS_ABSENCE, 1), "the last member that signs gives up its CA");
 	CHECK_STR(explore(SERVER, FORGETS_ORIGIN, 0), "an old authority never leaves");
 	CHECK_STR(explore(SERVER, FORGETS_REVOCATION, 0), "a revoked authority returns");
 }

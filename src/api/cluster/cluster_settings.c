@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What `status` says about settings. The texts have keys but no values, because every role that reads the cluster sees
- * them. */
+/* What `status` says about settings. The texts have keys and the names of plugins, but no values, because every role
+ * that reads the cluster sees them. */
 #include "api/cluster/cluster_settings.h"
 
 #include "api/cluster/cluster_problems.h"
@@ -110,6 +110,22 @@ static void compare_roots(const struct survey *survey, const struct peer *peer, 
 	cluster_add_problem(survey->call->arena, survey->status, &problem);
 }
 
+/* The KeyManager cannot be a shared setting, so a new node gets "disk" unless its own file has the block. */
+static void compare_key_managers(const struct survey *survey, const struct peer *peer, const struct peer *oldest)
+{
+	const char *one = peer->report->key_manager, *two = oldest->report->key_manager;
+	struct cluster_problem problem = { "key_manager_differs", peer->member->name, oldest->member->name };
+
+	if (one[0] == '\0' || two[0] == '\0' || strcmp(one, two) == 0)
+		return;
+	problem.text = arena_printf(survey->call->arena,
+				    "%s keeps its CA keys in KeyManager \"%s\", but %s has the block KeyManager \"%s\"",
+				    problem.member, one, problem.other_member, two);
+	problem.remedy = "Unless that is intended, configure the same KeyManager on all nodes, one node at a time. "
+			 "Each node needs its own keys (docs/deploy/key-storage.md).";
+	cluster_add_problem(survey->call->arena, survey->status, &problem);
+}
+
 enum code cluster_add_settings_problems(struct call *call, Pb__ClusterStatus *status)
 {
 	struct survey survey = { call, status, compared_settings(call->server, call->arena) };
@@ -135,6 +151,7 @@ enum code cluster_add_settings_problems(struct call *call, Pb__ClusterStatus *st
 			oldest = peer;
 		add_differences(&survey, &peer, &oldest);
 		compare_roots(&survey, &peer, &oldest);
+		compare_key_managers(&survey, &peer, &oldest);
 	}
 	return CODE_OK;
 }

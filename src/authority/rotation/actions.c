@@ -262,14 +262,26 @@ enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *s
 
 /* --- retiring --- */
 
+static void stop_signing(struct rotation *r, struct slots *slots, struct slot *slot)
+{
+	journal_set_status(r->journal, slots->kind, slot->authority_id, SLOT_OLD);
+	slot_change(slot, SLOT_OLD);
+	rotate_publish_keyring(r);
+}
+
 void rotate_discard(struct rotation *r, struct slots *slots, struct slot *slot, enum trust trust)
 {
 	log_warn(trust == TRUST_ABSENT ? "Authority or its root is not in the trust bundle, and no longer signs"
 				       : "Authority is tainted and no longer signs",
 		 CA_MANAGER, KV("local_authority_id", slot->authority_id));
-	journal_set_status(r->journal, slots->kind, slot->authority_id, SLOT_OLD);
-	slot_change(slot, SLOT_OLD);
-	rotate_publish_keyring(r);
+	stop_signing(r, slots, slot);
+}
+
+void rotate_retire(struct rotation *r, struct slots *slots, struct slot *slot)
+{
+	log_warn("X509 CA expires soon and has no successor; other members now sign for this node", CA_MANAGER,
+		 KV("local_authority_id", slot->authority_id));
+	stop_signing(r, slots, slot);
 }
 
 /* A refusal is final: the authority has left the bundle already, or was never in it. A JWT key that an upstream server

@@ -113,6 +113,24 @@ static struct rotation_decision clean_up(const struct rotation_facts *f)
 					   .can_wait = true };
 }
 
+/* While several members still have self-signed CAs, the cluster is adopting an upstream CA, and they keep rotating. */
+bool rotation_needs_upstream(const struct issuer_facts *issuers)
+{
+	return issuers->other_uses_upstream && !(issuers->is_self_signed && issuers->other_is_self_signed);
+}
+
+/* A CA cuts SVIDs short as it nears its expiry. So the other members take over when its successor would have. */
+static struct rotation_decision let_others_sign(const struct rotation_facts *f, bool answers_request)
+{
+	const struct slot_facts *current = &f->slots[f->current];
+	const struct slot dates = dates_of(current);
+	bool is_due = f->now_s >= slot_activate_after_s(&dates) && f->steady_s >= slot_activate_after_s(&dates);
+
+	if (answers_request)
+		return (struct rotation_decision){ DO_REFUSE, .answers_request = true };
+	return when(current->status == SLOT_ACTIVE && is_due && f->issuers.upstream_user_signs, DO_RETIRE, f->current);
+}
+
 struct rotation_decision rotation_decide(const struct rotation_facts *facts)
 {
 	static struct rotation_decision (*const rules[])(
@@ -120,8 +138,11 @@ struct rotation_decision rotation_decide(const struct rotation_facts *facts)
 	struct rotation_decision d = { DO_NOTHING };
 	bool writes;
 
-	for (size_t i = 0; i < sizeof rules / sizeof *rules && d.verb == DO_NOTHING; i++)
+	for (size_t i = 0; i < sizeof rules / sizeof *rules && d.verb == DO_NOTHING; i++) {
 		d = rules[i](facts);
+		if (d.verb == DO_PREPARE && rotation_needs_upstream(&facts->issuers))
+			d = let_others_sign(facts, d.answers_request);
+	}
 	assert(d.verb != DO_ACTIVATE || (has_key(&facts->slots[d.slot]) && facts->slots[d.slot].trust == TRUST_GOOD));
 	assert(d.verb != DO_PREPARE || d.slot != facts->current || !is_usable(&facts->slots[d.slot], facts->now_s));
 	writes = d.verb == DO_PREPARE || d.verb == DO_WITHDRAW || d.verb == DO_STORE ||

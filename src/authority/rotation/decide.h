@@ -34,6 +34,18 @@ enum journal_state {
 	JOURNAL_NEWER,    /* the stored journal has an authority that this node does not know */
 };
 
+/* Who issues the members' CAs, judged by the newest CA of each. All false for JWT keys, and on a node that has an
+ * UpstreamAuthority. Signers do not count as others, so that no signer can keep the voters from creating CAs. */
+struct issuer_facts {
+	bool is_self_signed; /* this node's newest CA */
+	bool other_is_self_signed;
+	bool other_uses_upstream; /* and has not reported that its UpstreamAuthority was removed */
+	bool upstream_user_signs; /* such a member is in reach, and can sign for this node */
+};
+
+/* Whether this node must create no CA, because a self-signed root would be an accident. */
+bool rotation_needs_upstream(const struct issuer_facts *issuers);
+
 enum rotation_request { WANTS_NOTHING, WANTS_PREPARE, WANTS_ACTIVATE };
 
 struct rotation_facts {
@@ -42,6 +54,7 @@ struct rotation_facts {
 	enum journal_state journal;
 	bool has_abandoned; /* the journal calls an authority prepared that no slot holds */
 	enum trust svid;    /* of the server's own SVID */
+	struct issuer_facts issuers;
 
 	int64_t now_s, steady_s, ttl_s; /* the second one ignores a recent jump */
 	bool clocks_are_split;
@@ -63,6 +76,7 @@ enum rotation_verb {
 	DO_REVIVE,
 	DO_PREPARE,
 	DO_ACTIVATE,
+	DO_RETIRE, /* the current authority, without a successor */
 	DO_REFUSE, /* the request */
 	DO_RENEW_SVID,
 	DO_WITHDRAW,

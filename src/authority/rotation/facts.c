@@ -6,6 +6,8 @@
 #include "authority/sign_stall.h"
 #include "availability/availability.h"
 #include "base/clock.h"
+#include "base/job.h"
+#include "server/settings_report.h"
 #include "store/view.h"
 
 #include <string.h>
@@ -96,7 +98,8 @@ static bool falls_back(struct rotation *r, struct slots *slots, const struct oth
 
 /* --- the journal --- */
 
-static enum code read_stored(struct rotation *r, struct arena *arena, const Pb__Journal **out, struct err *err)
+static enum code read_stored(struct rotation *r, const char *node, struct arena *arena, const Pb__Journal **out,
+			     struct err *err)
 {
 	static const Pb__Journal none = PB__JOURNAL__INIT;
 	OWN_STRUCT(view) view = NULL;
@@ -104,7 +107,7 @@ static enum code read_stored(struct rotation *r, struct arena *arena, const Pb__
 	enum code rc;
 
 	TRY(view_open(r->reader, &view, err));
-	rc = view_journal(view, r->server->node, arena, &stored, err);
+	rc = view_journal(view, node, arena, &stored, err);
 	*out = stored ?: &none;
 	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
 }
@@ -153,6 +156,88 @@ const char *rotate_find_abandoned(struct rotation *r, const struct slots *slots)
 	return NULL;
 }
 
+/* --- the members' issuers --- */
+
+enum issuer { ISSUER_NONE, ISSUER_SELF, ISSUER_UPSTREAM };
+
+static enum issuer newest_issuer(const Pb__Journal *journal)
+{
+	if (journal == NULL || journal->n_x509 == 0)
+		return ISSUER_NONE;
+	return journal->x509[journal->n_x509 - 1]->n_upstream_chain > 0 ? ISSUER_UPSTREAM : ISSUER_SELF;
+}
+
+/* The journals are replicated, so they also cover the members that are down. Only a member's own report shows that its
+ * UpstreamAuthority was removed. *cause names the block of one member that uses an upstream CA. */
+static enum code describe_issuers(struct rotation *r, struct arena *arena, struct issuer_facts *out, const char **cause,
+				  struct err *err)
+{
+	struct replica_member *members;
+	size_t n = replica_members(r->server->replica, arena, &members);
+
+	out->is_self_signed = newest_issuer(journal_message(r->journal)) == ISSUER_SELF;
+	for (size_t i = 0; i < n; i++) {
+		const Pb__SettingsReport *report;
+		const Pb__Journal *journal = NULL;
+
+		if (members[i].self || members[i].signer)
+			continue;
+		TRY(read_stored(r, members[i].node_id, arena, &journal, err));
+		out->other_is_self_signed |= newest_issuer(journal) == ISSUER_SELF;
+		if (newest_issuer(journal) != ISSUER_UPSTREAM)
+			continue;
+		report = settings_report_of(r->server, &members[i], arena);
+		if (report != NULL && report->upstream[0] == '\0')
+			continue;
+		out->other_uses_upstream = true;
+		out->upstream_user_signs |= sign_reaches(&members[i], AUTHORITY_X509, clock_mono_ms());
+		if (report != NULL)
+			*cause = arena_printf(arena, "its configuration lacks the block UpstreamAuthority \"%s\" of %s",
+					      report->upstream, members[i].name);
+		else if (*cause == NULL)
+			*cause = arena_printf(arena, "its configuration lacks the UpstreamAuthority block of %s",
+					      members[i].name);
+	}
+	return CODE_OK;
+}
+
+enum code rotate_check_upstream_block(const struct rotation *r, struct err *err)
+{
+	if (r->missing_upstream.len == 0)
+		return CODE_OK;
+	return err_set(
+		err, CODE_FAILED_PRECONDITION,
+		"the node creates no CA, to avoid a self-signed root: %.*s; add that block, and restart the node",
+		(int)r->missing_upstream.len, r->missing_upstream.data);
+}
+
+/* `cause` is NULL if no block is missing. */
+static void report_missing_upstream(struct rotation *r, const char *cause)
+{
+	bool was_missing = r->missing_upstream.len > 0;
+
+	r->missing_upstream.len = 0;
+	if (cause != NULL)
+		buf_puts(&r->missing_upstream, cause);
+	job_report(JOB_UPSTREAM_MISSING, NULL, rotate_check_upstream_block(r, NULL), cause);
+	if (cause != NULL && !was_missing)
+		log_warn("This node creates no X509 CA while other members use an upstream CA", CA_MANAGER,
+			 KV("reason", cause));
+}
+
+static enum code collect_issuers(struct rotation *r, struct slots *slots, struct arena *arena, struct issuer_facts *out,
+				 struct err *err)
+{
+	const char *cause = NULL;
+
+	*out = (struct issuer_facts){ 0 };
+	if (slots->kind != AUTHORITY_X509 || rotate_has_upstream(r) || has_no_cluster(r->server->availability))
+		return CODE_OK;
+	TRY(describe_issuers(r, arena, out, &cause, err));
+	report_missing_upstream(r, rotation_needs_upstream(out) ? cause : NULL);
+	return CODE_OK;
+}
+
 /* --- the slots --- */
 
 static bool root_is_in_use(struct rotation *r, const struct slot *slot)
@@ -193,7 +278,8 @@ enum code rotate_collect(struct rotation *r, struct slots *slots, struct rotatio
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__Journal *stored = NULL;
 
-	TRY(read_stored(r, arena, &stored, err));
+	TRY(read_stored(r, r->server->node, arena, &stored, err));
+	TRY(collect_issuers(r, slots, arena, &facts->issuers, err));
 	TRY(rotate_refresh_trust(r, err));
 	for (int i = 0; i < 2; i++)
 		facts->slots[i] = describe_slot(r, slots, &slots->slots[i], stored);

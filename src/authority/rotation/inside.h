@@ -72,6 +72,7 @@ struct rotation {
 	size_t n_listed;
 	bool has_baseline; /* `listed` includes what left the plugin's list before the start */
 	bool upstream_lacks_jwt;
+	struct buf missing_upstream; /* names the block while rotation_needs_upstream is true; otherwise empty */
 
 	struct buf links; /* concatenated DER, the newest first */
 	bool links_are_unsaved;
@@ -95,6 +96,8 @@ bool rotate_is_usable(const struct rotation *r, const struct slot *slot); /* act
 /* Sets all fields except for those of one reconciliation. */
 enum code rotate_collect(struct rotation *r, struct slots *slots, struct rotation_facts *facts, struct err *err);
 const char *rotate_find_abandoned(struct rotation *r, const struct slots *slots); /* its ID, or NULL */
+/* FAILED_PRECONDITION: by the last facts, this node lacks the UpstreamAuthority of the other members. */
+enum code rotate_check_upstream_block(const struct rotation *r, struct err *err);
 void rotate_report(struct rotation *r);
 
 /* --- trust.c --- */
@@ -124,6 +127,7 @@ enum code rotate_load(struct rotation *r, bool is_first, struct err *err);
 enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *slot, struct err *err);
 enum code rotate_activate(struct rotation *r, struct slots *slots, struct slot *slot, struct err *err);
 void rotate_discard(struct rotation *r, struct slots *slots, struct slot *slot, enum trust trust);
+void rotate_retire(struct rotation *r, struct slots *slots, struct slot *slot);
 enum code rotate_withdraw(struct rotation *r, struct slots *slots, struct err *err);
 enum code rotate_store_journal(struct rotation *r, struct err *err);
 

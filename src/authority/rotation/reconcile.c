@@ -56,7 +56,12 @@ static enum code perform(struct rotation *r, struct slots *slots, struct rotatio
 		facts->is_due = facts->may_prepare = false; /* the old slot stays for a moment, for a taint */
 		r->server_retry_ms = 0;
 		return rotate_activate(r, slots, slot, err);
+	case DO_RETIRE:
+		rotate_retire(r, slots, slot);
+		break;
 	case DO_REFUSE:
+		if (facts->request == WANTS_PREPARE)
+			return rotate_check_upstream_block(r, err);
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the authority is no longer trusted; prepare another one");
 	case DO_RENEW_SVID:

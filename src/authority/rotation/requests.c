@@ -196,11 +196,18 @@ static enum code op_revoke(struct rotation *r, struct slots *slots, const struct
 	return CODE_OK;
 }
 
+static bool lacks_upstream(const struct rotation *r, const struct slots *slots)
+{
+	return slots->kind == AUTHORITY_X509 && rotate_check_upstream_block(r, NULL) != CODE_OK;
+}
+
 static enum code op_prepare(struct rotation *r, struct slots *slots, struct err *err)
 {
-	if (rotate_reconcile(r, slots, (struct reconciliation){ .request = WANTS_PREPARE }, err) != CODE_OK)
-		return err_wrap(err, not_carried_out(err), "failed to prepare %s authority", kind_name(slots));
-	return CODE_OK;
+	enum code rc = rotate_reconcile(r, slots, (struct reconciliation){ .request = WANTS_PREPARE }, err);
+
+	if (rc == CODE_OK || lacks_upstream(r, slots))
+		return rc;
+	return err_wrap(err, not_carried_out(err), "failed to prepare %s authority", kind_name(slots));
 }
 
 /* Whether `id` is a root above an intermediate CA that signed this slot's CA, or any CA in the journal for NULL. */
@@ -289,6 +296,15 @@ static bool needs_active_authority(struct rotation *r, const struct request *req
 	return request->op != AUTHORITY_STATE && request->op != AUTHORITY_ACTIVATE;
 }
 
+/* A node that lacks the upstream CA is not initializing, so a retry would not help. */
+static enum code check_without_authority(struct rotation *r, const struct slots *slots, const struct request *request,
+					 struct err *err)
+{
+	if (!lacks_upstream(r, slots))
+		return err_set(err, CODE_UNAVAILABLE, "server is initializing");
+	return needs_active_authority(r, request) ? rotate_check_upstream_block(r, err) : CODE_OK;
+}
+
 static void serve_request(struct rotation *r, struct request *request)
 {
 	struct slots *slots = request->kind == AUTHORITY_X509 ? &r->x509 : &r->jwt;
@@ -306,8 +322,9 @@ static void serve_request(struct rotation *r, struct request *request)
 	}
 	if (status != SLOT_ACTIVE && status != SLOT_PREPARED &&
 	    (acted->status != SLOT_PREPARED || request->op != AUTHORITY_ACTIVATE)) {
-		request->code = err_set(err, CODE_UNAVAILABLE, "server is initializing");
-		return;
+		request->code = check_without_authority(r, slots, request, err);
+		if (request->code != CODE_OK)
+			return;
 	}
 	switch (request->op) {
 	case AUTHORITY_STATE:

@@ -63,6 +63,7 @@ void rotation_free(struct rotation *r)
 	arena_free(r->leaving_arena);
 	arena_free(r->listed_arena);
 	buf_done(&r->upstream_bundle);
+	buf_done(&r->missing_upstream);
 	buf_done(&r->links);
 	free(r);
 }

@@ -425,7 +425,7 @@ const struct checklist_item checklist[] = {
 	{ "versions", "All members run the same version", "operate/upgrade.md",
 	  "mixed_versions old_version autopilot_inactive" },
 	{ "settings", "Shared settings are equal on all members", "operate/settings.md",
-	  "autopilot_settings_differ settings_overridden settings_pending upstream_root_differs",
+	  "autopilot_settings_differ settings_overridden settings_pending upstream_root_differs key_manager_differs",
 	  .check_member = check_settings },
 	{ "resources", "The nodes have enough CPU, memory and disk", "deploy/sizing.md", "disk_low",
 	  .check_member = check_resources },
@@ -439,7 +439,8 @@ const struct checklist_item checklist[] = {
 	{ "known-members", "A second -bootstrap would be refused", "reference/server-config.md#cluster" },
 	{ "spare", "You have decided whether to keep a spare", "operate/autopilot.md" },
 
-	{ "upstream-ca", "The nodes use an upstream CA", "deploy/upstream-ca.md", .check_member = check_upstream },
+	{ "upstream-ca", "The nodes use an upstream CA", "deploy/upstream-ca.md", "upstream_missing",
+	  .check_member = check_upstream },
 	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md",
 	  "ca_expires upstream_ca_expires upstream_files_unusable rotation_failing", check_ca_expiry },
 	{ "key-manager", "The keys survive a restart", "deploy/key-storage.md", .check_member = check_key_manager },
