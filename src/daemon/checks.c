@@ -24,6 +24,7 @@
 #include "preflight/certificates.h"
 #include "preflight/paths.h"
 #include "preflight/ports.h"
+#include "preflight/service_environment.h"
 #include "publish/publish.h"
 #include "raft/consensus/conf.h"
 #include "raft/node.h"
@@ -376,6 +377,8 @@ enum code checks_run(struct preflight *preflight, const struct attestor_check **
 
 	if (attestors != NULL)
 		*attestors = found;
+	if (preflight->mode != PREFLIGHT_RUN && preflight->mode != PREFLIGHT_SERVICE)
+		service_environment_load();
 	preflight_permissions(preflight, preflight->config->key_manager->file);
 	return preflight_run(preflight, steps, err);
 }

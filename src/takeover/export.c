@@ -151,6 +151,26 @@ static enum code put_other_members(struct exporting *e, const char *node, struct
 	return CODE_OK;
 }
 
+/* An external KeyManager has keys under SPIRE's names only for the node that ran the import, and that node has become
+ * member 1. Returns the advice to export elsewhere, which is empty if no other node would help. */
+static const char *advise_other_node(struct exporting *e, const char *node)
+{
+	Pb__Member **members;
+	size_t n;
+
+	if (!e->config->key_manager->external)
+		return "export on a node with KeyManager \"disk\", or ";
+	if (view_members(e->view, e->arena, &members, &n, NULL) != CODE_OK)
+		return "";
+	for (size_t i = 0; i < n; i++)
+		if (members[i]->id == 1 && !members[i]->removed && strcmp(members[i]->node_id, node) != 0)
+			return arena_printf(e->arena,
+					    "SPIRE can use only the keys of the node that ran the import; if that was %s, "
+					    "the first member, start the nodes again, stop %s last and export there; or ",
+					    members[i]->name, members[i]->name);
+	return "";
+}
+
 static enum code put_authorities(struct exporting *e, const char *node, struct keys *keys, bool *changed, struct err *err)
 {
 	Pb__Journal none = PB__JOURNAL__INIT, *journal = &none;
@@ -172,9 +192,8 @@ static enum code put_authorities(struct exporting *e, const char *node, struct k
 	return err_set(
 		err, CODE_FAILED_PRECONDITION,
 		"%s has no usable CA key for this node, so SPIRE would create a new CA that agents do not trust; "
-		"export "
-		"on a node with KeyManager \"disk\", or pass -without-keys and give all agents the new trust bundle",
-		keys->place);
+		"%spass -without-keys and give all agents the new trust bundle",
+		keys->place, advise_other_node(e, node));
 }
 
 static enum code put_all(void *ctx, struct view *view, const char *node, struct err *err)

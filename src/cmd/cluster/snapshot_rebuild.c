@@ -18,6 +18,7 @@
 #include "config/settings.h"
 #include "kube_bootstrap/pod.h"
 #include "preflight/paths.h"
+#include "preflight/service_environment.h"
 #include "raft/node.h"
 #include "raft/offline.h"
 
@@ -159,6 +160,12 @@ static enum code search_manager(struct rebuild *r, struct err *err)
 	return CODE_OK;
 }
 
+static enum code check_manager(struct rebuild *r, struct err *err)
+{
+	service_environment_load();
+	return BUSY("Checking the KeyManager", search_manager(r, err));
+}
+
 static bool uses_file_keys(const struct assessment *a, const struct key_manager_plugin *plugin)
 {
 	bool has_better_keys = plugin->file != NULL && a->key_manager != NULL && a->keys >= KEYS_MISMATCH;
@@ -177,7 +184,7 @@ static enum code find_keys(struct rebuild *r, struct err *err)
 		a->keys = KEYS_NOT_INCLUDED; /* the file's keys have nowhere to go */
 		a->coverage = COVERS_NOTHING;
 	}
-	rc = BUSY("Checking the KeyManager", search_manager(r, err));
+	rc = check_manager(r, err);
 	r->writes_keys = uses_file_keys(a, plugin);
 	if (rc == CODE_OK)
 		return CODE_OK;
@@ -192,7 +199,7 @@ enum code snapshot_find_keys(struct assessment *assessment, struct err *err)
 {
 	struct rebuild r = { .file = assessment->file, .config = assessment->file->config, .assessment = *assessment };
 
-	TRY(BUSY("Checking the KeyManager", search_manager(&r, err)));
+	TRY(check_manager(&r, err));
 	*assessment = r.assessment;
 	return CODE_OK;
 }
@@ -211,6 +218,11 @@ static const char *remedy(const struct rebuild *r)
 		return "Restore a newer backup";
 	if (a->validity.upstream)
 		return "Configure the upstream CA that the cluster used";
+	if (a->key_manager != NULL && r->config->key_manager->external)
+		return "Configure the KeyManager as it was on the lost node, with the same account, region and key "
+		       "identifier. With key_identifier_file, first put the lost node's identifier into that file, "
+		       "because the plugin writes a new identifier if the file is missing. The names of the keys in "
+		       "the KMS contain the old identifier (docs/deploy/key-storage.md)";
 	if (a->key_manager != NULL && r->config->key_manager->file == NULL)
 		return "Configure the KeyManager as it was on the lost node, or restore another backup";
 	return "Pass the matching keys.json with -keys, or restore another backup";
@@ -264,11 +276,12 @@ static enum code check_with_config(struct rebuild *r, struct err *err)
 		assessment_warn_outdated(&r->assessment);
 		return CODE_OK;
 	}
+	/* An external plugin may have written files of its own when it started. */
 	if (!r->options->new_ca)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "refusing to restore \"%s\": %s. To restore this backup anyway, pass -newCA. "
-			       "Nothing was changed",
-			       input_name(r->file->name), err->text);
+			       "refusing to restore \"%s\": %s. To restore this backup anyway, pass -newCA. %s",
+			       input_name(r->file->name), err->text,
+			       config->key_manager->external ? "No data was restored" : "Nothing was changed");
 	r->new_ca = true;
 	terminal_say("Warning: %.*s", (int)strcspn(err->text, "\n"), err->text);
 	return CODE_OK;

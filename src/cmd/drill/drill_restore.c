@@ -301,11 +301,11 @@ static enum code compare(struct drill *drill, uint64_t entries, struct err *err)
 	return CODE_OK;
 }
 
-static void print_result(bool passed)
+static void print_result(bool passed, const char *remark)
 {
 	fputs("Result           : ", stdout);
 	terminal_print(stdout, passed ? STYLE_GOOD : STYLE_BAD, passed ? "passed" : "failed");
-	putchar('\n');
+	puts(remark);
 }
 
 /* The cause follows on standard error. An interrupted drill has no result. */
@@ -317,7 +317,7 @@ static enum code print_failure(const struct drill *drill, enum code rc, const st
 		print_object(stdout, J_BOOL("passed", false), J_STR("file", drill->assessment.file->name),
 			     J_STR("error", err->text));
 	else
-		print_result(false);
+		print_result(false, "");
 	return rc;
 }
 
@@ -328,7 +328,7 @@ static void print_drill(const struct drill *drill)
 	const Pb__SnapshotEnd *end = drill->before.end;
 
 	if (!cli_json(drill->cli)) {
-		print_result(true);
+		print_result(true, drill->assessment.keys == KEYS_MATCH ? "" : ", but the keys were not tested");
 		printf("Restored         : %s, revision %" PRIu64 "\n", printable(path), drill->before.head->revision);
 		printf("Time to serve    : %" PRId64 " ms\n", drill->serve_ms);
 		printf("Equal            : %" PRIu64 " entries, %" PRIu64 " agents, %" PRIu64
@@ -409,6 +409,14 @@ static enum code check_usable(struct assessment *assessment, struct err *err)
 	return CODE_OK;
 }
 
+static void warn_of_untested_keys(const struct assessment *assessment)
+{
+	if (assessment->keys == KEYS_IN_KEY_MANAGER && !assessment->validity.upstream)
+		terminal_say("Warning: a restore needs the keys in KeyManager \"%s\", which the drill did not check; "
+			     "check them with `" NAME " snapshot restore -dry-run`, -config and an empty -dataDir",
+			     printable(assessment->key_manager));
+}
+
 static enum code drill_file(struct cli *cli, const void *options, const struct snapshot_file *file, struct err *err)
 {
 	struct drill drill = { .cli = cli, .before = file->about, .identity_fd = -1 };
@@ -430,6 +438,7 @@ static enum code drill_file(struct cli *cli, const void *options, const struct s
 		return print_failure(&drill, rc, err);
 	print_drill(&drill);
 	assessment_warn(&drill.assessment);
+	warn_of_untested_keys(&drill.assessment);
 	return CODE_OK;
 }
 

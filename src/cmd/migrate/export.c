@@ -9,6 +9,7 @@
 #include "cli/terminal.h"
 #include "cmd/commands.h"
 #include "cmd/migrate/move.h"
+#include "config/hcl.h"
 #include "proto/entry_fields.h"
 
 #include <errno.h>
@@ -94,6 +95,18 @@ static enum code write_sql(struct job *job, struct err *err)
 	return fflush(stdout) == 0 && !ferror(stdout) ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "write", "standard output");
 }
 
+static bool has_server_key(const struct config *config, const char *key)
+{
+	for (const struct hcl_item *block = config->tree->items; block != NULL; block = block->next) {
+		if (strcmp(block->keys[0].text, "server") != 0)
+			continue;
+		for (const struct hcl_item *item = block->value->items; item != NULL; item = item->next)
+			if (strcmp(item->keys[0].text, key) == 0)
+				return true;
+	}
+	return false;
+}
+
 static void print_report(FILE *out, const struct job *job, const char *where)
 {
 	const struct export_report *r = &job->report;
@@ -135,6 +148,8 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 			   config->registrar != NULL ? " registrar {}" : "", config->istio != NULL ? " istio {}" : "",
 			   config->pod_certificates != NULL ? " pod_certificates {}" : "",
 			   config->exchange != NULL ? " exchange {}" : "");
+	if (has_server_key(config, "plugin_dir"))
+		move_print(out, "Plugins", "remove plugin_dir, with which SPIRE does not start");
 	if (attest_find_builtin(config, "oidc") != NULL)
 		move_print(out, "Attestor",
 			   "remove NodeAttestor \"oidc\", which SPIRE does not have; its agents can renew "

@@ -5,6 +5,7 @@
 #include "base/memory.h"
 #include "base/reason.h"
 #include "cli/print.h"
+#include "preflight/service_environment.h"
 
 #include <regex.h>
 #include <signal.h>
@@ -131,6 +132,7 @@ enum code move_load(const struct config_flags *flags, struct arena *arena, struc
 	if (out->key_manager == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", *refused != NULL ? *refused : "the configuration has no KeyManager");
 	take_zone(out, arena);
+	service_environment_load();
 	return CODE_OK;
 }
 

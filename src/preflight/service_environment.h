@@ -1,0 +1,10 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PREFLIGHT_SERVICE_ENVIRONMENT_H
+#define PREFLIGHT_SERVICE_ENVIRONMENT_H
+
+/* For a command that is about to start the server's plugins outside the service: sets the variables of server.env, such
+ * as cloud credentials, which the plugins then inherit. A variable that is already set keeps its value. Does nothing if
+ * this user cannot read the file. No other thread may be reading the environment. */
+void service_environment_load(void);
+
+#endif
