@@ -68,6 +68,15 @@ compiler() { # ARCH SYSROOT
 # The time of all files in the archives: that of the last commit, unless SOURCE_DATE_EPOCH is set.
 source_date() { echo "${SOURCE_DATE_EPOCH:-$(git -C "$ROOT" log -1 --format=%ct 2> /dev/null || echo 0)}"; }
 
+pack() { # OUTPUT ARGUMENT...: writes a compressed archive
+	"${TAR[@]}" --owner=0 --group=0 --mode=u=rwX,go=rX,a-s --mtime="@$(source_date)" -c "${@:2}" | gzip -n > "$1"
+}
+
+plugins_architecture() { # DIRECTORY: of deploy/plugins
+	[ -x "$1/spire-plugins" ] || die "no plugins found in $1; build them with deploy/plugins -o $1"
+	readelf -h "$1/spire-plugins" | sed -n 's/.*Machine:.*X86-64/amd64/p; s/.*Machine:.*AArch64/arm64/p'
+}
+
 field() { sed -n "s/^$2: //p" "$1" | head -n 1; } # CONTROL_FILE NAME
 
 # Builds the programs for each ARCH, from the packages that the file INPUTS lists, or else from Debian's current ones.
@@ -92,4 +101,48 @@ copy_programs() { # ARCH DIRECTORY
 	local name
 	mkdir -p "$2"
 	for name in trefoil trefoil-agent; do "$(triplet "$1")-strip" --strip-debug -o "$2/$name" "$WORK/$1/$name"; done
+}
+
+# --- SBOMs, in CycloneDX 1.6. Each element of a list begins with a newline. ---
+
+join() { local IFS=,; echo "$*"; }
+
+sbom_tool() { printf '\n        { "type": "application", "name": "%s", "version": "%s" }' "$1" "$2"; } # NAME VERSION
+
+sbom_program() { # FILE
+	echo "
+    {
+      \"type\": \"application\",
+      \"bom-ref\": \"${1##*/}\",
+      \"name\": \"${1##*/}\",
+      \"version\": \"$VERSION\",
+      \"licenses\": [{ \"expression\": \"Apache-2.0\" }],
+      \"hashes\": [{ \"alg\": \"SHA-256\", \"content\": \"$(sha256sum < "$1" | cut -c 1-64)\" }]
+    }"
+}
+
+sbom() { # NAME TOOLS COMPONENTS DEPENDENCIES
+	local id
+	# The serial number is a digest, so that the same build has the same number.
+	id=$(sha256sum <<< "$3")
+	cat << END
+{
+  "bomFormat": "CycloneDX",
+  "specVersion": "1.6",
+  "serialNumber": "urn:uuid:${id:0:8}-${id:8:4}-8${id:12:3}-8${id:15:3}-${id:18:12}",
+  "version": 1,
+  "metadata": {
+    "timestamp": "$(date -d "@$(source_date)" +%FT%TZ)",
+    "component": { "type": "application", "bom-ref": "release", "name": "$1", "version": "$VERSION" },
+    "tools": {
+      "components": [$2
+      ]
+    }
+  },
+  "components": [$3
+  ],
+  "dependencies": [$4
+  ]
+}
+END
 }
