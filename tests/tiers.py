@@ -214,7 +214,10 @@ CI_PEERS = "spire plugins trust py-spiffe envoy trivy 0.5.0"
 CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh-keygen nginx shipped "
                      "system-libcurl").split())
 CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rotation force-rotation-jwt-authority"
-GET_CI_PEERS = get_peers("peers-ci", CI_PEERS)
+# moto is not in CI_NEEDS, so that CI runs only these of its tests.
+CI_CLOUD = "docs-cloud-kms cloud-one-node-fails"
+CI_ALL_PEERS = CI_PEERS + " moto"
+GET_CI_PEERS = get_peers("peers-ci", CI_ALL_PEERS)
 WITH_CI_PEERS = (RELEASE.name, GET_CI_PEERS.name)
 CI = [
     *QUICK_LINT,
@@ -232,6 +235,7 @@ CI = [
                awaits=(SYSROOT.name,)),
     end_to_end("e2e-asan-ci", "SERVER=build/asan/trefoil %s -with %s -j %d %s" % (E2E, CI_NEEDS, CORES, UNDER_ASAN),
                "e2e", WITH_CI_PEERS + WITH_ASAN),
+    end_to_end("e2e-cloud-ci", "%s -j %d %s" % (E2E, CORES, CI_CLOUD), "e2e", WITH_CI_PEERS),
     Step("suites-ci", "%s %s" % (SUITES, CI_SUITES), "suites", WITH_CI_PEERS, awaits=("e2e-ci",)),
     GOLDEN_STOCK._replace(name="golden-stock-ci", lane="golden", after=WITH_CI_PEERS),
 ]
@@ -317,6 +321,6 @@ TIERS = {
     "release": Tier("--release", RELEASE_STEPS, PLATFORM_PEERS + " " + KUBELET_PEERS),
     "soak": Tier("--interop", SOAK, PEERS),
     "coverage": Tier("--coverage", COVERAGE),
-    "ci": Tier("--interop", CI, CI_PEERS),
+    "ci": Tier("--interop", CI, CI_ALL_PEERS),
     "gate": Tier("--interop", QUICK_LINT + OWN + CHANGE_LINT),  # tests/gate.py adds the affected tests
 }

@@ -41,9 +41,9 @@ class Page(PageText):
                     raise Fail('%s, "%s": %s' % (self.path, heading, e)) from None
         return output
 
-    def left(self):
+    def left(self, covers=lambda heading: True):
         return [block[0].text for heading, blocks in self.blocks.items() for n, block in enumerate(blocks)
-                if (heading, n) not in self.typed]
+                if covers(heading) and (heading, n) not in self.typed]
 
 
 def prints(out, expected):
@@ -162,8 +162,11 @@ def write_transcript(name, room):
         f.write("\n".join(room.transcript))
 
 
-def types(name, *paths, limit=400, needs="", soak=False):
-    """Registers a test that gets a Room and these Pages, and must type all of their console blocks."""
+def types(name, *paths, limit=400, needs="", soak=False, covers=lambda heading: True, room_type=Room):
+    """Registers a test that gets a Room and these Pages, and must type all of their console blocks.
+
+    covers: selects the headings, if several tests share a page
+    """
     TYPED.update(paths)
 
     def mark(function):
@@ -171,7 +174,7 @@ def types(name, *paths, limit=400, needs="", soak=False):
             needs_machines()
             if SANITIZED:
                 raise Skip("the pages install the release build")
-            room, pages = Room(world), [Page(path) for path in paths]
+            room, pages = room_type(world), [Page(path) for path in paths]
             try:
                 function(room, *pages)
             finally:
@@ -179,7 +182,7 @@ def types(name, *paths, limit=400, needs="", soak=False):
                 for host in room.all:
                     host.off()
             for page in pages:
-                same("blocks of %s that the test has not typed" % page.path, page.left(), [])
+                same("blocks of %s that the test has not typed" % page.path, page.left(covers), [])
             world.note = "%d blocks" % sum(len(page.typed) for page in pages)
         typing.__module__ = function.__module__
         return test(name, limit=limit, agent=True, cli=True, needs="root systemd " + needs, soak=soak)(typing)
