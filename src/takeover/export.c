@@ -164,10 +164,11 @@ static const char *advise_other_node(struct exporting *e, const char *node)
 		return "";
 	for (size_t i = 0; i < n; i++)
 		if (members[i]->id == 1 && !members[i]->removed && strcmp(members[i]->node_id, node) != 0)
-			return arena_printf(e->arena,
-					    "SPIRE can use only the keys of the node that ran the import; if that was %s, "
-					    "the first member, start the nodes again, stop %s last and export there; or ",
-					    members[i]->name, members[i]->name);
+			return arena_printf(
+				e->arena,
+				"SPIRE can use only the keys of the node that ran the import; if that was %s, "
+				"the first member, start the nodes again, stop %s last and export there; or ",
+				members[i]->name, members[i]->name);
 	return "";
 }
 

@@ -37,7 +37,8 @@ struct job {
 static enum code fill(struct job *job, const char *path, struct spire **out, struct err *err)
 {
 	TRY(spire_create(path, out, err));
-	return BUSY("Exporting", export_carry_out(&job->config, job->options->without_keys, *out, job->arena, &job->report, err));
+	return BUSY("Exporting",
+		    export_carry_out(&job->config, job->options->without_keys, *out, job->arena, &job->report, err));
 }
 
 /* SQLite would mix what is left of another database with the new one. */
@@ -92,7 +93,9 @@ static enum code write_sql(struct job *job, struct err *err)
 			       "-to cannot be combined with -sql, which writes to standard output");
 	TRY(fill(job, "", &spire, err));
 	TRY(spire_print_sql(spire, mysql ? SPIRE_MYSQL : SPIRE_POSTGRES, stdout, err));
-	return fflush(stdout) == 0 && !ferror(stdout) ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "write", "standard output");
+	if (fflush(stdout) != 0 || ferror(stdout))
+		return err_errno(err, CODE_INTERNAL, errno, "write", "standard output");
+	return CODE_OK;
 }
 
 static bool has_server_key(const struct config *config, const char *key)
@@ -119,7 +122,9 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 				   field->id == ENTRY_ATTRIBUTES ? "-disableX509SVIDPrefetch and -jwtSVIDIncludeJTI"
 								 : field->name);
 	move_print(out, "Exported", "revision %" PRIu64 " to %s", r->revision, where);
-	move_print(out, "Counts", "entries %" PRIu64 ", agents %" PRIu64 ", federated bundles %" PRIu64 ", relationships %" PRIu64 ", join tokens %" PRIu64,
+	move_print(out, "Counts",
+		   "entries %" PRIu64 ", agents %" PRIu64 ", federated bundles %" PRIu64 ", relationships %" PRIu64
+		   ", join tokens %" PRIu64,
 		   r->entries, r->agents, r->bundles, r->relationships, r->tokens);
 	if (r->signers.ca != NULL)
 		move_print_signers(out, "Signs with", &r->signers, r->place);
