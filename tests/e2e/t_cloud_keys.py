@@ -363,8 +363,8 @@ def service_environment(w):
         os.makedirs(os.path.join(w.dir, directory))
     w.write("upper/trefoil/server.env",
             'PLAIN=a=b\r\n QUOTED = "c d"\nTWICE=1\n\n#COMMENT=e\n;COMMENT=f\nSHELL_HAS=file\nTWICE=2')
-    with_file = ["unshare", "-m", "sh", "-c",
-                 'mount -t overlay overlay -o "lowerdir=/etc,upperdir=$0/upper,workdir=$0/work" /etc && exec "$@"', w.dir]
+    mount = 'mount -t overlay overlay -o "lowerdir=/etc,upperdir=$0/upper,workdir=$0/work" /etc && exec "$@"'
+    with_file = ["unshare", "-m", "sh", "-c", mount, w.dir]
     for words in (["validate"], ["import", "spire", "-check"], ["export", "spire", "-to", w.dir + "/exported"],
                   ["snapshot", "restore", w.dir + "/state.snap", "-dataDir", w.dir + "/empty"]):
         seen.write_text("")
