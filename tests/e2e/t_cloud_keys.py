@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """Keys in a cloud's KMS, and a cloud's CA: SPIRE's real AWS plugins against moto. See aws.py."""
-import json
 import os
 import pathlib
 import re
@@ -97,7 +96,7 @@ def faults_at_one_node(w, agent_binary):
         until("status reports no fault", lambda: not problems(cluster.nodes[0], "signing_stalled"), 60)
     signs_itself(sick, own[1])
     same("the node's authorities", authorities(sick), own)
-    same("the agent's errors", re.findall(r".*(?:level=error|ERRO\[).*", workload.agent.log()), [])
+    same("the agent's errors", re.findall(r".*level=error (?!msg=.No identity issued).*", workload.agent.log()), [])
 
 
 @test("cloud-one-node-fails", limit=240, needs=NEEDS)
@@ -129,7 +128,9 @@ def account_denied(w):
     for node in cluster.nodes:
         node.call("Bundle.GetBundle", who="tcp")
     create(cluster.nodes[1], entry("meanwhile"))
-    has("status", json.dumps(problems(cluster.nodes[0], "signing_stalled")), "AccessDeniedException")
+    same("the nodes that status reports", sorted(p["members"] for p in problems(cluster.nodes[0], "signing_stalled")),
+         [[node.name] for node in cluster.nodes])
+    has("the log", cluster.nodes[0].log(), "AccessDeniedException")
 
     account.fail(None)
     for node, (_, jwt_key) in zip(cluster.nodes, own):

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The page on the storage of CA keys."""
 import os
+import re
 from types import SimpleNamespace
 
 from aws import NEEDS, Account
-from lib import ROOT, check, peer_tool, same, tool
+from lib import ROOT, check, peer_tool, same, tool, until
 from page_setups import first_agent, installed, is_served, service
 from pages import Room, types
 
@@ -13,6 +14,7 @@ PAGE = "docs/deploy/key-storage.md"
 KMS = PREPARE, NEW, MOVE, RESTORE = ("Prepare each node", "Start a new cluster with the KMS",
                                      "Move a cluster to the KMS", "Restore with the KMS")
 BACKUPS = "/var/backups/trefoil"
+N3_ACTIVE = r"(?m)^n3 +\w+ +active +(\w+)"
 
 
 @types("docs-key-storage", PAGE, covers=lambda heading: heading not in KMS)
@@ -77,14 +79,16 @@ def cloud_kms(room, page):
 
     n1 = prepared(1)
     page.type(n1, NEW, 0, edit=use_kms(1))
-    n1.type("trefoil settings set cluster.authority_spread=2s cluster.drain=0s")
+    n1.type("trefoil settings set cluster.authority_spread=2s")
     page.type(prepared(2), NEW, 1, edit=use_kms(2))
     n3 = prepared(3)
     n3.type("trefoil join join1.Cg0xMC4wLjAuMTo4... -name n3 -bindAddress 127.0.0.3")
     agent = first_agent(room, n1)
     n3.type("trefoil ca list", "n3 x509 active ... n3 jwt active")
 
-    page.type(n3, MOVE, edit=use_kms(3))
+    old = set(re.findall(N3_ACTIVE, page.type(n3, MOVE, 0, edit=use_kms(3))))
+    until("n3 has new authorities", lambda: len(set(re.findall(N3_ACTIVE, n3.run("trefoil ca list"))) - old) == 2, 20)
+    page.type(n3, MOVE, 1)
     same("the identifiers in the KMS", {alias.split("/")[3] for alias in room.account.aliases()}, {"n1", "n2", "n3"})
     is_served(agent, n3, "moved")
 
