@@ -17,10 +17,11 @@ from workloads import API, ask, create, entry, field, joined, served, values
 
 WEB = "spiffe://%s/web" % TD
 OTHER_REGION = "eu-west-1"
+KINDS = "x509", "jwt"
 
 
 def authorities(server):
-    return [server.active_authority(kind)["authority_id"] for kind in ("x509", "jwt")]
+    return [server.active_authority(kind)["authority_id"] for kind in KINDS]
 
 
 def is_ready(node):
@@ -332,9 +333,11 @@ def migration(w):
     one_cluster(hosts)
     for host in hosts:
         signs_itself(host)
+    own = [first.prepare(kind) for kind in KINDS]
     served_by_first.goes_on(first)
-    Rotation(w, first).finishes()
-    own = authorities(first)
+    for kind, authority in zip(KINDS, own):
+        until("the new %s authority is active" % kind,
+              lambda: first.cli("localauthority", kind, "activate", "-authorityID", authority, code=None)[0] == 0, 20)
     served_by_first.goes_on(first)
 
     for host in reversed(hosts):
