@@ -9,6 +9,7 @@
 #include "cli/terminal.h"
 #include "cmd/commands.h"
 #include "cmd/migrate/move.h"
+#include "config/hcl.h"
 #include "proto/entry_fields.h"
 
 #include <errno.h>
@@ -36,7 +37,8 @@ struct job {
 static enum code fill(struct job *job, const char *path, struct spire **out, struct err *err)
 {
 	TRY(spire_create(path, out, err));
-	return BUSY("Exporting", export_carry_out(&job->config, job->options->without_keys, *out, job->arena, &job->report, err));
+	return BUSY("Exporting",
+		    export_carry_out(&job->config, job->options->without_keys, *out, job->arena, &job->report, err));
 }
 
 /* SQLite would mix what is left of another database with the new one. */
@@ -91,7 +93,21 @@ static enum code write_sql(struct job *job, struct err *err)
 			       "-to cannot be combined with -sql, which writes to standard output");
 	TRY(fill(job, "", &spire, err));
 	TRY(spire_print_sql(spire, mysql ? SPIRE_MYSQL : SPIRE_POSTGRES, stdout, err));
-	return fflush(stdout) == 0 && !ferror(stdout) ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "write", "standard output");
+	if (fflush(stdout) != 0 || ferror(stdout))
+		return err_errno(err, CODE_INTERNAL, errno, "write", "standard output");
+	return CODE_OK;
+}
+
+static bool has_server_key(const struct config *config, const char *key)
+{
+	for (const struct hcl_item *block = config->tree->items; block != NULL; block = block->next) {
+		if (strcmp(block->keys[0].text, "server") != 0)
+			continue;
+		for (const struct hcl_item *item = block->value->items; item != NULL; item = item->next)
+			if (strcmp(item->keys[0].text, key) == 0)
+				return true;
+	}
+	return false;
 }
 
 static void print_report(FILE *out, const struct job *job, const char *where)
@@ -106,7 +122,9 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 				   field->id == ENTRY_ATTRIBUTES ? "-disableX509SVIDPrefetch and -jwtSVIDIncludeJTI"
 								 : field->name);
 	move_print(out, "Exported", "revision %" PRIu64 " to %s", r->revision, where);
-	move_print(out, "Counts", "entries %" PRIu64 ", agents %" PRIu64 ", federated bundles %" PRIu64 ", relationships %" PRIu64 ", join tokens %" PRIu64,
+	move_print(out, "Counts",
+		   "entries %" PRIu64 ", agents %" PRIu64 ", federated bundles %" PRIu64 ", relationships %" PRIu64
+		   ", join tokens %" PRIu64,
 		   r->entries, r->agents, r->bundles, r->relationships, r->tokens);
 	if (r->signers.ca != NULL)
 		move_print_signers(out, "Signs with", &r->signers, r->place);
@@ -135,6 +153,8 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 			   config->registrar != NULL ? " registrar {}" : "", config->istio != NULL ? " istio {}" : "",
 			   config->pod_certificates != NULL ? " pod_certificates {}" : "",
 			   config->exchange != NULL ? " exchange {}" : "");
+	if (has_server_key(config, "plugin_dir"))
+		move_print(out, "Plugins", "remove plugin_dir, with which SPIRE does not start");
 	if (attest_find_builtin(config, "oidc") != NULL)
 		move_print(out, "Attestor",
 			   "remove NodeAttestor \"oidc\", which SPIRE does not have; its agents can renew "
