@@ -66,7 +66,7 @@ const struct plugin *const plugin_table[] = {
 	LACKS("UpstreamAuthority", "ejbca", NO_UPSTREAM),
 	LACKS("UpstreamAuthority", "gcp_cas", NO_UPSTREAM),
 	LACKS("UpstreamAuthority", "vault", NO_UPSTREAM),
-	LACKS("CredentialComposer", NULL, NOT_BUILT_IN ", or remove the block"),
+	LACKS("CredentialComposer", NULL, "the plugin is not built in; set plugin_cmd, or remove the block"),
 	GOES_WITHOUT("Notifier", NULL, "the plugin is not built in, so it sends no notifications; " BUILD_IT),
 	GOES_WITHOUT("BundlePublisher", NULL,
 		     "the plugin is not built in, so it does not publish the bundle; " BUILD_IT),

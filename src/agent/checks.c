@@ -17,6 +17,7 @@
 #include "plugin_host/external.h"
 #include "preflight/certificates.h"
 #include "preflight/paths.h"
+#include "preflight/plugin_version.h"
 #include "preflight/ports.h"
 
 #include <errno.h>
@@ -165,6 +166,7 @@ enum code agent_checks_run(struct preflight *preflight, struct err *err)
 		{ check_socket_length },
 		{ check_tls_config },
 		{ preflight_metrics_files },
+		{ preflight_plugin_versions, .predicts = true },
 		{ check_external_plugins, .predicts = true },
 		{ preflight_log_rotation, .predicts = true },
 		{ check_data_dir, .predicts = true },

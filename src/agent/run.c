@@ -20,6 +20,7 @@
 #include "base/task.h"
 #include "cli/print.h"
 #include "plugin_host/external.h"
+#include "preflight/plugin_version.h"
 
 #include <malloc.h>
 #include <signal.h>
@@ -323,7 +324,10 @@ static enum code validate(const struct config_agent_flags *flags, struct arena *
 	rc = load_plugins(&config, arena, err);
 	if (rc != CODE_OK) /* the other checks need the settings in a hidden plugin_data_file */
 		return preflight_excuse(&preflight, rc, err);
-	return flags_are_spires() ? agent_checks_run_basic(&preflight, err) : agent_checks_run(&preflight, err);
+	if (flags_are_spires())
+		return agent_checks_run_basic(&preflight, err);
+	plugin_versions_print(&config, arena);
+	return agent_checks_run(&preflight, err);
 }
 
 int cmd_agent_validate(int argc, char **argv)

@@ -6,6 +6,7 @@
 
 #include "base/gotext.h"
 #include "config/data_history.h"
+#include "config/plugin_advice.h"
 #include "config/unsupported.h"
 
 #include <limits.h>
@@ -172,9 +173,9 @@ static void judge(struct check *c, const struct config_plugin *declared, struct 
 	if (!declared->enabled || strcmp(declared->type, "DataStore") == 0)
 		return;
 	if (plugin != NULL && plugin->refused)
-		config_refuse_key(&c->decoder, key, plugin->remark, pos);
+		config_refuse_key(&c->decoder, key, plugin_advice(plugin->remark, c->arena), pos);
 	else if (plugin != NULL && plugin->check == NULL)
-		ignore(&c->decoder, key, plugin->remark, pos);
+		ignore(&c->decoder, key, plugin_advice(plugin->remark, c->arena), pos);
 }
 
 /* `item` begins with the name; more keys than that are keys of the plugin's block. */

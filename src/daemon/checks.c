@@ -11,6 +11,7 @@
 #include "ca/key_manager.h"
 #include "config/istio.h"
 #include "config/kubernetes.h"
+#include "config/plugin_advice.h"
 #include "config/pod_certificates.h"
 #include "config/registrar.h"
 #include "config/settings.h"
@@ -23,6 +24,7 @@
 #include "plugin_host/external.h"
 #include "preflight/certificates.h"
 #include "preflight/paths.h"
+#include "preflight/plugin_version.h"
 #include "preflight/ports.h"
 #include "publish/publish.h"
 #include "raft/consensus/conf.h"
@@ -260,7 +262,8 @@ static void warn_of_missing_publishers(struct preflight *preflight)
 		    (strcmp(plugin->type, "Notifier") == 0 || strcmp(plugin->type, "BundlePublisher") == 0))
 			preflight_warn(preflight, PREFLIGHT_OUTAGE, "The published bundle would not be updated",
 				       plugin->type, plugin->name,
-				       "the plugin is not built in; " BUILD_IT ", or remove the block");
+				       plugin_advice("the plugin is not built in; " BUILD_IT ", or remove the block",
+						     preflight->arena));
 	}
 }
 
@@ -350,6 +353,7 @@ static enum code check_issuer_files(struct preflight *preflight, struct err *err
 static const struct preflight_step steps[] = {
 	{ preflight_log_file, .predicts = true },
 	{ preflight_log_rotation, .predicts = true },
+	{ preflight_plugin_versions, .predicts = true },
 	{ checks_endpoint, .predicts = true },
 	{ check_issuer_files, .predicts = true },
 	{ check_bootstrap_bundles, .predicts = true },

@@ -41,6 +41,8 @@ static const char *const texts[] = {
 				  "(Helm value server.config).",
 	[REMEDY_AUDIT_LOG] = "Set audit_log_enabled and audit_log_chain to true in the server block (Helm value "
 			     "server.config).",
+	[REMEDY_PLUGINS] = "Use the release's image with plugins (Helm value image.plugins), and update any "
+			   "plugin_checksum.",
 	[REMEDY_BACKUPS] = "Back up to S3 or to a shared volume (Helm value backup; "
 			   "docs/kubernetes/backup.md#turn-on-backups).",
 	[REMEDY_SCRAPE] = "Let Prometheus scrape the pods (Helm values monitoring.podMonitor and monitoring.labels), "

@@ -452,7 +452,9 @@ TEST(keys_that_would_widen_access_are_refused)
 		  "server.experimental.auth_opa_policy_engine = {...} (line 1) is not supported: " },
 		{ "server { " HEAD "}\nplugins {\nUpstreamAuthority \"vault\" {} NodeAttestor \"aws_iid\" {} }",
 		  "plugins.UpstreamAuthority \"vault\" (line 3) is not supported: the plugin is not built in; "
-		  "install it as an external plugin (docs/use/plugins.md), use "
+		  "install it as an external plugin from " },
+		{ "server { " HEAD "}\nplugins {\nUpstreamAuthority \"vault\" {} NodeAttestor \"aws_iid\" {} }",
+		  " (docs/use/plugins.md), use "
 		  "UpstreamAuthority \"disk\" or \"spire\", or remove the block; plugins.NodeAttestor \"aws_iid\" "
 		  "(line 3) is not supported: " },
 		{ "server { " HEAD "} plugins { KeyManager \"aws_kms\" {} }",

@@ -10,6 +10,7 @@
 #include "base/path.h"
 #include "base/task.h"
 #include "config/backup.h"
+#include "preflight/plugin_version.h"
 #include "server/server.h"
 
 #include <errno.h>
@@ -101,7 +102,10 @@ static void check_backup_directories(struct job *job)
 static void work(void *ctx)
 {
 	struct job *job = ctx;
+	const struct strings versions = plugin_versions(job->config, job->arena);
 
+	job->facts.plugin_versions = versions.items;
+	job->facts.n_plugin_versions = versions.n;
 	job->facts.memory_bytes = memory_allowed();
 	check_first_start(job);
 	check_socket(job);
@@ -125,6 +129,9 @@ static Pb__NodeDiskFacts *copy_facts(const struct job *job, struct arena *arena)
 	to->backups_on_data_disk = arena_alloc(arena, from->n_backups_on_data_disk * sizeof(char *));
 	for (size_t i = 0; i < from->n_backups_on_data_disk; i++)
 		to->backups_on_data_disk[i] = from->backups_on_data_disk[i];
+	to->plugin_versions = arena_alloc(arena, from->n_plugin_versions * sizeof(char *));
+	for (size_t i = 0; i < from->n_plugin_versions; i++)
+		to->plugin_versions[i] = arena_strdup(arena, from->plugin_versions[i]);
 	return to;
 }
 

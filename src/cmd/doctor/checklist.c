@@ -12,6 +12,7 @@
 #include "config/oidc.h"
 #include "config/settings.h"
 #include "kube/pod_remedy.h"
+#include "preflight/plugin_version.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -373,6 +374,25 @@ static void check_confinement(struct assessment *a, const Pb__NodeFacts *facts)
 			report_gap(a, gaps[i]);
 }
 
+static void check_plugin_version(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	const char *remedy = pod_remedy(REMEDY_PLUGINS, "Install the release's plugin archive or the package " NAME
+							"-plugins, update any plugin_checksum, and restart the node.");
+	const Pb__NodeDiskFacts *disk = disk_facts(a, facts);
+
+	for (size_t i = 0; disk != NULL && i < disk->n_plugin_versions; i++) {
+		const char *version = disk->plugin_versions[i];
+
+		if (plugin_version_is_vulnerable(version))
+			WARN(a, remedy,
+			     "the installed plugins are from SPIRE %s, and releases before " PLUGIN_VERSION_OLDEST
+			     " have known vulnerabilities",
+			     version);
+		else
+			assessment_add(a, RESULT_OK, "", "the installed plugins are from SPIRE %s", version);
+	}
+}
+
 static void check_plugin_checksums(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (facts->n_plugins_without_checksum > 0)
@@ -462,6 +482,8 @@ const struct checklist_item checklist[] = {
 	{ "confinement", "The server confines itself", "reference/confinement.md", .check_member = check_confinement },
 	{ "plugin-checksums", "Each external plugin has a checksum", "use/plugins.md",
 	  .check_member = check_plugin_checksums },
+	{ "plugin-version", "SPIRE's plugins are recent enough", "install.md#install-the-plugins",
+	  .check_member = check_plugin_version },
 	{ "firewall", "A firewall restricts the ports", "deploy/cluster.md#1-open-the-ports" },
 	{ "node-access", "Only administrators have root on the nodes", "reference/security-model.md" },
 	{ "administrators", "You have reviewed logins and admin entries", "operate/access-control.md" },

@@ -157,7 +157,7 @@ static enum code judge_preflight(const struct import_report *report, struct err 
 static enum code judge(const struct import_options *o, const struct import_report *report, struct err *err)
 {
 	static const char *const missing =
-		"configure the attestor, or build it as an external plugin (docs/use/plugins.md)";
+		"configure the attestor, and install it if it is not built in (docs/use/plugins.md)";
 	const struct stranded *stranded = report->import.survey.stranded;
 
 	if (report->import.succession.by == SUCCESSION_NONE && !o->without_keys)

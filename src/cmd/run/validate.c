@@ -6,6 +6,7 @@
 #include "cmd/run/run_flags.h"
 
 #include "daemon/checks.h"
+#include "preflight/plugin_version.h"
 
 #include <errno.h>
 #include <string.h>
@@ -126,7 +127,9 @@ int cmd_validate(int argc, char **argv)
 	if (load(&options.config, arena, &config, &err) != CODE_OK)
 		return invalid(&err);
 	printf("SPIRE server configuration file is valid.\n");
-	if (!flags_are_spires())
+	if (!flags_are_spires()) {
 		show_plugins(&config);
+		plugin_versions_print(&config, arena);
+	}
 	return 0;
 }
