@@ -235,6 +235,24 @@ def text(w):
     has("the CA", subject, "from the environment")
 
 
+@test("helm-image-plugins", needs="helm")
+def image_plugins(w):
+    """One value gives the servers and the agents the image with plugins, and a directory for the plugins' sockets."""
+    helm = Helm(w)
+    for values, tag in (([], VERSION), (["image.plugins=null"], VERSION),
+                        (["image.plugins=true"], VERSION + "-plugins"),
+                        (["image.plugins=true", "image.tag=next"], "next-plugins"),
+                        (["image.plugins=true", "image.tag=next-plugins"], "next-plugins")):
+        workloads = [found for (kind, name), found in objects(helm.template(*values)).items()
+                     if kind == "StatefulSet" or (kind, name) == ("DaemonSet", "spire-agent")]
+        containers = [workload["spec"]["template"]["spec"]["containers"][0] for workload in workloads]
+        same("the images with %s" % values, [c["image"] for c in containers], ["trefoil:" + tag] * 2)
+        for container in containers if tag != VERSION else []:
+            directory = {e["name"]: e.get("value") for e in container["env"]}.get("TMPDIR", "/tmp")
+            check(directory in [m["mountPath"] for m in container["volumeMounts"] if not m.get("readOnly")],
+                  "%s cannot write to %s" % (container["name"], directory))
+
+
 @test("helm-agent-handover", needs="helm")
 def agent_handover(w):
     """Only agents that support a handover run side by side, and those declare no port."""

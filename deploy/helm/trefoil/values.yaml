@@ -11,6 +11,7 @@ identityNamespaces: []
 image: # For the servers and the agents.
   repository: trefoil # Push the image to your registry, and enter its name here, without a tag.
   tag: "" # Default: the chart's appVersion.
+  plugins: false # Appends "-plugins" to the tag. That image has SPIRE's other plugins, such as vault and aws_kms.
   digest: "" # Begins with "sha256:", and takes precedence over the tag.
   pullPolicy: "" # Always, IfNotPresent or Never.
   pullSecrets: [] # Names of Secrets for a private registry.

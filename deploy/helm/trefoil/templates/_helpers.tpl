@@ -88,7 +88,9 @@ metadata:
 
 {{- define "trefoil.image" -}}
 {{- with .Values.image -}}
-{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}
+{{- $tag := .tag | default $.Chart.AppVersion -}}
+{{- if .plugins }}{{ $tag = print (trimSuffix "-plugins" $tag) "-plugins" }}{{ end -}}
+{{ .repository }}:{{ $tag }}{{ with .digest }}@{{ . }}{{ end }}
 {{- end -}}
 {{- end }}
 

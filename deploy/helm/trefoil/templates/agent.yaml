@@ -64,6 +64,10 @@ spec:
           env:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: RUNTIME_DIRECTORY, value: /var/lib/spire }
+            {{- if .Values.image.plugins }}
+            # External plugins need a writable directory for their sockets.
+            - { name: TMPDIR, value: /var/lib/spire }
+            {{- end }}
             {{- if and .Values.openshift (not (toJson $agent.extraEnv | contains "\"MY_NODE_NAME\"")) }}
             # On premises, OpenShift's kubelet listens only on the node's address.
             - { name: MY_NODE_NAME, valueFrom: { fieldRef: { fieldPath: status.hostIP } } }
