@@ -355,20 +355,20 @@ uninstall:
 	$(Q)deploy/install --uninstall
 
 # Debian packages in build/deb, by Debian's own tools (deploy/deps --packages installs them): deploy/debian says what is in them.
-# PLUGINS=FOLDER: with one of SPIRE's plugins, which deploy/plugins -o FOLDER has built.
+# PLUGINS=PATH adds the package trefoil-plugins, from a plugin archive or a directory that deploy/plugins has built.
 deb: all
 	$(Q)deploy/deb $(VERSION) $(PLUGINS)
 .PHONY: deb
 
 # The files of a release, in build/dist. ARCHS=amd64 builds one architecture. INPUTS=FILE takes the libraries of an
-# earlier release. deploy/dist/README.md describes the steps.
+# earlier release. WITH_PLUGINS=1 adds SPIRE's plugins. deploy/dist/README.md describes the steps.
 dist:
-	$(Q)deploy/dist/release $(ARCHS)
+	$(Q)deploy/dist/release $(if $(WITH_PLUGINS),-p) $(ARCHS)
 
-# The container image alone, for ARCHS or this machine. TAG=NAME:TAG names it. PLUGINS=DIRECTORY adds SPIRE's plugins.
+# The container image alone, for ARCHS or this machine. TAG=NAME:TAG names it. PLUGINS=PATH adds SPIRE's plugins.
 IMAGE   := build/$(NAME)-$(VERSION)-image.tar
 image:
-	$(Q)deploy/dist/image $(if $(PLUGINS),-p $(PLUGINS)) $(if $(TAG),-t $(TAG)) $(IMAGE) $(ARCHS)
+	$(Q)deploy/dist/image $(addprefix -p ,$(PLUGINS)) $(if $(TAG),-t $(TAG)) $(IMAGE) $(ARCHS)
 .PHONY: dist image
 
 site:

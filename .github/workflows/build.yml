@@ -49,10 +49,11 @@ jobs:
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with: { name: test-logs, path: build/tests }
 
-  # This job uses no cache, so that nothing from another run can get into a release.
+  # This job uses no cache, so that nothing from another run can get into a release. The plugins take
+  # long to compile, so only a tag builds them.
   dist:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 120
     container: debian:12
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
@@ -61,11 +62,17 @@ jobs:
       - run: git config --system safe.directory '*'
       - if: github.ref_type == 'tag'
         run: deploy/dist/release-notes "$GITHUB_REF_NAME" > /dev/null
+      - if: github.ref_type == 'tag'
+        uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
+        with: { go-version: '1.26', check-latest: true, cache: false }
       - run: deploy/deps --dist && make dist
+        env:
+          WITH_PLUGINS: ${{ github.ref_type == 'tag' && '1' || '' }}
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with: { name: dist, path: build/dist, if-no-files-found: error }
 
   packages:
+    needs: dist
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     strategy:
@@ -78,6 +85,11 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { persist-credentials: false }
       - run: git config --system safe.directory '*'
+      - if: github.ref_type == 'tag'
+        uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
+        with: { name: dist, path: build/dist }
+      - if: github.ref_type == 'tag'
+        run: echo "PLUGINS=build/dist/trefoil-plugins-${GITHUB_REF_NAME#v}-linux-$(dpkg --print-architecture).tar.gz" >> "$GITHUB_ENV"
       - run: deploy/deps --packages && make -j"$(nproc)" deb
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
@@ -98,8 +110,14 @@ jobs:
     steps:
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with: { name: dist }
-      - run: mkdir archive && tar -C archive --strip-components=1 -xf trefoil-*-linux-"$(dpkg --print-architecture)".tar.gz
+      - run: mkdir archive && tar -C archive --strip-components=1 -xf trefoil-[0-9]*-linux-"$(dpkg --print-architecture)".tar.gz
       - run: docker run --rm --init -v "$PWD/archive:/archive:ro" "$IMAGE" sh -c '/archive/install && /usr/local/share/trefoil/demo'
+        env:
+          IMAGE: ${{ matrix.image }}
+      - if: github.ref_type == 'tag'
+        run: |
+          tar -C archive -xf trefoil-plugins-*-linux-"$(dpkg --print-architecture)".tar.gz
+          docker run --rm -v "$PWD/archive:/archive:ro" "$IMAGE" /archive/lib/trefoil/plugins/spire-plugins list
         env:
           IMAGE: ${{ matrix.image }}
 

@@ -54,6 +54,17 @@ jobs:
           name: test-logs-${{ strategy.job-index }}
           path: build/tests
 
+  # Otherwise only a tag would show that the plugins no longer build.
+  plugins:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with: { persist-credentials: false }
+      - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
+        with: { go-version: '1.26', check-latest: true, cache: false }
+      - run: deploy/dist/plugins build/plugins amd64 arm64
+
   # SECURITY.md promises a release for each security update of a built-in library.
   libraries:
     runs-on: ubuntu-24.04

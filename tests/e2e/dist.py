@@ -3,7 +3,7 @@
 import os
 import re
 
-from lib import ROOT, Skip, check, run
+from lib import ROOT, Skip, check, peer_tool, run
 
 DIST = ROOT + "/build/dist"
 with open(ROOT + "/Makefile") as makefile:
@@ -25,6 +25,12 @@ def build(*argv, env=None):
     status, out, err = run(list(argv), seconds=300, env=env)
     check(status == 0, lambda: "%s: exit status %d\n%s%s" % (" ".join(argv), status, out, err))
     return out
+
+
+def plugin_archive(w):
+    """Packs the tests' plugins as a release does, and returns the archive's path."""
+    return build(ROOT + "/deploy/dist/plugins", "-t", os.path.dirname(os.path.dirname(peer_tool("plugins"))),
+                 w.dir).strip()
 
 
 def unpack_archive(w, arch="amd64"):

@@ -3,7 +3,7 @@
 import json
 import re
 
-from dist import released
+from dist import plugin_archive, released
 from lib import STOCK_AGENT, has, peer_tool, same, until
 from page_enroll import FETCH, enroll_by_page, new_token
 from page_setups import fetches, service
@@ -93,11 +93,29 @@ def verify_provenance(room, page):
     host.type(command, "failed to verify signature", fails=True)
 
 
-@types("docs-install", "docs/install.md", limit=700, needs="dist cosign")
+def install_plugins(room, page):
+    """The server finds the plugins of the archive below /usr/local, and those of the package below /usr."""
+    host, archive, heading = room.boot(1), plugin_archive(room.world), "Install the plugins"
+    host.write("/root/server.conf", 'server { trust_domain = "example.org" data_dir = "/root/data" }\n'
+               'plugins { KeyManager "memory" {} NodeAttestor "http_challenge" { plugin_data {} } }\n')
+    validate = "/bin/trefoil validate -config /root/server.conf"
+    host.type("cp %s .; make install" % archive)
+    page.type(host, heading, 0)
+    host.type("/usr/local" + validate, "/usr/local/lib/trefoil/plugins/NodeAttestor/http_challenge")
+    host.type("make uninstall; make deb PLUGINS=%s; cp build/deb/*.deb ." % archive)
+    page.type(host, PACKAGES, 1)
+    page.type(host, heading, 1)
+    host.type("/usr" + validate, "/usr/lib/trefoil/plugins/NodeAttestor/http_challenge")
+    host.type("ls /usr/lib/trefoil/plugins/third-party.txt /usr/share/doc/trefoil-plugins/sbom.cdx.json")
+    host.off()
+
+
+@types("docs-install", "docs/install.md", limit=900, needs="dist cosign plugins")
 def install(room, page):
     build_packages(room)
     verify_provenance(room, page)
     cluster_from_archives(room, page)
+    install_plugins(room, page)
     agent_page = Page(BY_HAND)
 
     host = room.boot(1)

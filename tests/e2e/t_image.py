@@ -6,7 +6,7 @@ import os
 import shutil
 import tarfile
 
-from dist import ARCHS, DIST, VERSION, build, released, unpack_archive
+from dist import ARCHS, DIST, VERSION, build, plugin_archive, released, unpack_archive
 from lib import OUR_AGENT, OWN_UID, ROOT, TD, check, create_entry, free_port, has, run, same, test, tool
 from t_packages import agent_conf
 
@@ -156,6 +156,22 @@ def make_image(w):
     base, _, programs = unpack(archive, w.dir + "/mine")["rootfs"]["diff_ids"]
     same("the other layers", [base, programs], unpack(released("-image.tar"), w.dir + "/all")["rootfs"]["diff_ids"])
     tool("/usr/sbin/chroot", "--userspec=1000:1000", w.dir + "/mine", "/opt/spire/lib/trefoil/plugins/spire-plugins")
+
+
+@test("image-plugins", limit=400, needs="root make dist plugins")
+def image_plugins(w):
+    """In an image from a plugin archive, the server runs a plugin as user 1000."""
+    released("-image.tar")
+    archive, root = w.dir + "/image.tar", w.dir + "/root"
+    build(IMAGE, "-p", plugin_archive(w), archive, env={**os.environ, "INPUTS": DIST + "/inputs.txt"})
+    unpack(archive, root)
+    check(os.path.exists(root + "/usr/share/doc/trefoil-plugins/sbom.cdx.json"), "the image lacks the plugins' SBOM")
+    os.chmod(w.write("root/server.conf", 'server { trust_domain = "example.org" data_dir = "/run/spire/data" }\n'
+                     'plugins { KeyManager "memory" {} NodeAttestor "http_challenge" { plugin_data {} } }\n'), 0o644)
+    out = tool("unshare", "--mount", "--net", "sh", "-ec",
+               'mkdir -p $0/proc $0/dev; mount -t proc proc $0/proc; mount --rbind /dev $0/dev; TMPDIR=/tmp '
+               '/usr/sbin/chroot --userspec=1000:1000 $0 /opt/spire/bin/trefoil validate /server.conf 2>&1', root)
+    has("validate", out, "is valid", "The plugins are from SPIRE")
 
 
 @test("image-refused", limit=30, needs="dpkg")

@@ -3,7 +3,7 @@
 # The archives of `make dist` on a bare Debian, and a second build of them.
 
 dist_archive() { # ARCH: sets the variable `archive`
-	archive=$(compgen -G "$ROOT/build/dist/trefoil-*-linux-$1.tar.gz") || skip "needs the files of make dist"
+	archive=$(compgen -G "$ROOT/build/dist/trefoil-[0-9]*-linux-$1.tar.gz") || skip "needs the files of make dist"
 }
 
 # Runs in the bare system, which has no network.
@@ -65,7 +65,7 @@ dist_reproducible() {
 image_built_on_debian_13() {
 	needs_bare_debian
 	"$ROOT/tests/bare-debian" 13 'set -eux; deploy/deps; make image
-		tar -xOf build/trefoil-*-image.tar index.json | grep "library/trefoil:"
+		tar -xOf build/trefoil-[0-9]*-image.tar index.json | grep "library/trefoil:"
 		deploy/demo -server build/portable/amd64/trefoil cluster'
 }
 

@@ -24,7 +24,7 @@ image_inside() {
 
 arm64_image() {
 	local image layer
-	image=$(compgen -G "$ROOT/build/dist/trefoil-*-image.tar") || skip "needs the files of make dist"
+	image=$(compgen -G "$ROOT/build/dist/trefoil-[0-9]*-image.tar") || skip "needs the files of make dist"
 	command -v skopeo jq > /dev/null || skip "needs skopeo and jq"
 	needs_isolation arm64
 	skopeo --insecure-policy --override-arch arm64 copy "oci-archive:$image" dir:image

@@ -18,7 +18,7 @@ image_in_podman() {
 	local archive version
 	[ "$(id -u)" = 0 ] || skip "needs root"
 	command -v podman && command -v runc || skip "needs podman and runc"
-	archive=$(compgen -G "$ROOT/build/dist/trefoil-*-image.tar") || skip "needs the files of make dist"
+	archive=$(compgen -G "$ROOT/build/dist/trefoil-[0-9]*-image.tar") || skip "needs the files of make dist"
 	version=$(sed -n 's/^VERSION *:= *//p' "$ROOT/Makefile") cgroup=trefoil-test-$$
 	trap podman_clean_up EXIT
 	private_podman load -i "$archive"
