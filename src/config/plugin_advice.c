@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tells where to get a plugin that is not built in. deploy/dist/release chooses these names. */
+/* The remedy for a plugin that is not built in. The names must match those in deploy/dist/release. */
 #include "config/plugin_advice.h"
 
 #include "config/plugin.h"

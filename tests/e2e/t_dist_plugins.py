@@ -52,13 +52,13 @@ def with_version(w, version):
 
 @test("plugins-missing")
 def missing(w):
-    """The error names the file to install, or in a pod the chart's value."""
+    """The error names the file to install, or in a pod the chart's value. preflight-plugins covers the import."""
     server = w.server(plugins=ATTESTOR)
     agent = w.write("agent.conf", '''
-        agent { trust_domain = "example.org" data_dir = "%s" server_address = "127.0.0.1" insecure_bootstrap = true }
-        plugins { KeyManager "memory" {} NodeAttestor "aws_iid" {} WorkloadAttestor "unix" {} }''' % w.dir)
+        agent { trust_domain = "example.org" data_dir = "%s" insecure_bootstrap = true
+                server_address = "127.0.0.1" server_port = %d }
+        plugins { KeyManager "memory" {} NodeAttestor "aws_iid" {} WorkloadAttestor "unix" {} }''' % (w.dir, server.port))
     for command in ([SERVER, "validate", "-config", server.conf], [SERVER, "run", "-config", server.conf],
-                    [SERVER, "import", "spire", "-check", "-config", server.conf],
                     [OUR_AGENT, "validate", "-config", agent], [OUR_AGENT, "run", "-config", agent]):
         for env, source in ((OUTSIDE_POD, ARCHIVE + " or the package trefoil-plugins"),
                             ({**OUTSIDE_POD, "KUBERNETES_SERVICE_HOST": "127.0.0.1"},

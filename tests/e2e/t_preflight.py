@@ -331,7 +331,8 @@ def plugins(w):
         ("other checksum", OFF, "checksums did not match", external("/bin/true", 'plugin_checksum = "%064d"' % 0)),
         ("missing upstream CA", FAILS, missing, dict(plugins=upstream(missing))),
         ("expired upstream CA", FAILS, "expired", dict(plugins=upstream(expired))),
-        ("unsupported plugin", FAILS, "not built in", dict(plugins=block("UpstreamAuthority", "aws_pca"))),
+        ("unsupported plugin", FAILS, "external plugin from trefoil-plugins-",
+         dict(plugins=block("UpstreamAuthority", "aws_pca"))),
     ])
 
 
