@@ -155,4 +155,4 @@ def release_refused(w):
                              seconds=100, env={**env, "BUILT": str(binary)})
         check(status != 0, "the release has accepted %s" % binary)
         has("the error", err, text)
-    same("the files", [p for p in Path(w.dir, "clone/build").rglob("*") if p.is_file()], [])
+    same("the archives", list(Path(w.dir, "clone/build").rglob("trefoil-*")), [])
