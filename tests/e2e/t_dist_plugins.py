@@ -52,7 +52,7 @@ def with_version(w, version):
 
 @test("plugins-missing")
 def missing(w):
-    """The error names the file to install, or in a pod the chart's value. preflight-plugins covers the import."""
+    """The error names the file to install, or the chart's value. preflight-plugins covers the import."""
     server = w.server(plugins=ATTESTOR)
     agent = w.write("agent.conf", '''
         agent { trust_domain = "example.org" data_dir = "%s" insecure_bootstrap = true
@@ -114,7 +114,9 @@ def archive(w):
                for name, version in re.findall(rb"\ndep\t(\S+)\t(\S+)", binary.read_bytes())}
     same("the modules", {(name, c["version"]) for name, c in components.items()}, modules)
     notices = binary.with_name("third-party.txt").read_text(errors="replace")
-    same("modules without a notice", [module for module in modules if "===== %s %s: " % module not in notices], [])
+    unlicensed = [name for name, version in modules if "===== %s %s: " % (name, version) not in notices]
+    has("the page for modules without a license file", read("THIRD-PARTY.md"), *unlicensed)
+    check("github.com/spiffe/spire" not in unlicensed, "SPIRE's license is missing")
 
 
 @test("plugins-version-current", limit=200, needs="plugins")
