@@ -57,7 +57,8 @@ def missing(w):
     agent = w.write("agent.conf", '''
         agent { trust_domain = "example.org" data_dir = "%s" insecure_bootstrap = true
                 server_address = "127.0.0.1" server_port = %d }
-        plugins { KeyManager "memory" {} NodeAttestor "aws_iid" {} WorkloadAttestor "unix" {} }''' % (w.dir, server.port))
+        plugins { KeyManager "memory" {} NodeAttestor "aws_iid" {} WorkloadAttestor "unix" {} }
+        ''' % (w.dir, server.port))
     for command in ([SERVER, "validate", "-config", server.conf], [SERVER, "run", "-config", server.conf],
                     [OUR_AGENT, "validate", "-config", agent], [OUR_AGENT, "run", "-config", agent]):
         for env, source in ((OUTSIDE_POD, ARCHIVE + " or the package trefoil-plugins"),
