@@ -27,26 +27,47 @@ static char *unquote(char *value)
 	return value + 1;
 }
 
-static void set_variable(char *line)
-{
-	const char *name = trim(strsep(&line, "="));
+struct variable {
+	const char *name, *value;
+};
 
-	if (line != NULL && name[0] != '#' && name[0] != ';')
-		setenv(name, unquote(trim(line)), 0);
+/* Returns the last assignment first. */
+static size_t read_variables(struct arena *arena, struct variable **out)
+{
+	struct span file;
+	size_t n = 0;
+	char *text;
+
+	*out = NULL;
+	if (file_read(SETTINGS_ENVIRONMENT, arena, &file, NULL) != CODE_OK)
+		return 0;
+	text = arena_printf(arena, "\n%s", (const char *)file.data);
+	for (char *end = strrchr(text, '\n'); end != NULL; end = strrchr(text, '\n')) {
+		char *value = end + 1;
+		const char *name = trim(strsep(&value, "="));
+
+		*end = '\0';
+		if (value != NULL && name[0] != '#' && name[0] != ';')
+			ARENA_PUSH(arena, *out, n, ((struct variable){ name, unquote(trim(value)) }));
+	}
+	return n;
+}
+
+const char *service_environment_get(const char *name, struct arena *arena)
+{
+	struct variable *variables;
+
+	for (size_t i = 0, n = read_variables(arena, &variables); i < n; i++)
+		if (strcmp(variables[i].name, name) == 0)
+			return variables[i].value[0] != '\0' ? variables[i].value : NULL;
+	return NULL;
 }
 
 void service_environment_load(void)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct span file;
-	char *text;
+	struct variable *variables;
 
-	if (file_read(SETTINGS_ENVIRONMENT, arena, &file, NULL) != CODE_OK)
-		return;
-	/* From the last line to the first, because set_variable never replaces a value. */
-	text = arena_printf(arena, "\n%s", (const char *)file.data);
-	for (char *end = strrchr(text, '\n'); end != NULL; end = strrchr(text, '\n')) {
-		*end = '\0';
-		set_variable(end + 1);
-	}
+	for (size_t i = 0, n = read_variables(arena, &variables); i < n; i++)
+		setenv(variables[i].name, variables[i].value, 0);
 }

@@ -9,6 +9,7 @@
 #include "base/text_file.h"
 #include "base/url.h"
 #include "config/settings.h"
+#include "preflight/service_environment.h"
 #include "publish/aws_signature.h"
 
 #include <stdlib.h>
@@ -32,50 +33,29 @@ static const char *setting(const char *name) /* NULL: not set */
 	return value == NULL || value[0] == '\0' ? NULL : value;
 }
 
-/* The value of a line NAME=VALUE, as systemd reads the common forms; NULL: there is none. */
-static const char *assigned(const char *text, const char *name, struct arena *arena)
-{
-	char *rest = arena_strdup(arena, text);
-	const char *value = NULL;
-
-	for (char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
-		const char *key = strsep(&line, "=");
-
-		key += strspn(key, " \t");
-		if (line == NULL || strcspn(key, " \t") != strlen(name) || strncmp(key, name, strlen(name)) != 0)
-			continue;
-		line += strspn(line, " \t\"'");
-		value = arena_strndup(arena, line, strcspn(line, " \t\r\"'"));
-	}
-	return value == NULL || value[0] == '\0' ? NULL : value;
-}
-
 static bool is_true(const char *value)
 {
 	return value != NULL && strcasecmp(value, "true") == 0;
 }
 
 /* A command in a shell lacks the service's environment, but must reach the same bucket as the server. */
-static const char *service_setting(const char *name, const char *service_file, struct arena *arena)
+static const char *service_setting(const char *name, struct arena *arena)
 {
-	return setting(name) ?: assigned(service_file, name, arena);
+	return setting(name) ?: service_environment_get(name, arena);
 }
 
 enum code aws_endpoint(const char *variable, const char *configured, struct arena *arena, const char **out,
 		       struct err *err)
 {
-	const char *const names[] = { variable, "AWS_ENDPOINT_URL" }, *file = "";
-	struct span bytes;
+	const char *const names[] = { variable, "AWS_ENDPOINT_URL" };
 
 	*out = configured;
 	if (configured != NULL)
 		return CODE_OK;
-	if (file_read(SETTINGS_ENVIRONMENT, arena, &bytes, NULL) == CODE_OK)
-		file = (const char *)bytes.data;
-	if (is_true(service_setting("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", file, arena)))
+	if (is_true(service_setting("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", arena)))
 		return CODE_OK;
 	for (size_t i = 0; i < sizeof names / sizeof *names && *out == NULL; i++) {
-		*out = service_setting(names[i], file, arena);
+		*out = service_setting(names[i], arena);
 		if (*out != NULL && !url_is_endpoint(*out)) /* the URL is not shown, because it can hold a password */
 			return err_set(
 				err, CODE_INVALID_ARGUMENT,
@@ -270,13 +250,9 @@ static enum code by_instance(struct fetcher *fetcher, struct arena *arena, struc
 /* systemd reads this file only when the service starts, and only for the service. */
 static bool by_service_file(struct arena *arena, struct aws_credentials *out)
 {
-	struct span file;
-
-	if (file_read(SETTINGS_ENVIRONMENT, arena, &file, NULL) != CODE_OK)
-		return false;
-	*out = (struct aws_credentials){ assigned((const char *)file.data, "AWS_ACCESS_KEY_ID", arena),
-					 assigned((const char *)file.data, "AWS_SECRET_ACCESS_KEY", arena),
-					 assigned((const char *)file.data, "AWS_SESSION_TOKEN", arena) };
+	*out = (struct aws_credentials){ service_environment_get("AWS_ACCESS_KEY_ID", arena),
+					 service_environment_get("AWS_SECRET_ACCESS_KEY", arena),
+					 service_environment_get("AWS_SESSION_TOKEN", arena) };
 	return out->access_key_id != NULL && out->secret_access_key != NULL;
 }
 

@@ -295,7 +295,7 @@ def restore(w):
     server.cli("snapshot", "backup")
     latest = "latest", "-identity", identity, "-config", server.conf
 
-    has("the drill", command(server, "drill", "restore", *latest), "passed, but the keys were not tested",
+    has("the drill", command(server, "drill", "restore", *latest), "Result           : passed",
         "which the drill did not check", "snapshot restore -dry-run")
     os.mkdir(w.dir + "/empty")
     has("the check that the drill advises",

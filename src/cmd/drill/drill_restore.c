@@ -301,11 +301,11 @@ static enum code compare(struct drill *drill, uint64_t entries, struct err *err)
 	return CODE_OK;
 }
 
-static void print_result(bool passed, const char *remark)
+static void print_result(bool passed)
 {
 	fputs("Result           : ", stdout);
 	terminal_print(stdout, passed ? STYLE_GOOD : STYLE_BAD, passed ? "passed" : "failed");
-	puts(remark);
+	putchar('\n');
 }
 
 /* The cause follows on standard error. An interrupted drill has no result. */
@@ -317,7 +317,7 @@ static enum code print_failure(const struct drill *drill, enum code rc, const st
 		print_object(stdout, J_BOOL("passed", false), J_STR("file", drill->assessment.file->name),
 			     J_STR("error", err->text));
 	else
-		print_result(false, "");
+		print_result(false);
 	return rc;
 }
 
@@ -328,7 +328,7 @@ static void print_drill(const struct drill *drill)
 	const Pb__SnapshotEnd *end = drill->before.end;
 
 	if (!cli_json(drill->cli)) {
-		print_result(true, drill->assessment.keys == KEYS_MATCH ? "" : ", but the keys were not tested");
+		print_result(true);
 		printf("Restored         : %s, revision %" PRIu64 "\n", printable(path), drill->before.head->revision);
 		printf("Time to serve    : %" PRId64 " ms\n", drill->serve_ms);
 		printf("Equal            : %" PRIu64 " entries, %" PRIu64 " agents, %" PRIu64
