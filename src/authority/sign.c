@@ -289,7 +289,7 @@ static enum code ask_members(struct server *server, enum authority_kind kind, co
 			return CODE_OK;
 	} while (!denied && clock_mono_ms() + RETRY_MS < latest_ms && task_sleep(RETRY_MS) == CODE_OK);
 	return err_set(err, CODE_UNAVAILABLE,
-		       "this node's authority is unusable or has not propagated to agents yet, and no other member is "
+		       "this node's authority has not propagated to agents yet or is unusable, and no other member is "
 		       "available to sign%s",
 		       buf_text(&why));
 }

@@ -81,7 +81,7 @@ def errors(w):
 
 @test("key-store-errors-everywhere", slow=True, limit=240)
 def everywhere(w):
-    """If all nodes fail alike, they are not ready, but keep their ports open. A node that is cut off closes its port."""
+    """Nodes that all fail alike are not ready, but keep their ports open. A node that is cut off closes its port."""
     c = ReadyCluster(w, "KeyManager")
     for node in c.nodes:
         node.plugin.go_wrong("fail SignData")
