@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Prometheus alert rules for Trefoil. Each rule covers a condition that needs an operator's action.
-# tests/e2e/alerts.yml tests them. docs/reference/metrics.md is generated from the "Fires when" comments and the remedies.
+# Most rules only repeat a problem of `trefoil status`, with its severity. Advice does not alert, and neither does a
+# problem with a `cause`, because that other problem does. tests/e2e/alerts.yml and tests/e2e/t_views.py test the rules.
+# docs/reference/metrics.md is generated from the "Fires when" comments and the remedies.
 groups:
   - name: identities
     rules:
@@ -25,21 +27,15 @@ groups:
             Look for the errors in the server logs. Fix the cause before the current SVIDs expire, or workloads lose
             their identity.
 
-      # Fires when the number of connected agents is more than 20% below its 24-hour average for 10 minutes,
-      # unless evictions or bans explain the difference.
+      # Fires when the status has listed `agents_missing` for 10 minutes. It is critical if nearly all agents are
+      # missing.
       - alert: AgentsAreMissing
-        expr: |
-          sum(trefoil_agents_connected) < 0.8 * avg_over_time(sum(trefoil_agents_connected)[1d:5m])
-          unless sum(trefoil_agents_connected) >= 0.8 * max(trefoil_agents{state="attested"})
-            * avg_over_time(sum(trefoil_agents_connected)[1d:5m])
-            / avg_over_time(max(trefoil_agents{state="attested"})[1d:5m])
+        expr: max by (severity) (trefoil_problem{code="agents_missing", cause=""})
         for: 10m
-        labels: {severity: warning}
         annotations:
-          summary: "Only {{ $value }} agents are connected, more than 20% below the 24-hour average"
+          summary: "Agents are disconnected or locked out"
           remedy: >-
-            Run `trefoil agent list` to see when each agent's SVID expires. Check the logs and the network of the
-            agents that have stopped renewing.
+            Run `trefoil status` to see which agents are missing. Check their logs and their network.
 
       # Fires when one of a node's resource limits causes more than 6 rejections per minute for 10 minutes.
       - alert: CallersAreRefused
@@ -53,43 +49,46 @@ groups:
           remedy: >-
             Look in the node's log for the most recently rejected caller. See docs/reference/limits.md for the limits.
 
-      # Fires when a node dropped log lines or audit records in the last 10 minutes.
+      # Fires when a node dropped log lines or audit records in the last 10 minutes, although its log works now.
       - alert: LogLinesAreLost
-        expr: sum by (instance, kind) (increase(trefoil_log_dropped_total[10m])) > 0
+        expr: |
+          sum by (instance, kind) (increase(trefoil_log_dropped_total[10m])) > 0
+          unless on (instance) trefoil_problem{code=~"log_failing|log_stalled"}
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has dropped log output (kind: {{ $labels.kind }})"
           remedy: >-
             Check the process that reads the server's output, or the disk that holds `log_file`.
 
-      # Fires when writes to a node's log have failed for 5 minutes, or its log file cannot be opened again.
+      # Fires when the status has listed `log_failing` or `log_stalled` for 5 minutes.
       - alert: LogCannotBeWritten
-        expr: trefoil_log_failing > 0
+        expr: max by (member) (trefoil_problem{code=~"log_failing|log_stalled", cause=""})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot write its log"
+          summary: >-
+            {{ or $labels.member "The server" }} cannot write its log
           remedy: >-
             Run `trefoil status` to see the cause. Check the free space and the permissions of `log_file`.
 
-      # Fires when the number of entries changed within an hour by more than 20% plus 10 entries.
+      # Fires when the number of entries fell within an hour by more than 20% plus 10 entries.
       - alert: EntriesChangeMuch
-        expr: abs(max(trefoil_entries) - max(trefoil_entries offset 1h)) > 10 + 0.2 * max(trefoil_entries offset 1h)
+        expr: max(trefoil_entries offset 1h) - max(trefoil_entries) > 10 + 0.2 * max(trefoil_entries offset 1h)
         labels: {severity: warning}
         annotations:
-          summary: "The number of registration entries changed by {{ $value }} in the last hour"
+          summary: "The number of registration entries fell by {{ $value }} in the last hour"
           remedy: >-
-            Run `trefoil history -since 1h` to see who changed the entries. If the change was not intended, revert
-            it with `trefoil history undo`. See docs/use/history.md.
+            Run `trefoil history -since 1h` to see who changed the entries. If the change was not intended, revert it
+            with `trefoil history undo`. See docs/use/history.md.
 
       # Fires when the registrar has had no response from a Kubernetes API server for 5 minutes. New pods get no
       # identity.
       - alert: PodsAreNotSeen
-        expr: time() - max by (cluster, kind) (trefoil_registrar_seen_timestamp_seconds) > 300
+        expr: time() - min by (cluster) (max by (cluster, kind) (trefoil_registrar_seen_timestamp_seconds)) > 300
         labels: {severity: critical}
         annotations:
           summary: >-
-            The registrar has had no update on the {{ $labels.kind }} of Kubernetes cluster {{ $labels.cluster }} for
+            The registrar has had no update from Kubernetes cluster {{ $labels.cluster }} for
             {{ $value | humanizeDuration }}, so new pods get no identity
           remedy: >-
             Look in the leader's log for errors from the Kubernetes API server.
@@ -107,56 +106,49 @@ groups:
 
       # Fires when requests for Pod Certificates have been pending for 5 minutes. Their pods cannot start or renew.
       - alert: PodCertificatesArePending
-        expr: max by (cluster) (trefoil_pod_certificates_pending) > 0
+        expr: |
+          max by (cluster) (label_replace(
+            trefoil_problem{code="pod_certificates", severity="critical", cause=""},
+            "cluster", "$1", "subject", "(.*)"))
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: >-
-            {{ $value }} requests for Pod Certificates in Kubernetes cluster {{ $labels.cluster }} cannot be signed
+          summary: "Requests for Pod Certificates in Kubernetes cluster {{ $labels.cluster }} cannot be signed"
           remedy: >-
-            Run `trefoil status` to see the cause.
+            Run `trefoil status` to see the cause and the remedy.
 
-      # Fires when a node has been unable to watch those requests, or to publish the trust bundles, for 5 minutes.
+      # Fires when a node has been unable to use the Kubernetes API for Pod Certificates for 5 minutes.
       - alert: PodCertificateApiFails
-        expr: trefoil_pod_certificates_api_failing > 0
+        expr: |
+          max by (cluster) (label_replace(
+            trefoil_problem{code="pod_certificates", severity!="critical", cause=""},
+            "cluster", "$1", "subject", "(.*)"))
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: >-
-            {{ $labels.instance }} cannot use {{ $labels.resource }} in Kubernetes cluster {{ $labels.cluster }}
+          summary: "A node cannot use the API for Pod Certificates in Kubernetes cluster {{ $labels.cluster }}"
           remedy: >-
-            Run `trefoil status` on that node to see the cause.
+            Run `trefoil status` to see the cause and the remedy.
 
       # Fires when a node has been unable to refresh the keys of an OIDC issuer for 15 minutes.
       - alert: IssuerKeysAreStale
-        expr: trefoil_oidc_keys_failing > 0
+        expr: max by (subject) (trefoil_problem{code="issuer_keys", cause=""})
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: >-
-            {{ $labels.instance }} cannot refresh the keys of the OIDC issuer {{ $labels.issuer }}
+          summary: "A node cannot refresh the keys of the OIDC issuer {{ $labels.subject }}"
           remedy: >-
-            The node's log has the cause. Its cached keys last for 24 hours, or until it restarts.
+            Run `trefoil status` to see the cause. A node's cached keys last for 24 hours, or until it restarts.
 
-      # Fires when a CA expires within 30 days and has less than 15% (a node's active CA) or 50% (an upstream CA) of
-      # its lifetime left. A node normally rotates its CA while a sixth of the lifetime is left.
+      # Fires when the status has listed `ca_expires` or `upstream_ca_expires` for 5 minutes. It is critical if that
+      # degrades the cluster.
       - alert: RootEnds
-        expr: |
-          (trefoil_x509_authority_not_after_seconds{state="active"} - time() < 30 * 86400
-            and (trefoil_x509_authority_not_after_seconds - time())
-              / (trefoil_x509_authority_not_after_seconds - trefoil_x509_authority_not_before_seconds) < 0.15)
-          or (trefoil_x509_authority_not_after_seconds{state="upstream"} - time() < 30 * 86400
-            and (trefoil_x509_authority_not_after_seconds - time())
-              / (trefoil_x509_authority_not_after_seconds - trefoil_x509_authority_not_before_seconds) < 0.5)
-        labels: {severity: warning}
+        expr: max by (code, severity) (trefoil_problem{code=~"ca_expires|upstream_ca_expires", cause=""})
+        for: 5m
         annotations:
-          summary: >-
-            CA {{ $labels.authority_id }} ({{ or $labels.node $labels.state }}) expires in
-            {{ $value | humanizeDuration }}
+          summary: "A CA expires soon ({{ $labels.code }})"
           remedy: >-
-            For a node's CA, run `trefoil localauthority x509 show` on that node, and look in its log for the reason
-            why rotation failed. For an upstream CA, install a new CA certificate. If you already have, the same
-            command shows why it is not in use.
+            Run `trefoil status` to see the cause and the remedy.
 
   - name: cluster
     rules:
@@ -170,11 +162,16 @@ groups:
           summary: "No Trefoil node has reported metrics for 2 minutes"
           remedy: >-
             Run `systemctl status trefoil` on each node, and start the servers. If they are running, check that
-            Prometheus can reach their metrics ports. If all nodes are permanently lost, see docs/incidents/disaster-recovery.md.
+            Prometheus can reach their metrics ports. If all nodes are permanently lost, see
+            docs/incidents/disaster-recovery.md.
 
       # Fires when the refreshes of a partner's bundle have failed for 15 minutes.
       - alert: FederationIsFailing
-        expr: max by (trust_domain_id) (trefoil_federation_state{state="failing"}) > 0
+        expr: |
+          max by (trust_domain_id) (label_replace(
+            trefoil_problem{code="federation", severity!="critical", cause=""},
+            "trust_domain_id", "$1", "subject", "(.*)"))
+          and on (trust_domain_id) trefoil_federation_state{state="failing"}
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -182,9 +179,13 @@ groups:
           remedy: >-
             Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
 
-      # Fires when a partner's bundle is missing, has expired or does not verify its endpoint, for 2 minutes.
+      # Fires when a partner's bundle is missing, has expired, belongs to another trust domain or does not verify its
+      # endpoint, for 2 minutes.
       - alert: FederationIsBroken
-        expr: max by (trust_domain_id) (trefoil_federation_state{state=~"untrusted|expired|missing"}) > 0
+        expr: |
+          max by (trust_domain_id) (label_replace(
+            trefoil_problem{code="federation", severity="critical", cause=""},
+            "trust_domain_id", "$1", "subject", "(.*)"))
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -192,21 +193,45 @@ groups:
           remedy: >-
             Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
 
-      # Fires when nothing refreshes a partner's bundle, and its last CA expires within 30 days.
+      # Fires when the status has warned for 15 minutes that a partner's bundle expires soon.
       - alert: FederatedBundleExpires
-        expr: >-
-          max by (trust_domain_id) (trefoil_federated_bundle_expiry_timestamp_seconds) - time() < 30 * 86400
-          and on (trust_domain_id) trefoil_federation_state{state="manual"}
-        for: 5m
+        expr: |
+          max by (trust_domain_id) (label_replace(
+            trefoil_problem{code="federation", severity!="critical", cause=""},
+            "trust_domain_id", "$1", "subject", "(.*)"))
+          unless on (trust_domain_id) trefoil_federation_state{state="failing"}
+        for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The bundle of {{ $labels.trust_domain_id }} expires soon"
           remedy: >-
             Run `trefoil federation status` to see the cause and the remedy. See docs/use/federation.md.
 
-      # Fires when the status of a server or an agent has listed a problem for 15 minutes.
+      # Fires when the status lists a critical problem that has no alert of its own, such as lost data or keys.
+      - alert: ProblemIsCritical
+        expr: |
+          max by (code, subject) (trefoil_problem{severity="critical", cause="",
+            code!~"agents_missing|backup_unusable|(upstream_)?ca_expires|disk_low|federation|kubernetes_failing",
+            code!~"no_quorum|pod_certificates|state_differs"})
+        labels: {severity: critical}
+        annotations:
+          summary: "Trefoil reports the problem {{ $labels.code }}{{ with $labels.subject }} ({{ . }}){{ end }}"
+          remedy: >-
+            Run `trefoil status` to see the cause and the remedy. See docs/reference/health.md.
+
+      # An agent's own series replace the summary that its servers export. Fires when the status of a server or an agent
+      # has listed a warning that has no alert of its own for 15 minutes.
       - alert: ProblemNeedsAttention
-        expr: max by (code, subject) (trefoil_problem) > 0
+        expr: |
+          max by (code, subject) (
+            trefoil_problem{severity!~"advice|critical", cause="",
+              code!~"agents_missing|backup_(failing|old)|(upstream_)?ca_expires|disk_low|federation|issuer_keys",
+              code!~"log_(failing|stalled)|no_quorum|pod_certificates|state_differs|two_voters",
+              code!~"unreachable|(disk|apply|signing)_stalled|rolled_back|slow_.*|not_following|lagging",
+              code!~"out_of_service|packet_loss|link_.*"}
+            unless (trefoil_problem{subject="agents"} and on (code) trefoil_problem{subject!="agents", member=""})
+            unless (trefoil_problem{code=~"(composer|signing)_failing"}
+              and on () sum(increase(trefoil_svid_rotation_failures_total[10m])) > 0))
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -216,7 +241,7 @@ groups:
 
       # Fires when a node has had no contact with a leader for 1 minute. The node rejects writes.
       - alert: NoLeader
-        expr: trefoil_cluster_quorum == 0
+        expr: trefoil_cluster_quorum == 0 unless on (instance) trefoil_problem{code="no_quorum", cause!=""}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -226,26 +251,33 @@ groups:
             SVIDs. Restart or reconnect those members. If a majority is permanently lost, see
             docs/incidents/disaster-recovery.md.
 
-      # Fires when the cluster has been one voter failure away from losing quorum for 15 minutes.
+      # Fires when the cluster has had two voters for 15 minutes, so that it cannot survive a failure.
       - alert: NextFailureStopsChanges
-        expr: trefoil_cluster_survives == 0
+        expr: max(trefoil_problem{code="two_voters", cause=""})
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} reports that the cluster cannot tolerate another voter failure"
+          summary: "The cluster has two voters, and cannot tolerate a failure"
           remedy: >-
-            Restart the member that is down, or replace it. See docs/incidents/replace-node.md.
+            Add a third member. See docs/operate/membership.md.
 
-      # A node without quorum sees all other members as unreachable, so only nodes with quorum count.
-      # Fires when a member or one of its links has had a problem for 5 minutes.
+      # A link's subject names both members. NoLeader covers a member without a quorum. Fires when a member or a link
+      # has had a problem for 5 minutes.
       - alert: MemberIsUnhealthy
-        expr: max by (member) (trefoil_cluster_problem and on (instance) trefoil_cluster_quorum == 1) == 1
+        expr: |
+          max by (member) (
+            (trefoil_problem{cause="", code=~"unreachable|(disk|apply|signing)_stalled|rolled_back|slow_.*"}
+              or trefoil_problem{cause="", code=~"not_following|lagging|out_of_service|packet_loss"})
+            and on (instance) trefoil_cluster_quorum == 1
+            unless on (member) (trefoil_member_info and on (instance) trefoil_cluster_quorum == 0))
+          or label_replace(max by (subject) (trefoil_problem{cause="", code=~"link_.*"}),
+            "member", "$1", "subject", "(.*)")
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Member {{ $labels.member }} or one of its links has been unhealthy for 5 minutes"
+          summary: '{{ or $labels.member "The server" }}: unhealthy for 5 minutes'
           remedy: >-
-            Run `trefoil status` to see the problem and its remedy. See docs/reference/health.md.
+            Run `trefoil status` to see the cause and the remedy. See docs/reference/health.md.
 
       # Fires when the members' states have diverged and no majority has the same state. The cluster rejects writes.
       - alert: StatesDiffer
@@ -256,33 +288,30 @@ groups:
           remedy: >-
             Run `trefoil cluster status` and follow its instructions.
 
-      # Fires when less than 1 GiB is free on the file system of `data_dir` for 5 minutes.
+      # Fires when the status has listed `disk_low` for 5 minutes. It is critical if writes will soon be rejected.
       - alert: DiskIsFull
-        expr: trefoil_disk_free_bytes < 1073741824
+        expr: max by (member, severity) (trefoil_problem{code="disk_low", cause=""})
         for: 5m
-        labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has only {{ $value | humanize1024 }}B free for its data directory"
+          summary: >-
+            {{ or $labels.member "The server" }} has little free space for its data directory
           remedy: >-
             Free up disk space. Writes are rejected when a single server, or a majority of the voters, has less than 8
             MiB free.
 
-  # Each node reports the backups of all members, including those that are down. The label cluster_id separates clusters.
+  # Each node reports the backups of all members, including those that are down. The label job separates clusters.
   - name: backups
     rules:
-      # The 5-minute windows bridge restarts, which would otherwise reset the waiting time.
-      # Fires when a `backup` block has not succeeded on any node for three intervals, or has never succeeded, and
-      # this has lasted for 10 minutes.
+      # Fires when a `backup` block has not succeeded on any node for three intervals, or has never succeeded, and this
+      # has lasted for 5 minutes.
       - alert: BackupIsOld
         expr: |
-          time() - max by (cluster_id, name) (last_over_time(trefoil_cluster_backup_last_success_timestamp_seconds[5m]))
-            > 3 * min by (cluster_id, name) (last_over_time(trefoil_cluster_backup_interval_seconds[5m]))
-        for: 10m
+          max by (job, name) (label_replace(
+            trefoil_problem{code="backup_old", cause=""}, "name", "$1", "subject", "(.*)"))
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: >-
-            Backup {{ $labels.name }} of cluster {{ $labels.cluster_id }} has not succeeded for three intervals, or
-            has never succeeded
+          summary: "Backup {{ $labels.name }} has not succeeded for three intervals, or has never succeeded"
           remedy: >-
             Run `trefoil status` to see each node's error. Fix the cause, and run `trefoil snapshot backup`.
 
@@ -290,26 +319,25 @@ groups:
       # for 5 minutes. Afterward, a restore can lock out agents.
       - alert: BackupBecomesUnusable
         expr: |
-          max by (cluster_id, name) (trefoil_cluster_backup_keys_end_timestamp_seconds) - time()
-            < 0.25 * (max by (cluster_id, name) (trefoil_cluster_backup_keys_end_timestamp_seconds)
-              - max by (cluster_id, name) (trefoil_cluster_backup_last_success_timestamp_seconds > 0))
+          max by (job, name) (label_replace(
+            trefoil_problem{code="backup_unusable", cause=""}, "name", "$1", "subject", "(.*)"))
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: >-
-            The newest backup {{ $labels.name }} of cluster {{ $labels.cluster_id }}
-            {{ if gt $value 0.0 }}is usable for only {{ $value | humanizeDuration }}{{ else }}is not usable{{ end }}
+          summary: "The newest backup {{ $labels.name }} is unusable, or will be soon"
           remedy: >-
-            Run `trefoil snapshot backup` now, and fix what it and `trefoil status` report.
-            See docs/operate/backup-restore.md.
+            Run `trefoil snapshot backup` now, and fix what it and `trefoil status` report. See docs/operate/backup-
+            restore.md.
 
-      # Fires when all of a node's attempts for a `backup` block have failed, been skipped or hung for 15 minutes.
+      # Fires when a node's attempts for a `backup` block have failed, been skipped or hung for 15 minutes.
       - alert: BackupIsFailing
-        expr: trefoil_backup_failing == 1
+        expr: |
+          max by (job, name) (label_replace(
+            trefoil_problem{code="backup_failing", cause=""}, "name", "$1", "subject", "(.*)"))
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Backup {{ $labels.name }} has been failing on {{ $labels.instance }} for 15 minutes"
+          summary: "Backup {{ $labels.name }} has been failing for 15 minutes"
           remedy: >-
             Run `trefoil status` to see the error. Check the permissions and the free space of the directory, or the
             credentials for the bucket.

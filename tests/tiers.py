@@ -210,7 +210,7 @@ INTEROP = [
 ]
 
 # CI must finish within 70 minutes on two cores with empty caches. Stock SPIRE's build alone takes 11 of them.
-CI_PEERS = "spire plugins trust py-spiffe envoy trivy 0.5.0"
+CI_PEERS = "spire plugins trust py-spiffe envoy trivy promtool 0.5.0"
 CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh-keygen nginx shipped "
                      "system-libcurl").split())
 CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rotation force-rotation-jwt-authority"

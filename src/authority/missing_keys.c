@@ -2,6 +2,7 @@
 #include "authority/missing_keys.h"
 
 #include "base/file.h"
+#include "base/file_later.h"
 #include "base/string_list.h"
 
 #include <stdio.h>
@@ -143,6 +144,23 @@ static enum code refuse(const struct config *config, const char *const *ids, siz
 		       plugin->name, check, strings_join(arena, ids, n, "\", \""));
 }
 
+/* After KeyManager "memory", the keys are gone whatever the next KeyManager is, so a refusal would not help. */
+static enum code follow_volatile_keys(const struct missing_keys *missing, const struct config *config, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = arena_printf(arena, "%s/node/volatile-keys", config->data_dir);
+	struct span ignored;
+	bool were_volatile = file_read(path, arena, &ignored, NULL) == CODE_OK;
+
+	if (config->key_manager->is_volatile && !were_volatile)
+		file_replace(path, (struct span){ (const uint8_t *)"\n", 1 }, NULL, NULL); /* it only saves a refusal */
+	if (config->key_manager->is_volatile || !were_volatile)
+		return CODE_OK;
+	TRY(missing_keys_record(missing, KEYS_UNCHECKED, config->data_dir, err));
+	file_remove_later(path);
+	return CODE_OK;
+}
+
 /* The consent names the authority, so it cannot cover a later loss if it stays in the configuration. */
 static bool has_consent(const struct key_manager *keys, const struct config *config, const char *id)
 {
@@ -157,6 +175,7 @@ enum code missing_keys_check(const struct missing_keys *missing, struct key_mana
 	const char *ids[MISSING_KEYS_MAX];
 	size_t n = 0;
 
+	TRY(follow_volatile_keys(missing, config, err));
 	for (size_t i = 0; i < missing->n; i++)
 		if (!has_consent(keys, config, missing->ids[i]))
 			ids[n++] = missing->ids[i];

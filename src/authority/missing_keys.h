@@ -24,7 +24,7 @@ struct missing_keys missing_keys_find(const Pb__Journal *journal, struct key_man
 /* For a restore: records in the new data directory that the server may replace these authorities. */
 enum missing_keys_record {
 	KEYS_ABANDONED,
-	KEYS_UNCHECKED, /* a restore without -config has warned of a new CA; this does not count for an HSM */
+	KEYS_UNCHECKED, /* after a restore without -config, or KeyManager "memory"; does not count for an HSM */
 };
 enum code missing_keys_record(const struct missing_keys *missing, enum missing_keys_record record, const char *data_dir,
 			      struct err *err);

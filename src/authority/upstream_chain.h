@@ -26,7 +26,7 @@ struct upstream_expiry {
 	bool is_urgent; /* less than 7 days and a sixth of the lifetime are left */
 };
 
-/* Whether an upstream CA of `ca` has less than 30 days and half of its lifetime left, as in the alert RootEnds. If
+/* Whether an upstream CA of `ca` has less than 30 days and half of its lifetime left. If
  * so, `out` describes the one that expires first. */
 bool upstream_expires_soon(const Pb__Journal__X509Authority *ca, const Pb__Bundle *bundle, int64_t now_s,
 			   struct arena *arena, struct upstream_expiry *out);

@@ -35,6 +35,7 @@ struct record {
 	int64_t first_ms, last_ms;   /* of those */
 	int64_t expected_ms, due_ms; /* of job_expect; 0: no result is due */
 	int64_t from_s, until_s;
+	bool is_critical;
 	char cause[CAUSE_MAX];
 	char subject[];
 };
@@ -97,6 +98,7 @@ void job_report(enum job_kind kind, const char *subject, enum code rc, const cha
 		return;
 	record = enter(kind, subject);
 	record->due_ms = 0;
+	record->is_critical = rc == JOB_CRITICAL;
 	if (rc == CODE_OK || is_forgotten(record))
 		record->failures = 0;
 	if (rc != CODE_OK) {
@@ -208,7 +210,7 @@ size_t job_problems(struct arena *arena, struct job_problem **out)
 		if (text != NULL)
 			ARENA_PUSH(arena, *out, n,
 				   ((struct job_problem){ record->kind, arena_strdup(arena, record->subject), text,
-							  record->until_s }));
+							  record->until_s, record->is_critical }));
 	}
 	pthread_mutex_unlock(&lock);
 	return n;
@@ -235,10 +237,12 @@ enum code job_check(enum job_kind kind, const char *subject, struct err *err)
 	return text == NULL ? CODE_OK : err_set(err, CODE_UNAVAILABLE, "%s", text);
 }
 
-void job_export_problem(const char *code, const char *subject, const char *member)
+void job_export_problem(const struct exported_problem *problem)
 {
 	metric_set(metric_get(METRIC_GAUGE, NAME "_problem",
-			      METRIC_LABELS({ "code", code }, { "subject", subject }, { "member", member })),
+			      METRIC_LABELS({ "code", problem->code }, { "subject", problem->subject },
+					    { "member", problem->member }, { "severity", problem->severity },
+					    { "cause", problem->cause })),
 		   1);
 }
 

@@ -39,6 +39,9 @@ struct task *job_start(struct loop *loop, const struct job_plan *plan);
 
 /* --- for steps, and for work that requests or events drive --- */
 
+/* The result of a step or a report whose failure is critical (base/severity.h), for kinds whose failures differ. */
+#define JOB_CRITICAL CODE_DATA_LOSS
+
 /* Records a result. CANCELLED is none. `cause` is read only after a failure. Does not log. */
 void job_report(enum job_kind kind, const char *subject, enum code rc, const char *cause);
 /* The next result is due within this time; the runner calls this before each step. */
@@ -56,6 +59,7 @@ struct job_problem {
 	enum job_kind kind;
 	const char *subject, *text;
 	int64_t deadline_s; /* when the result expires; 0: it does not */
+	bool is_critical;
 };
 size_t job_problems(struct arena *arena, struct job_problem **out);
 
@@ -63,6 +67,9 @@ bool job_has_problem(enum job_kind kind); /* with any subject */
 /* UNAVAILABLE with the problem's text, if this job is a problem. */
 enum code job_check(enum job_kind kind, const char *subject, struct err *err);
 
-void job_export_problem(const char *code, const char *subject, const char *member); /* sets the gauge */
+struct exported_problem {
+	const char *code, *subject, *member, *severity, *cause;
+};
+void job_export_problem(const struct exported_problem *problem); /* sets the gauge */
 
 #endif

@@ -266,8 +266,10 @@ static enum code report(void *arg, struct err *err)
 			job_forget(JOB_FEDERATION, r->last.domains[i]->trust_domain);
 	for (size_t i = 0; i < all.n_domains; i++) {
 		const Pb__ClusterFederation *d = all.domains[i];
+		bool is_broken = names_have("expired foreign missing untrusted", d->state);
+		enum code failure = is_broken ? JOB_CRITICAL : CODE_UNAVAILABLE;
 
-		job_report(JOB_FEDERATION, d->trust_domain, d->problem[0] != '\0' ? CODE_UNAVAILABLE : CODE_OK,
+		job_report(JOB_FEDERATION, d->trust_domain, d->problem[0] != '\0' ? failure : CODE_OK,
 			   arena_printf(arena, "%s: %s", d->state, d->problem));
 	}
 	arena_free(r->arena);

@@ -4,6 +4,7 @@
 #include "pod_certificates/inside.h"
 
 #include "base/id.h"
+#include "base/job.h"
 
 #include <string.h>
 
@@ -44,7 +45,9 @@ enum code signer_check(void *arg, struct err *err)
 	for (const struct certificate_api *api = cluster->apis; api < cluster->apis + API_COUNT; api++)
 		if (api->error != NULL)
 			buf_printf(&text, "; cannot use %s: %s", api->resource, api->error);
-	return text.len == 0 ? CODE_OK : err_set(err, CODE_UNAVAILABLE, "%s", buf_text(&text) + 2);
+	if (text.len == 0)
+		return CODE_OK;
+	return err_set(err, oldest != NULL ? JOB_CRITICAL : CODE_UNAVAILABLE, "%s", buf_text(&text) + 2);
 }
 
 void pod_certificates_fill_gauges(struct pod_certificates *self)

@@ -33,6 +33,7 @@ Pb__JobProblems *job_problems_own(struct arena *arena)
 		problem->subject = clean(own[i].subject, arena);
 		problem->text = clean(own[i].text, arena);
 		problem->deadline = own[i].deadline_s;
+		problem->critical = own[i].is_critical;
 		ARENA_PUSH(arena, list->problems, list->n_problems, problem);
 	}
 	return list;

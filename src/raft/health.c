@@ -367,18 +367,6 @@ void slowness_update(struct slowness *slowness, const struct member_health *susp
 	slowness->measured_ms = suspicion->measured_ms;
 }
 
-bool health_has_problems(const struct health *health)
-{
-	for (unsigned a = 0; a < health->n; a++) {
-		if (!health->verdicts[a].healthy || health->verdicts[a].problem != HEALTH_OK)
-			return true;
-		for (unsigned b = 0; b < a; b++)
-			if (health->links[a][b].problem != HEALTH_OK)
-				return true;
-	}
-	return false;
-}
-
 /* Closing a port makes every agent reconnect, so a short stall must not do it. And if no member is better off, it is
  * better that all continue to sign. */
 bool health_should_withdraw(const struct health *health, unsigned i)

@@ -159,7 +159,6 @@ static inline bool health_is_minor(enum health_problem problem)
 }
 
 int health_index(const struct health *health, uint64_t member); /* -1: not a member */
-bool health_has_problems(const struct health *health);
 unsigned health_cut_from(const struct health *health, unsigned i); /* a bit set of the members that it cannot reach */
 /* Should the member stop serving agents, because its disk has stalled and another member can serve them? */
 bool health_should_withdraw(const struct health *health, unsigned i);

@@ -127,7 +127,7 @@ static void on_failure(void *ctx, const struct err *err)
 {
 	struct following *f = ctx;
 
-	job_report(JOB_KUBERNETES, f->subject, CODE_UNAVAILABLE, err->text);
+	job_report(JOB_KUBERNETES, f->subject, JOB_CRITICAL, err->text); /* new pods get no identity */
 	if (log_is_due(&f->said_ms, SAY_MS))
 		log_warn("Registrar cannot list or watch a Kubernetes cluster; keeping its entries unchanged",
 			 KV("cluster", f->watch->cluster->name), KV("kind", f->kind->name), KV("error", err->text),

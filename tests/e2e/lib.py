@@ -335,6 +335,7 @@ class Server(Process):
         self.sock = os.path.join(home, "api.sock")
         with open(self.conf, "w") as f:
             f.write(config or CONFIG % dict(port=self.port, dir=home, data=self.data, server=server, plugins=plugins, top=top))
+        world.on_server(self)
         # Tests count descriptors in /proc, where only root may look at a server that forbids dumps.
         visible = ["-allowDump"] if os.geteuid() != 0 and binary == SERVER else []
         super().__init__(world, name, [binary, "run", "-config", self.conf] + visible, env)
@@ -557,6 +558,7 @@ class World:
         self.dir = tempfile.mkdtemp(prefix="e2e-")
         self.children, self.mounts = [], []
         self.servers, self.note = [], None  # note: what an "ok" line says besides
+        self.on_server = self.on_problem = lambda server: None  # t_views.py watches other tests with these
 
     def write(self, name, text, mode="w"):
         path = os.path.join(self.dir, name)

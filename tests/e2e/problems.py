@@ -31,6 +31,8 @@ def shows(process, code, phrase, provoke=lambda: None):
     except Exception as error:
         raise type(error)("%s: %s" % (error, problems(process))) from None
     check(problem["remedy"], "the problem has no remedy")
+    if not isinstance(process, Agent):
+        process.world.on_problem(process)
     return problem
 
 

@@ -118,7 +118,7 @@ def check_healthy(prometheus, cluster):
         prometheus.shows(title, lambda series: sum(series.values()) > 0)
     prometheus.shows("Leader", lambda series: list(series) == [cluster.leader().name])
     for title, panel in PANELS.items():
-        for target in panel["targets"]:
+        for target in panel["targets"] if title != "Problems" else []:
             until("%s has data for %s" % (title, target["refId"]), lambda: prometheus.series(target), 20)
 
 
@@ -156,6 +156,7 @@ def queries(w):
                           "Node state": [0, 2, 3]}.items():
         prometheus.shows_values(title, *values)
     prometheus.shows("Member health", lambda series: 1 in series.values())
+    prometheus.shows("Problems", lambda series: "unreachable" in series)
     cluster.leader().kill()
     prometheus.shows_values("Health", 0)
     cluster.up()[0].kill()

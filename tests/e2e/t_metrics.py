@@ -62,9 +62,7 @@ def metrics_of_a_cluster(w):
         same("peers of %s" % n.name, sorted(labels for name, labels in page if name == "trefoil_raft_peer_lag"),
              ['peer="%s"' % o.name for o in c.nodes if o is not n])
     rules = set(re.findall(r"\btrefoil_\w+", open(ROOT + "/deploy/alerts.yml").read()))
-    rules -= {"trefoil_pod_certificates_pending", "trefoil_pod_certificates_api_failing"}  # in t_pod_certificates.py
-    rules -= {"trefoil_oidc_keys_failing"}  # in t_exchange.py
-    rules -= {"trefoil_federation_state", "trefoil_federated_bundle_expiry_timestamp_seconds"}  # in t_partners.py
+    rules -= {"trefoil_problem", "trefoil_federation_state"}  # in t_views.py and t_partners.py
     check(rules <= names, lambda: "alert rules of series that there are not: %s" % sorted(rules - names))
 
     for link in links:
@@ -82,8 +80,6 @@ def metrics_of_a_cluster(w):
 def alerts(w):
     """deploy/alerts.yml fires when it should and only then."""
     tool(peer_tool("promtool"), "test", "rules", HERE + "/alerts.yml")
-    rules = open(ROOT + "/deploy/alerts.yml").read()
-    same("alerts with a severity", rules.count("{severity: "), rules.count("- alert: "))
 
 
 @test("debug-tasks")

@@ -35,15 +35,21 @@ void node_shift(int64_t ms)
 	__atomic_store_n(&shift_ms, ms, __ATOMIC_RELAXED);
 }
 
-struct key_manager *node_keys(void)
+static const struct key_manager_plugin *memory_plugin(void)
 {
 	extern const struct plugin plugin_keys_memory;
 	struct config config = { 0 };
 	struct check check = { .out = &config };
-	struct key_manager *keys = NULL;
 
 	assert_int_equal(plugin_keys_memory.check(&check, NULL, &node_err), CODE_OK);
-	assert_int_equal(config.key_manager->open(&config, NULL, &keys, &node_err), CODE_OK);
+	return config.key_manager;
+}
+
+struct key_manager *node_keys(void)
+{
+	struct key_manager *keys = NULL;
+
+	assert_int_equal(memory_plugin()->open(&(struct config){ 0 }, NULL, &keys, &node_err), CODE_OK);
 	return keys;
 }
 
@@ -70,7 +76,11 @@ void node_free(struct node *node)
 
 static enum code init(struct call *call, void *ctx)
 {
-	return rotation_init(((struct node *)ctx)->rotation, call->err);
+	struct node *node = ctx;
+
+	node->h->config->key_manager = memory_plugin();
+	node->h->config->data_dir = node->h->config->data_dir ?: test_dir();
+	return rotation_init(node->rotation, call->err);
 }
 
 static enum code run(struct call *call __attribute__((unused)), void *ctx)

@@ -5,7 +5,8 @@
 static char service_file_path[] = "/tmp/server.env.XXXXXX";
 #undef SETTINGS_ENVIRONMENT
 #define SETTINGS_ENVIRONMENT service_file_path
-#include "publish/aws.c"
+#include "preflight/service_environment.c"
+#include "publish/aws.h"
 
 #include "lib/test.h"
 

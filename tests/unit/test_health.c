@@ -89,7 +89,6 @@ static const char *assessed(void)
 			if (health.links[a][b].problem != HEALTH_OK)
 				at += sprintf(text + at, "%u-%u:%s ", a, b, health_code(health.links[a][b].problem));
 	}
-	CHECK_NUM(health_has_problems(&health), at > 0);
 	sprintf(text + at, "survives %u", survives());
 	return text;
 }

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/job.h"
 #include "base/json_writer.h"
+#include "base/severity.h"
 #include "base/task.h"
 #include "net/statsd.h"
 #include "plugin_host/external.h"
@@ -58,8 +59,12 @@ static void export_problems(void)
 	struct job_problem *problems;
 
 	metric_forget(NAME "_problem");
-	for (size_t i = 0, n = job_problems(arena, &problems); i < n; i++)
-		job_export_problem(job_kinds[problems[i].kind].code, problems[i].subject, "");
+	for (size_t i = 0, n = job_problems(arena, &problems); i < n; i++) {
+		const struct job_kind_info *kind = &job_kinds[problems[i].kind];
+		const char *severity = severity_name(severity_of(kind->code, kind->degrades, false));
+
+		job_export_problem(&(struct exported_problem){ kind->code, problems[i].subject, "", severity, "" });
+	}
 }
 
 static void refresh_gauges(void *ctx)

@@ -10,8 +10,11 @@
 
 #include <string.h>
 
-/* deploy/alerts.yml uses the same values. */
-enum { OLD_AFTER_INTERVALS = 3, FIRST_BACKUP_S = 10 * 60 };
+enum {
+	OLD_AFTER_INTERVALS = 3,
+	FIRST_BACKUP_S = 10 * 60,
+	USABLE_PART = 4, /* the last quarter of a backup's usable time is left for taking another one */
+};
 
 static const char *backup_command(struct arena *arena, const char *name, const char *node)
 {
@@ -22,7 +25,8 @@ static const char *backup_command(struct arena *arena, const char *name, const c
 static void check_block(struct arena *arena, Pb__ClusterStatus *status, const Pb__BackupState *block)
 {
 	bool failing = block->problem[0] != '\0';
-	struct cluster_problem problem = { .code = failing ? "backup_failing" : "backup_warning" };
+	struct cluster_problem problem = { .code = failing ? "backup_failing" : "backup_warning",
+					   .subject = block->name };
 
 	/* An unreachable member has a problem of its own. */
 	if ((!failing && block->warning[0] == '\0') || block->unreachable)
@@ -55,7 +59,7 @@ static const char *retry_remedy(struct arena *arena, const Pb__BackupOverview *o
 static void check_age(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
 {
 	int64_t limit_s = OLD_AFTER_INTERVALS * group->interval_s;
-	struct cluster_problem problem = { .code = "backup_old" };
+	struct cluster_problem problem = { .code = "backup_old", .subject = group->name };
 
 	if (group->newest == NULL) {
 		if (status->backups->now - group->started_at <= (limit_s < FIRST_BACKUP_S ? limit_s : FIRST_BACKUP_S))
@@ -76,19 +80,24 @@ static void check_age(struct arena *arena, Pb__ClusterStatus *status, const stru
 
 static void check_usable(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
 {
-	struct cluster_problem problem = { .code = "backup_unusable" };
+	struct cluster_problem problem = { .code = "backup_unusable", .subject = group->name };
 	const Pb__BackupState *newest = group->newest;
 	const char *state = "contains no CA", *effect = "every agent needs a new bootstrap bundle";
 	char time[GO_TIME_MAX];
+	int64_t left_s;
 
-	if (newest == NULL || newest->lacks_keys || newest->usable_until > status->backups->now)
+	if (newest == NULL || newest->lacks_keys)
+		return;
+	left_s = newest->usable_until - status->backups->now;
+	if (left_s > 0 && left_s >= (left_s + backup_age_s(status->backups, newest)) / USABLE_PART)
 		return;
 	if (newest->usable_until != 0)
-		state = arena_printf(arena, "was usable only until %s", go_time_rfc3339(newest->usable_until, time));
+		state = arena_printf(arena, "%s usable only until %s", left_s > 0 ? "is" : "was",
+				     go_time_rfc3339(newest->usable_until, time));
 	if (newest->expires_at > status->backups->now)
 		effect = "agents that used a join token may need a new token";
-	problem.text =
-		arena_printf(arena, "the newest backup \"%s\" %s; after a restore, %s", group->name, state, effect);
+	problem.text = arena_printf(arena, "the newest backup \"%s\" %s; after a %srestore, %s", group->name, state,
+				    left_s > 0 ? "later " : "", effect);
 	problem.remedy = retry_remedy(arena, status->backups, group->name);
 	cluster_add_problem(arena, status, &problem);
 }
@@ -96,7 +105,7 @@ static void check_usable(struct arena *arena, Pb__ClusterStatus *status, const s
 /* Such backups succeed for years, so this degrades the cluster unless another backup can restore it. */
 static void check_keys(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
 {
-	struct cluster_problem problem = { .code = "backup_without_keys", .degrades = true };
+	struct cluster_problem problem = { .code = "backup_without_keys", .subject = group->name, .degrades = true };
 	bool lacks_keys = false;
 
 	for (size_t i = 0; i < status->backups->n_blocks; i++) {

@@ -100,6 +100,7 @@ static void add_group(struct call *call, const struct group *group, Pb__ClusterS
 		.members = group->members,
 		.subject = group->agents > 0 ? "agents" : example->subject,
 		.deadline_s = example->deadline,
+		.is_critical = example->critical && group->agents == 0,
 	};
 
 	if (group->agents > 0 && call->caller->roles != NULL) /* the example can be outside the role's paths */

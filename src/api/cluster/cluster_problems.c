@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/cluster/cluster_problems.h"
 
+#include "api/cluster/cluster_causes.h"
 #include "api/cluster/strays.h"
 #include "base/clock.h"
+#include "base/severity.h"
 #include "base/sort.h"
 #include "kube/pod_remedy.h"
 #include "proto/pb.h"
@@ -31,6 +33,7 @@ static void insert_problem(struct arena *arena, Pb__ClusterStatus *status, const
 	out->text = problem->text;
 	out->remedy = problem->remedy;
 	out->degrades = problem->degrades;
+	out->severity = severity_name(severity_of(problem->code, problem->degrades, problem->is_critical));
 	out->subject = problem->subject ?: "";
 	out->deadline = problem->deadline_s;
 	out->n_members = problem->members.n;
@@ -46,11 +49,18 @@ static void insert_problem(struct arena *arena, Pb__ClusterStatus *status, const
 	status->n_problems++;
 }
 
+static bool comes_before(const struct cluster_problem *problem, const Pb__ClusterProblem *other)
+{
+	if (problem->degrades != other->degrades)
+		return problem->degrades;
+	return severity_of(problem->code, problem->degrades, problem->is_critical) > severity_parse(other->severity);
+}
+
 void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem)
 {
 	size_t at = status->n_problems;
 
-	while (at > 0 && problem->degrades && !status->problems[at - 1]->degrades)
+	while (at > 0 && comes_before(problem, status->problems[at - 1]))
 		at--;
 	insert_problem(arena, status, problem, at);
 }
@@ -127,12 +137,12 @@ struct findings {
 	const Pb__ClusterMember *member; /* the one that the next problems concern, or NULL */
 };
 
-enum severity { ADVICE, DEGRADES };
+enum effect { ADVICE, DEGRADES }; /* on the verdict */
 
-__attribute__((format(printf, 5, 6))) static void add(const struct findings *findings, enum severity severity,
+__attribute__((format(printf, 5, 6))) static void add(const struct findings *findings, enum effect effect,
 						      const char *code, const char *remedy, const char *format, ...)
 {
-	struct cluster_problem problem = { .code = code, .remedy = remedy, .degrades = severity == DEGRADES };
+	struct cluster_problem problem = { .code = code, .remedy = remedy, .degrades = effect == DEGRADES };
 	va_list args;
 
 	va_start(args, format);
@@ -337,6 +347,7 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_r
 		    pod_remedy(REMEDY_ROLLOUT, "Finish the upgrade (docs/operate/upgrade.md)."),
 		    "the members run different versions");
 	strays_add_problems(arena, status);
+	cluster_find_causes(status);
 	if (!status->quorum)
 		status->health_number = CLUSTER_NO_QUORUM;
 	else

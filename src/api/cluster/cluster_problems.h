@@ -18,8 +18,9 @@ struct cluster_problem { /* see ClusterProblem in cluster.proto */
 	struct strings members; /* instead of the two above */
 	const char *subject;    /* may be NULL */
 	int64_t deadline_s;
+	bool is_critical; /* whatever its code; see base/severity.h */
 };
-/* Problems that degrade the cluster are kept before mere advice. */
+/* Problems that degrade the cluster come first, and then the more severe ones. */
 void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
 /* For a problem that explains the others, and so comes first. */
 void cluster_add_root_cause(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
@@ -30,9 +31,9 @@ void cluster_check_log(struct arena *arena, Pb__ClusterStatus *status, bool is_s
 void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const char *member, uint64_t free_mb);
 size_t cluster_count_problems(const Pb__ClusterStatus *status); /* without notes, which need no action */
 
-/* Adds the problems that the other fields of `status` show, and sets the verdict. The CLI
- * calls this for a server of release 0.2.0, which sends neither problems nor a verdict. `may_remove_voter`: the leader
- * would accept the removal of any one voter. */
+/* Adds the problems that the other fields of `status` show, finds their causes, and sets the verdict. The CLI calls
+ * this for an older server that sends no verdict. `may_remove_voter`: the leader would accept the removal of any one
+ * voter. */
 void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_remove_voter);
 
 /* For a remedy that is a write: returns the remedy only if the cluster has a quorum, and says where to run it. */

@@ -201,6 +201,7 @@ static void add_health_problems(struct arena *arena, const struct replica_cluste
 				continue;
 			about.text = health_link_text(link, about.member, about.other_member, arena);
 			about.remedy = health_remedy(link->problem);
+			about.subject = arena_printf(arena, "%s, %s", about.member, about.other_member);
 			add_health_problem(arena, status, link->problem, about);
 		}
 	}
@@ -302,7 +303,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	struct replica_cluster cluster;
 
 	if (in->allow_single && !call->server->config->cluster.enabled)
-		return describe_single(call, out);
+		return in->with_verdict ? cluster_known_status(call, out) : describe_single(call, out);
 	TRY(replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, &cluster, call->err));
 	out->path_closed = in->path[0] != '\0' && call_check_fail_closed(call, "", in->path, NULL) != CODE_OK;
 	TRY(describe_cluster(call, cluster, out));
@@ -321,11 +322,15 @@ enum code cluster_known_status(struct call *call, Pb__ClusterStatus *out)
 		return describe_cluster(call, cluster, out);
 	}
 	TRY(describe_single(call, out));
-	/* Released commands get the rest with other calls, so the response of Cluster.Status must not have it. */
+	/* Released commands get the rest with other calls, and would list those problems twice. */
 	out->backups = backup_overview_collect(call->server, NULL, call->arena);
 	cluster_add_backup_problems(call->arena, out);
 	cluster_check_log(call->arena, out, log_is_stalled(), log_is_failing(failure) ? failure : "");
-	return call->server->config->upstream != NULL ? cluster_add_upstream_problems(call, out) : CODE_OK;
+	if (call->server->config->upstream != NULL)
+		TRY(cluster_add_upstream_problems(call, out));
+	out->quorum = true;
+	cluster_conclude(call->arena, out, false);
+	return CODE_OK;
 }
 
 /* Unlike Cluster.Status, this also works on a single server. */

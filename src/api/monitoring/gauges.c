@@ -3,6 +3,7 @@
  * Events are counted where they happen. */
 #include "api/monitoring/gauges.h"
 
+#include "api/cluster/cluster_decode.h"
 #include "api/cluster/cluster_status.h"
 #include "api/cluster/strays.h"
 #include "api/conn.h"
@@ -145,7 +146,6 @@ static void fill_members(struct server *server, struct arena *arena)
 				      METRIC_LABELS({ "role", cluster_role_names[role] })),
 			   counts[role]);
 	forget_members();
-	gauge(NAME "_cluster_healthy", cluster.quorum && !health_has_problems(cluster.health));
 	for (size_t i = 0; i < cluster.n; i++)
 		if (cluster.members[i].health_index >= 0)
 			fill_member(&cluster, &cluster.members[i]);
@@ -421,13 +421,21 @@ static void fill_problems(struct server *server, struct reader *reader, struct a
 
 	metric_forget(NAME "_problem");
 	if (cluster_known_status(&call, &status) != CODE_OK)
-		job_export_problem("out_of_service", "", "");
+		job_export_problem(&(struct exported_problem){ "out_of_service", "", "", "warning", "" });
+	gauge(NAME "_cluster_healthy", status.health[0] != '\0' && cluster_health_of(&status) == CLUSTER_HEALTHY);
 	for (size_t i = 0; i < status.n_problems; i++) {
 		const Pb__ClusterProblem *problem = status.problems[i];
+		struct exported_problem exported = { problem->code, problem->subject, "", problem->severity,
+						     problem->cause };
 
-		for (size_t k = 0; k < (problem->n_members ?: 1) && strcmp(problem->code, ORPHANED_AUTHORITY) != 0; k++)
-			job_export_problem(problem->code, problem->subject,
-					   problem->n_members > 0 ? problem->members[k] : "");
+		if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
+			continue;
+		if (problem->n_members == 0)
+			job_export_problem(&exported);
+		for (size_t k = 0; k < problem->n_members; k++) {
+			exported.member = problem->members[k];
+			job_export_problem(&exported);
+		}
 	}
 }
 

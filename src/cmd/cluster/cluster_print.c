@@ -8,6 +8,7 @@
 #include "api/cluster/strays.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
+#include "base/severity.h"
 #include "cli/help.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/backup_print.h"
@@ -301,10 +302,11 @@ static void print_problems(const struct page *page)
 
 	for (size_t i = 0; i < status->n_problems; i++) {
 		const Pb__ClusterProblem *problem = status->problems[i];
+		bool is_critical = severity_parse(problem->severity) == SEVERITY_CRITICAL;
 
 		if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
 			continue;
-		print_labeled(page->out, "Warning: ", problem->degrades ? STYLE_BAD : STYLE_WARNING,
+		print_labeled(page->out, "Warning: ", problem->degrades || is_critical ? STYLE_BAD : STYLE_WARNING,
 			      inline_error(problem->text), STYLE_PLAIN);
 		print_remedy(page->out, problem->remedy, page->arena);
 	}

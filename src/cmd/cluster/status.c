@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` needs no cluster. */
 #include "api/cluster/cluster_problems.h"
+#include "api/cluster/strays.h"
+#include "base/string_list.h"
 #include "cmd/cluster/status_watch.h"
 #include "cmd/commands.h"
+
+#include <string.h>
 
 enum { EXIT_DEGRADED = 3, EXIT_NO_QUORUM = 4, EXIT_PROBLEMS = 5 }; /* 1 and 2 mean that the command itself failed */
 enum { MILLISECOND = 1000000, INTERVAL_MIN_MS = 100, INTERVAL_NS = 2000 * MILLISECOND };
@@ -10,6 +14,7 @@ enum { MILLISECOND = 1000000, INTERVAL_MIN_MS = 100, INTERVAL_NS = 2000 * MILLIS
 struct status_options {
 	struct cli_flags cli;
 	bool check, strict, all, watch;
+	struct strings ignored;
 	int64_t interval_ns;
 };
 
@@ -19,6 +24,8 @@ static enum code check_options(const struct status_options *options, struct err 
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "%s cannot be combined with -watch, which runs until you stop it",
 			       options->check ? "-check" : "-strict");
+	if (options->ignored.n > 0 && !options->strict)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-ignore requires -strict");
 	if (options->interval_ns / MILLISECOND < INTERVAL_MIN_MS)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-interval must be at least %dms", INTERVAL_MIN_MS);
 	if (!options->watch && options->interval_ns != INTERVAL_NS)
@@ -26,11 +33,28 @@ static enum code check_options(const struct status_options *options, struct err 
 	return CODE_OK;
 }
 
+/* Lists the codes of the problems that make -strict fail. */
+static struct strings strict_failures(const Pb__ClusterStatus *status, const struct strings *ignored,
+				      struct arena *arena)
+{
+	char *skipped =
+		arena_printf(arena, ORPHANED_AUTHORITY " %s", strings_join(arena, ignored->items, ignored->n, " "));
+	struct strings codes = { 0 };
+
+	for (char *comma = strchr(skipped, ','); comma != NULL; comma = strchr(comma, ','))
+		*comma = ' ';
+	for (size_t i = 0; i < status->n_problems; i++)
+		if (!names_have(skipped, status->problems[i]->code) && !strings_have(&codes, status->problems[i]->code))
+			ARENA_PUSH(arena, codes.items, codes.n, status->problems[i]->code);
+	return codes;
+}
+
 static enum code show(struct cli *cli, const struct status_options *options, status_collect_fn *collect,
 		      struct err *err)
 {
 	enum status_detail detail = options->all ? STATUS_ALL : STATUS_USUAL;
 	struct status_report report;
+	struct strings failures;
 	OWN_BUF json = { 0 };
 
 	TRY(check_options(options, err));
@@ -43,10 +67,11 @@ static enum code show(struct cli *cli, const struct status_options *options, sta
 	} else {
 		cluster_print_status(stdout, &report, detail);
 	}
-	if (options->strict && cluster_health_of(report.status) == CLUSTER_HEALTHY &&
-	    cluster_count_problems(report.status) > 0) {
+	failures = strict_failures(report.status, &options->ignored, cli->arena);
+	if (options->strict && cluster_health_of(report.status) == CLUSTER_HEALTHY && failures.n > 0) {
 		cli->exit_code = EXIT_PROBLEMS;
-		return err_set(err, CODE_ABORTED, "health check failed: a problem needs attention");
+		return err_set(err, CODE_ABORTED, "health check failed: a problem needs attention (%s)",
+			       printable(strings_join(cli->arena, failures.items, failures.n, ", ")));
 	}
 	if (!(options->check || options->strict) || cluster_health_of(report.status) == CLUSTER_HEALTHY)
 		return CODE_OK;
@@ -69,6 +94,9 @@ static const struct flag status_flags[] = {
 	FLAG_BOOL(struct status_options, check, "check",
 		  "Exit with status 3 if the health is degraded, or 4 if there is no quorum"),
 	FLAG_BOOL(struct status_options, strict, "strict", "Like -check, and exit with status 5 for any other problem"),
+	FLAG_STRINGS(
+		struct status_options, ignored, "ignore",
+		"With -strict: code of a problem that must not cause status 5, such as mixed_versions (repeatable)"),
 	FLAG_BOOL(struct status_options, all, "all",
 		  "List every removed member, and every orphaned authority with the commands that revoke it"),
 	FLAG_BOOL(

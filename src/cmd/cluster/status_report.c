@@ -7,6 +7,7 @@
 #include "api/cluster/cluster_problems.h"
 #include "api/cluster/strays.h"
 #include "base/clock.h"
+#include "base/severity.h"
 #include "cli/health.h"
 #include "cmd/agent_contacts.h"
 #include "proto/pb.h"
@@ -77,7 +78,17 @@ static void complete_older_member(struct cli *cli, Pb__ClusterStatus *status)
 		count_records(cli, status, &ignored);
 }
 
-/* --- a single server --- */
+static void add_severities(Pb__ClusterStatus *status)
+{
+	for (size_t i = 0; i < status->n_problems; i++) {
+		Pb__ClusterProblem *problem = status->problems[i];
+
+		if (problem->severity[0] == '\0')
+			problem->severity = severity_name(severity_of(problem->code, problem->degrades, false));
+	}
+}
+
+/* --- a single server that sends no verdict --- */
 
 /* SPIRE lacks the call, and a remote caller can lack the right to it. Neither is a problem of the server. */
 static void assess_reported(struct cli *cli, Pb__ClusterStatus *status)
@@ -129,6 +140,7 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 	enum code rc;
 
 	request.allow_single = allow_single;
+	request.with_verdict = true;
 	rc = cli_call(cli, RPC(Status, &request, &status), err);
 	if (allow_single && (rc == CODE_FAILED_PRECONDITION || rc == CODE_UNIMPLEMENTED))
 		TRY(describe_older_single(cli, &status, err));
@@ -142,7 +154,8 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 		complete_older_member(cli, status);
 	else if (agent_contacts_count(cli, &contacts, &ignored) != CODE_OK)
 		contacts = NULL;
-	if (status_is_single(status))
+	add_severities(status);
+	if (status->health[0] == '\0' && status_is_single(status))
 		assess_single(cli, status);
 	else if (status->health[0] == '\0')
 		cluster_conclude(cli_replies(cli), status, false);
