@@ -21,7 +21,7 @@ PATH = os.environ["PATH"] + ":/usr/local/go/bin"
 # Takes the place of Go: the pinned release is requested, but the build yields the file $BUILT.
 OTHER_BUILD = """#!/bin/sh
 case "$1 $2" in
-"mod download") ;;
+"mod download") printf '"Sum": "%s"' "$SUM" ;;
 "env GOMODCACHE") echo "$MODULES" ;;
 "list -m") echo "$PINNED" ;;
 "list "*) ;;
@@ -138,7 +138,7 @@ def current(w):
 @test("plugins-release-refused", limit=200, needs="plugins dpkg")
 def release_refused(w):
     """The release judges the binary, whichever version the build was asked for."""
-    pinned = read("deploy/dist/spire.sum").split()[1]
+    _, pinned, checksum = read("deploy/dist/spire.sum").split()[:3]
     source = Path(w.dir, "modules/github.com/spiffe/spire@" + pinned)
     source.mkdir(parents=True)
     (source / "go.mod").write_text("module github.com/spiffe/spire\n\ngo 1.21\n")
@@ -148,7 +148,9 @@ def release_refused(w):
     os.mkdir(w.dir + "/bin")
     os.chmod(w.write("bin/go", OTHER_BUILD), 0o755)
     env = {**os.environ, "PATH": w.dir + "/bin:" + PATH, "GO": shutil.which("go", path=PATH), "PINNED": pinned,
-           "MODULES": w.dir + "/modules"}
+           "MODULES": w.dir + "/modules", "SUM": checksum}
+    status, _, err = run([w.dir + "/clone/deploy/dist/plugins", w.dir + "/out", ARCH], env={**env, "SUM": "h1:other"})
+    same("another checksum", (status, "is not the one in deploy/dist/spire.sum" in err), (1, True))
     for binary, text in ((peer_tool("plugins"), "contain SPIRE v1.13.3, but a release needs v1.15.3 or later"),
                          (with_version(w, "1.15.2") / "spire-plugins", "contain SPIRE v1.15.2, but"),
                          ("/bin/true", "contain SPIRE of an unknown version"),
