@@ -56,6 +56,11 @@ def best(reached, most, total):
     return chosen
 
 
+def count(tests):
+    """t_views.py repeats other tests, and those repeats reach no other source files."""
+    return sum(not (name.startswith("views-") and name.removeprefix("views-") in tests) for name in tests)
+
+
 def write(profiles):
     tests, files, by_test = end_to_end_tests(), function_files(), collections.defaultdict(list)
     for path in profiles:
@@ -76,7 +81,7 @@ def write(profiles):
                     names.insert(place, name)
             del names[most:]
         lines.append(" ".join([file + ":", *new[0], "|", *new[1]]) + "\n")
-    pathlib.Path(MAP).write_text(HEADER % len(tests) + "".join(lines))
+    pathlib.Path(MAP).write_text(HEADER % count(tests) + "".join(lines))
     print("%s has %d files, from the counters of %d of %d tests" % (MAP, len(lines), len(by_test), len(tests)))
 
 
@@ -89,7 +94,7 @@ def faults():
     for name in sorted({name for row in rows.values() for names in row for name in names} - tests.keys()):
         yield "remove or rename the test %s, which no longer exists" % name
     counted = re.match(r"#.* there were (\d+) ", text(MAP))
-    if not counted or len(tests) > int(counted[1]) + MOST_NEW_TESTS:
+    if not counted or count(tests) > int(counted[1]) + MOST_NEW_TESTS:
         yield "more than %d tests are newer than the map; regenerate it (tests/README.md, The gate)" % MOST_NEW_TESTS
 
 
