@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Prometheus alert rules for Trefoil. Each rule covers a condition that needs an operator's action.
 # Most rules only repeat a problem of `trefoil status`, with its severity. Advice does not alert, and neither does a
-# problem with a `cause`, because that other problem does. tests/e2e/alerts.yml and tests/e2e/t_views.py test the rules.
+# problem with `due_to`, because that other problem does. tests/e2e/alerts.yml and tests/e2e/t_views.py test the rules.
 # docs/reference/metrics.md is generated from the "Fires when" comments and the remedies.
 groups:
   - name: identities
@@ -30,7 +30,7 @@ groups:
       # Fires when the status has listed `agents_missing` for 10 minutes. It is critical if nearly all agents are
       # missing.
       - alert: AgentsAreMissing
-        expr: max by (severity) (trefoil_problem{code="agents_missing", cause=""})
+        expr: max by (severity) (trefoil_problem{code="agents_missing", due_to=""})
         for: 10m
         annotations:
           summary: "Agents are disconnected or locked out"
@@ -62,7 +62,7 @@ groups:
 
       # Fires when the status has listed `log_failing` or `log_stalled` for 5 minutes.
       - alert: LogCannotBeWritten
-        expr: max by (member) (trefoil_problem{code=~"log_failing|log_stalled", cause=""})
+        expr: max by (member) (trefoil_problem{code=~"log_failing|log_stalled", due_to=""})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -108,7 +108,7 @@ groups:
       - alert: PodCertificatesArePending
         expr: |
           max by (cluster) (label_replace(
-            trefoil_problem{code="pod_certificates", severity="critical", cause=""},
+            trefoil_problem{code="pod_certificates", severity="critical", due_to=""},
             "cluster", "$1", "subject", "(.*)"))
         for: 5m
         labels: {severity: critical}
@@ -121,7 +121,7 @@ groups:
       - alert: PodCertificateApiFails
         expr: |
           max by (cluster) (label_replace(
-            trefoil_problem{code="pod_certificates", severity!="critical", cause=""},
+            trefoil_problem{code="pod_certificates", severity!="critical", due_to=""},
             "cluster", "$1", "subject", "(.*)"))
         for: 5m
         labels: {severity: warning}
@@ -132,7 +132,7 @@ groups:
 
       # Fires when a node has been unable to refresh the keys of an OIDC issuer for 15 minutes.
       - alert: IssuerKeysAreStale
-        expr: max by (subject) (trefoil_problem{code="issuer_keys", cause=""})
+        expr: max by (subject) (trefoil_problem{code="issuer_keys", due_to=""})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -143,7 +143,7 @@ groups:
       # Fires when the status has listed `ca_expires` or `upstream_ca_expires` for 5 minutes. It is critical if that
       # degrades the cluster.
       - alert: RootEnds
-        expr: max by (code, severity) (trefoil_problem{code=~"ca_expires|upstream_ca_expires", cause=""})
+        expr: max by (code, severity) (trefoil_problem{code=~"ca_expires|upstream_ca_expires", due_to=""})
         for: 5m
         annotations:
           summary: "A CA expires soon ({{ $labels.code }})"
@@ -169,7 +169,7 @@ groups:
       - alert: FederationIsFailing
         expr: |
           max by (trust_domain_id) (label_replace(
-            trefoil_problem{code="federation", severity!="critical", cause=""},
+            trefoil_problem{code="federation", severity!="critical", due_to=""},
             "trust_domain_id", "$1", "subject", "(.*)"))
           and on (trust_domain_id) trefoil_federation_state{state="failing"}
         for: 15m
@@ -184,7 +184,7 @@ groups:
       - alert: FederationIsBroken
         expr: |
           max by (trust_domain_id) (label_replace(
-            trefoil_problem{code="federation", severity="critical", cause=""},
+            trefoil_problem{code="federation", severity="critical", due_to=""},
             "trust_domain_id", "$1", "subject", "(.*)"))
         for: 2m
         labels: {severity: critical}
@@ -197,7 +197,7 @@ groups:
       - alert: FederatedBundleExpires
         expr: |
           max by (trust_domain_id) (label_replace(
-            trefoil_problem{code="federation", severity!="critical", cause=""},
+            trefoil_problem{code="federation", severity!="critical", due_to=""},
             "trust_domain_id", "$1", "subject", "(.*)"))
           unless on (trust_domain_id) trefoil_federation_state{state="failing"}
         for: 15m
@@ -210,7 +210,7 @@ groups:
       # Fires when the status lists a critical problem that has no alert of its own, such as lost data or keys.
       - alert: ProblemIsCritical
         expr: |
-          max by (code, subject) (trefoil_problem{severity="critical", cause="",
+          max by (code, subject) (trefoil_problem{severity="critical", due_to="",
             code!~"agents_missing|backup_unusable|(upstream_)?ca_expires|disk_low|federation|kubernetes_failing",
             code!~"no_quorum|pod_certificates|state_differs"})
         labels: {severity: critical}
@@ -224,7 +224,7 @@ groups:
       - alert: ProblemNeedsAttention
         expr: |
           max by (code, subject) (
-            trefoil_problem{severity!~"advice|critical", cause="",
+            trefoil_problem{severity!~"advice|critical", due_to="",
               code!~"agents_missing|backup_(failing|old)|(upstream_)?ca_expires|disk_low|federation|issuer_keys",
               code!~"log_(failing|stalled)|no_quorum|pod_certificates|state_differs|two_voters",
               code!~"unreachable|(disk|apply|signing)_stalled|rolled_back|slow_.*|not_following|lagging",
@@ -241,7 +241,7 @@ groups:
 
       # Fires when a node has had no contact with a leader for 1 minute. The node rejects writes.
       - alert: NoLeader
-        expr: trefoil_cluster_quorum == 0 unless on (instance) trefoil_problem{code="no_quorum", cause!=""}
+        expr: trefoil_cluster_quorum == 0 unless on (instance) trefoil_problem{code="no_quorum", due_to!=""}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -253,7 +253,7 @@ groups:
 
       # Fires when the cluster has had two voters for 15 minutes, so that it cannot survive a failure.
       - alert: NextFailureStopsChanges
-        expr: max(trefoil_problem{code="two_voters", cause=""})
+        expr: max(trefoil_problem{code="two_voters", due_to=""})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -266,11 +266,11 @@ groups:
       - alert: MemberIsUnhealthy
         expr: |
           max by (member) (
-            (trefoil_problem{cause="", code=~"unreachable|(disk|apply|signing)_stalled|rolled_back|slow_.*"}
-              or trefoil_problem{cause="", code=~"not_following|lagging|out_of_service|packet_loss"})
+            (trefoil_problem{due_to="", code=~"unreachable|(disk|apply|signing)_stalled|rolled_back|slow_.*"}
+              or trefoil_problem{due_to="", code=~"not_following|lagging|out_of_service|packet_loss"})
             and on (instance) trefoil_cluster_quorum == 1
             unless on (member) (trefoil_member_info and on (instance) trefoil_cluster_quorum == 0))
-          or label_replace(max by (subject) (trefoil_problem{cause="", code=~"link_.*"}),
+          or label_replace(max by (subject) (trefoil_problem{due_to="", code=~"link_.*"}),
             "member", "$1", "subject", "(.*)")
         for: 5m
         labels: {severity: warning}
@@ -290,7 +290,7 @@ groups:
 
       # Fires when the status has listed `disk_low` for 5 minutes. It is critical if writes will soon be rejected.
       - alert: DiskIsFull
-        expr: max by (member, severity) (trefoil_problem{code="disk_low", cause=""})
+        expr: max by (member, severity) (trefoil_problem{code="disk_low", due_to=""})
         for: 5m
         annotations:
           summary: >-
@@ -307,7 +307,7 @@ groups:
       - alert: BackupIsOld
         expr: |
           max by (job, name) (label_replace(
-            trefoil_problem{code="backup_old", cause=""}, "name", "$1", "subject", "(.*)"))
+            trefoil_problem{code="backup_old", due_to=""}, "name", "$1", "subject", "(.*)"))
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -320,7 +320,7 @@ groups:
       - alert: BackupBecomesUnusable
         expr: |
           max by (job, name) (label_replace(
-            trefoil_problem{code="backup_unusable", cause=""}, "name", "$1", "subject", "(.*)"))
+            trefoil_problem{code="backup_unusable", due_to=""}, "name", "$1", "subject", "(.*)"))
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -333,7 +333,7 @@ groups:
       - alert: BackupIsFailing
         expr: |
           max by (job, name) (label_replace(
-            trefoil_problem{code="backup_failing", cause=""}, "name", "$1", "subject", "(.*)"))
+            trefoil_problem{code="backup_failing", due_to=""}, "name", "$1", "subject", "(.*)"))
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -242,7 +242,7 @@ void job_export_problem(const struct exported_problem *problem)
 	metric_set(metric_get(METRIC_GAUGE, NAME "_problem",
 			      METRIC_LABELS({ "code", problem->code }, { "subject", problem->subject },
 					    { "member", problem->member }, { "severity", problem->severity },
-					    { "cause", problem->cause })),
+					    { "due_to", problem->cause })),
 		   1);
 }
 

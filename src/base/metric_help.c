@@ -103,9 +103,9 @@ static const char table[] =
 	       "1 if this node is the leader or has contact with the leader, otherwise 0.")
 	METRIC(NAME "_cluster_healthy", gauge, "",
 	       "1 if the verdict of this server's status is healthy, otherwise 0.")
-	METRIC(NAME "_problem", gauge, "code subject member severity=advice,warning,critical cause",
-	       "1 for each problem that the status of this server or agent lists. Otherwise absent. The cause is the "
-	       "code of another problem that explains this one.")
+	METRIC(NAME "_problem", gauge, "code subject member severity=advice,warning,critical due_to",
+	       "1 for each problem that the status of this server or agent lists. Otherwise absent. The label due_to "
+	       "has the code of another problem that explains this one.")
 	METRIC(NAME "_certificate_not_after_seconds", gauge, "code subject",
 	       "When a serving certificate, an agent's credential or the newest CA of an attestor expires.")
 	METRIC(NAME "_cluster_problem", gauge, "member code",

@@ -184,7 +184,7 @@ tests:
       - {series: 'trefoil_cluster_quorum{instance="n3"}', values: '0x20'}
       - {series: 'trefoil_member_info{instance="n3",member="n3"}', values: '1x20'}
       - {series: 'trefoil_problem{instance="n1",member="n3",code="unreachable"}', values: '1x20'}
-      - {series: 'trefoil_problem{instance="n3",member="n1",code="unreachable",cause="no_quorum"}', values: '1x20'}
+      - {series: 'trefoil_problem{instance="n3",member="n1",code="unreachable",due_to="no_quorum"}', values: '1x20'}
       - {series: 'trefoil_problem{instance="n1",member="n4",code="slow_network"}', values: '1x2 stale'}
       - {series: 'trefoil_problem{instance="n1",member="n4",code="unreachable"}', values: '_x3 1x17'}
       - {series: 'trefoil_problem{instance="n1",member="n1",code="link_down",subject="n1_n2"}', values: '1x20'}

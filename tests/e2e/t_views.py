@@ -7,6 +7,7 @@ import inspect
 import json
 import pathlib
 import re
+import signal
 import time
 
 import lib
@@ -26,7 +27,7 @@ FIRING = 'count(ALERTS{alertstate="firing", severity="%s"}) or vector(0)'
 
 def summary(report):
     """-> the verdict, and each problem for each of its members, as in the gauge"""
-    return report["health"], {(p["code"], p.get("subject", ""), member, p["severity"], p.get("cause", ""))
+    return report["health"], {(p["code"], p.get("subject", ""), member, p["severity"], p.get("due_to", ""))
                               for p in report["problems"] if p["code"] != "orphaned_authority"
                               for member in p["members"] or [""]}
 
@@ -42,7 +43,7 @@ def gauge_summary(series):
     def value(wanted):
         return next(value for name, _, value in series if name == wanted)
     health = "healthy" if value("trefoil_cluster_healthy") else "degraded"
-    keys = "code", "subject", "member", "severity", "cause"
+    keys = "code", "subject", "member", "severity", "due_to"
     return (health if value("trefoil_cluster_quorum") else "no quorum",
             {tuple(labels.get(key, "") for key in keys) for name, labels, _ in series if name == "trefoil_problem"})
 
@@ -50,7 +51,7 @@ def gauge_summary(series):
 def is_like(gauges, expected):
     """The metrics replace some characters of a label's value."""
     def plain(health, rows):
-        return health, {tuple(re.sub(r"\W", "_", text) for text in row) for row in rows}
+        return health, {tuple(re.sub(r"[\W_]+", "_", text) for text in row) for row in rows}
     return plain(*gauges) == plain(*expected)
 
 
@@ -162,7 +163,7 @@ def cluster(w):
     shows(first, "two_voters", "two voters")
     second.kill()
     same("a lost quorum", shows(first, "no_quorum", "no quorum")["severity"], "critical")
-    same("the cause", shows(first, "unreachable", second.name)["cause"], "no_quorum")
+    same("the cause", shows(first, "unreachable", second.name)["due_to"], "no_quorum")
 
 
 @test("views-every-code", needs="promtool")
@@ -182,7 +183,7 @@ def every_code(w):
         for severity, cause in [(usual, ""), (usual, "other")] + [("critical", "")] * (code in escalating):
             if cause and code == "state_differs":  # nothing explains it
                 continue
-            labels = dict(code=code, subject="s", member="n1", severity=severity, cause=cause, instance="a")
+            labels = dict(code=code, subject="s", member="n1", severity=severity, due_to=cause, instance="a")
             series = [("trefoil_problem", labels, 1),
                       ("trefoil_cluster_quorum", {"instance": "a"}, code != "no_quorum"),
                       ("trefoil_cluster_state_differs", {"instance": "a"}, code == "state_differs")]
@@ -195,10 +196,11 @@ def every_code(w):
 def strict_ignore(w):
     s = w.server(env=FAST).start()
     pathlib.Path(s.conf).write_text("broken {")
-    same("the severity", shows(s, "next_start", "")["severity"], "warning")
-    code, _, error = s.cli("status", "-strict", "-ignore", "mixed_versions", code=None)
+    s.child.send_signal(signal.SIGHUP)
+    same("the severity", shows(s, "reload_failed", "")["severity"], "warning")
+    code, _, error = s.cli("status", "-strict", "-ignore", "next_start", code=None)
     same("another code", code, 5)
-    has("the error", error, "(next_start)")
-    s.cli("status", "-strict", "-ignore", "mixed_versions,next_start")
-    s.cli("status", "-strict", "-ignore", "next_start", "-ignore", "old_version")
+    has("the error", error, "(reload_failed)")
+    s.cli("status", "-strict", "-ignore", "reload_failed,next_start")
+    s.cli("status", "-strict", "-ignore", "next_start", "-ignore", "reload_failed")
     has("without -strict", s.cli("status", "-ignore", "next_start", code=None)[2], "-ignore requires -strict")

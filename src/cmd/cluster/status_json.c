@@ -94,7 +94,7 @@ static void put_health(struct buf *out, const Pb__ClusterStatus *status)
 
 		json_write_object(&problems, J_STR("code", p->code), J_STRINGS("members", p->members, p->n_members),
 				  J_STR("text", p->text), J_STR("remedy", p->remedy), J_BOOL("degrades", p->degrades),
-				  J_STR("severity", p->severity), J_OPT("cause", p->cause),
+				  J_STR("severity", p->severity), J_OPT("due_to", p->cause),
 				  J_OPT("subject", p->subject), J_OPT("deadline", time_or_empty(p->deadline, time)));
 	}
 	backup_put_json(out, status);
