@@ -426,7 +426,7 @@ static enum code serve_until_stopped(struct run *run)
 	struct server *server = &run->server;
 
 	backup_overview_publish(server, run->loop);
-	cluster_jobs_start(server, run->loop);
+	TRY(cluster_jobs_start(server, run->loop, &run->err));
 	TRY(rotation_init(server->rotation, &run->err));
 	TRY(external_serve(server, &run->err));
 	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* before the API opens */

@@ -72,6 +72,28 @@ TEST(a_forgotten_certificate_leaves_the_metrics)
 	CHECK(strstr(buf_text(&page), "subject=\"kept\"} 2000\n") != NULL);
 }
 
+TEST(an_agent_reports_only_codes_of_agents_with_short_texts)
+{
+	static const char *const codes[] = { "data_lost", "rotation_failing", "history_short", "files_failing" };
+	OWN_STRUCT(arena) arena = arena_new();
+
+	for (size_t i = 0; i < 4; i++) {
+		Pb__JobProblem problem = PB__JOB_PROBLEM__INIT, *one = &problem;
+		Pb__JobProblems sent = PB__JOB_PROBLEMS__INIT, all = sent;
+		struct agent_problems *agent = NULL;
+
+		problem.code = codes[i];
+		problem.text = arena_printf(arena, "%04000d", 0);
+		sent.problems = &one;
+		sent.n_problems = 1;
+		agent_problems_set(&agent, "agent", job_problems_encode(&sent, JOB_PROBLEMS_AGENT_MAX, arena));
+		agent_problems_add(&all, arena);
+		agent_problems_set(&agent, "agent", (struct span){ 0 });
+		CHECK_NUM(all.n_problems, i == 3);
+		CHECK(all.n_problems == 0 || strlen(all.problems[0]->text) < 512);
+	}
+}
+
 TEST(ten_thousand_agents_are_one_line_without_control_characters)
 {
 	enum { AGENTS = 10000 };

@@ -8,6 +8,9 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+
+enum { TEXT_MAX = 512 };
 
 struct agent_problems {
 	struct link link;            /* in its group */
@@ -24,17 +27,26 @@ static struct {
 	uint64_t n;
 } groups[JOB_KINDS + 1];
 
+/* The code selects the remedy and the severity, so an agent must not use one of the server's. An unknown code
+ * (JOB_KINDS) may be from a newer agent. */
+static bool is_for_agents(enum job_kind kind)
+{
+	return kind < JOB_DATA_FILES || kind == JOB_MAINTENANCE || kind >= JOB_ATTESTOR_SERVICE;
+}
+
 static void add(struct agent_problems **own, const char *id, const Pb__JobProblem *reported)
 {
 	enum job_kind kind = job_kind_of(reported->code);
-	size_t size = strlen(reported->text) + 1;
+	size_t size = MIN(strlen(reported->text) + 1, TEXT_MAX);
 
+	if (!is_for_agents(kind))
+		return;
 	for (; *own != NULL; own = &(*own)->next)
 		if ((*own)->kind == kind)
 			return;
 	*own = xmalloc(sizeof **own + size);
 	**own = (struct agent_problems){ .kind = kind, .agent = id, .deadline_s = reported->deadline };
-	memcpy((*own)->text, reported->text, size);
+	err_shorten((*own)->text, size, reported->text);
 	if (groups[kind].n++ == 0)
 		list_init(&groups[kind].problems);
 	list_push(&groups[kind].problems, &(*own)->link);

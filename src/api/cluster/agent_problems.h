@@ -8,7 +8,7 @@
 struct agent_problems;
 
 /* Replaces one agent's problems with those of an encoded JobProblems. *own is NULL while the agent has none, and `id`
- * must be valid until then. */
+ * must be valid until then. Ignores the server's codes, and shortens long texts. */
 void agent_problems_set(struct agent_problems **own, const char *id, struct span report);
 
 void agent_problems_add(Pb__JobProblems *list, struct arena *arena); /* for each code, a count and one example */

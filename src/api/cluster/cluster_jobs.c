@@ -3,6 +3,7 @@
 
 #include "api/cluster/agent_problems.h"
 #include "api/cluster/cluster_problems.h"
+#include "api/cluster/contact_table.h"
 #include "base/string_list.h"
 #include "proto/job_problems.h"
 #include "raft/job_reports.h"
@@ -10,25 +11,67 @@
 #include "store/agent_name.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
-enum { REPORT_MS = 1000, PRUNE_MS = 60 * 1000 };
+enum { REPORT_MS = 1000, PRUNE_MS = 60 * 1000, DROP_ROUNDS = 100 };
 
-static Pb__JobProblems *own_problems(struct arena *arena)
+static bool is_banned_or_evicted(struct reader *reader, const char *id, struct arena *arena)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record agent;
+	struct err err;
+	enum code rc = view_open(reader, &view, &err) ?: view_agent(view, id, arena, &agent, &err);
+
+	return rc == CODE_NOT_FOUND || (rc == CODE_OK && agent.serial[0] == '\0');
+}
+
+/* A banned agent can keep its connection open. Only the examples are looked up, because a fleet can be large. */
+static bool drop_banned_examples(struct reader *reader)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__JobProblems examples = PB__JOB_PROBLEMS__INIT;
+	bool has_dropped = false;
+
+	agent_problems_add(&examples, arena);
+	for (size_t i = 0; i < examples.n_problems; i++)
+		if (is_banned_or_evicted(reader, examples.problems[i]->subject, arena))
+			has_dropped |= contact_drop_problems(examples.problems[i]->subject);
+	return has_dropped;
+}
+
+/* `reader` is that of the current loop. */
+static Pb__JobProblems *own_problems(struct reader *reader, struct arena *arena)
 {
 	Pb__JobProblems *list = job_problems_own(arena);
 
+	for (int round = 0; round < DROP_ROUNDS && drop_banned_examples(reader);)
+		round++;
 	agent_problems_add(list, arena);
 	return list;
 }
 
+struct reporter {
+	struct replica *replica;
+	struct reader *reader;
+};
+
 static enum code update_report(void *arg, struct err *err __attribute__((unused)))
 {
-	const struct server *server = arg;
+	const struct reporter *reporter = arg;
 	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__JobProblems *list = own_problems(reporter->reader, arena);
 
-	job_reports_set_own(server->replica, job_problems_encode(own_problems(arena), JOB_PROBLEMS_MEMBER_MAX, arena));
+	job_reports_set_own(reporter->replica, job_problems_encode(list, JOB_PROBLEMS_MEMBER_MAX, arena));
 	return CODE_OK;
+}
+
+static void reporter_free(void *arg)
+{
+	struct reporter *reporter = arg;
+
+	reader_close(reporter->reader);
+	free(reporter);
 }
 
 static enum code prune_holders(void *arg __attribute__((unused)), struct err *err __attribute__((unused)))
@@ -37,13 +80,18 @@ static enum code prune_holders(void *arg __attribute__((unused)), struct err *er
 	return CODE_OK;
 }
 
-void cluster_jobs_start(struct server *server, struct loop *loop)
+enum code cluster_jobs_start(struct server *server, struct loop *loop, struct err *err)
 {
+	struct reporter reporter = { server->replica };
+
 	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "prune holders", prune_holders, NULL, PRUNE_MS,
 					    .waits_first = true });
-	if (server->config->cluster.enabled)
-		job_start(loop,
-			  &(struct job_plan){ JOB_MAINTENANCE, "report problems", update_report, server, REPORT_MS });
+	if (!server->config->cluster.enabled)
+		return CODE_OK;
+	TRY(replica_reader(server->replica, &reporter.reader, err));
+	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "report problems", update_report,
+					    xmemdup(&reporter, sizeof reporter), REPORT_MS, .done = reporter_free });
+	return CODE_OK;
 }
 
 struct group {
@@ -129,10 +177,10 @@ void cluster_add_job_problems(struct call *call, Pb__ClusterStatus *status)
 	struct groups groups = { 0 };
 
 	if (n == 0)
-		add_report(&groups, own_problems(arena), NULL, arena);
+		add_report(&groups, own_problems(call->api->reader, arena), NULL, arena);
 	for (size_t i = 0; i < n; i++)
 		if (members[i].self)
-			add_report(&groups, own_problems(arena), members[i].name, arena);
+			add_report(&groups, own_problems(call->api->reader, arena), members[i].name, arena);
 		else if (members[i].up)
 			add_report(&groups,
 				   job_problems_decode(job_reports_get(server->replica, members[i].id, arena), arena),

@@ -176,6 +176,21 @@ void contact_set_report(struct contact *contact, struct span facts, struct span 
 	pthread_mutex_unlock(&lock);
 }
 
+bool contact_drop_problems(const char *id)
+{
+	uint64_t key = contact_key(id);
+	struct record *record;
+	bool has_problems;
+
+	pthread_mutex_lock(&lock);
+	record = *find(key, id);
+	has_problems = record != NULL && record->key == key && record->problems != NULL;
+	if (has_problems)
+		agent_problems_set(&record->problems, record->id, (struct span){ 0 });
+	pthread_mutex_unlock(&lock);
+	return has_problems;
+}
+
 void contact_disconnect(struct contact *contact)
 {
 	struct record *record = LIST_ITEM(contact, struct record, contact);

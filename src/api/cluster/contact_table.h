@@ -24,6 +24,7 @@ void contact_disconnect(struct contact *contact);
 void contact_set_servers(struct contact *contact, const char *servers, bool is_complete);
 /* Stores the encoded AgentFacts, Refusals and JobProblems. The last two are kept while the agent is connected. */
 void contact_set_report(struct contact *contact, struct span facts, struct span refusals, struct span problems);
+bool contact_drop_problems(const char *id); /* false: the agent had none */
 
 uint64_t contact_key(const char *id); /* equal on all members */
 
