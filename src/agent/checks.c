@@ -157,6 +157,12 @@ static enum code check_trust_bundle(struct preflight *preflight, struct err *err
 		preflight_warn(preflight, PREFLIGHT_ATTESTATION,
 			       "Cannot load trust_bundle_path; the agent needs it unless it has already attested", NULL,
 			       NULL, why.text);
+	else if (why.code == CODE_OK && preflight->mode == PREFLIGHT_VALIDATE &&
+		 agent_check_trust_bundle_age(preflight->config, &why) != CODE_OK)
+		preflight_warn(preflight, PREFLIGHT_MINOR,
+			       "The agent could not attest again without its data; write the output of `" NAME
+			       " bundle show` to trust_bundle_path",
+			       NULL, NULL, why.text);
 	return CODE_OK;
 }
 

@@ -15,12 +15,17 @@
 #include "base/offload.h"
 #include "base/path.h"
 #include "ca/chain.h"
+#include "ca/x509.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-enum { EVERY_MS = 20 * 1000, OFFSET_MAX_S = 30 };
+enum { EVERY_MS = 20 * 1000 };
+
+/* On a machine that is behind by more than the backdating, each new SVID is not valid yet. A clock that is ahead only
+ * shortens lifetimes, and a slow response makes it seem further ahead. */
+enum { BEHIND_LIMIT_S = X509_BACKDATE_S, AHEAD_LIMIT_S = 3 * X509_BACKDATE_S };
 
 /* The server's time is kept relative to the boot clock, so a jump of this machine's clock shows without a sync. */
 static enum code check_clock(void *arg, struct err *err)
@@ -29,7 +34,7 @@ static enum code check_clock(void *arg, struct err *err)
 	int64_t ahead_s = (clock_wall_ms() - clock_boot_ms() - agent->server_boot_ms) / 1000;
 	OWN_STRUCT(arena) arena = arena_new();
 
-	if (agent->server_boot_ms == 0 || llabs(ahead_s) <= OFFSET_MAX_S) {
+	if (agent->server_boot_ms == 0 || (ahead_s > -BEHIND_LIMIT_S && ahead_s < AHEAD_LIMIT_S)) {
 		agent->clock_failures = 0;
 		return CODE_OK;
 	}
@@ -93,6 +98,7 @@ static enum code check_health(void *arg, struct err *err)
 	kept_flush(agent->cache); /* notices a deleted file, and retries after a failure */
 	report_problems(agent);
 	TRY(agent_check_disk(agent, err));
+	TRY(sockets_check_callers(agent, err));
 	if (agent->is_failing)
 		return CODE_OK;
 	if (agent->own_backoff.pause_ms > 0)
@@ -113,7 +119,8 @@ void agent_conditions_start(struct agent *agent)
 	start(JOB_CLOCK, NULL, check_clock, agent);
 	if (certificate != NULL)
 		start(JOB_CERTIFICATE, certificate, check_certificate, (void *)certificate);
-	if (agent->config->agent->trust_bundle_path != NULL)
+	/* Only an agent that bootstraps again reads the file while it has its data. For the others, see `validate`. */
+	if (agent->config->agent->trust_bundle_path != NULL && agent->config->agent->rebootstrap != REBOOTSTRAP_NEVER)
 		start(JOB_BOOTSTRAP, NULL, bootstrap_check_file, agent);
 	start(JOB_SVID, NULL, check_svids, agent);
 	start(JOB_AGENT, NULL, check_health, agent);

@@ -157,7 +157,7 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"its space.",
 	},
 	[JOB_BOOTSTRAP] = {
-		"bootstrap_bundle", JOB_CONDITION, "the agent could not attest again without its data",
+		"bootstrap_bundle", JOB_CONDITION, "the agent could not bootstrap again",
 		"Write the output of `" NAME " bundle show` to trust_bundle_path. With an upstream CA, "
 		"that file stays valid.",
 	},
@@ -176,8 +176,8 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 	},
 	[JOB_FILES_WAITING] = {
 		"files_waiting", JOB_CONDITION, "an application waits for its certificate files",
-		"Correct the entry's hint, or the name of the " NAME "-files unit. `" NAME " holders -failing` lists "
-		"the likely entries.",
+		"Create or correct the entry, or the name of the " NAME "-files unit. `" NAME " agent refusals` and `"
+		NAME " holders -failing` list the likely entries. If the application is retired, stop that unit.",
 	},
 	[JOB_FILES_FAILING] = {
 		"files_failing", JOB_CONDITION, "an application does not get its renewed certificate",

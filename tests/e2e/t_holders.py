@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import socket
 
 from browser import Browser
@@ -15,6 +16,7 @@ from problems import FAST, clears, problems, shows
 from roles import role_caller
 from t_exchange import ready
 from t_mistakes import ID, named_agent
+from t_plugins import Plugin
 from t_svid_files import CREDENTIALS
 from workloads import Caller, ask, field, served
 
@@ -232,6 +234,49 @@ def files_problems(w):
     os.makedirs(path + "/obstacle")
     s.cli("entry", "edit", "/web", "-dns", "b.test")
     shows(s, "files_failing", "the write for")
+
+
+@test("holders-files-outcome", slow=True)
+def files_outcome(w):
+    """A token that cannot be renewed, and a deleted entry."""
+    plugin = Plugin(w, "CredentialComposer")
+    s = w.server(plugins=plugin.block).start()
+    agent = named_agent(w, s, "web1")
+    create(s, "web", "-jwtSVIDTTL", "4")
+    process = files(w, agent, "web", "-jwt", "token=vault", "--", "sleep", "900")
+    until("the first renewal is logged", lambda: "the program must read them again" in process.log(), 20)
+    plugin.go_wrong("deny ComposeWorkloadJWTSVID")
+    shows(agent, "files_failing", 'missing or outdated: "token: ')
+    plugin.go_wrong(None)
+    clears(agent, "files_failing")
+    same("notices", process.log().count("must read them again"), 1)
+    s.cli("entry", "delete", "-entryID", "web")
+    shows(s, "files_waiting", "no entry matches their process")
+    create(s, "web")
+    clears(s, "files_waiting")
+
+
+@test("holders-reports-without-entry", needs="root")
+def reports_without_entry(w):
+    """Only a user who has lost an entry can report that files are empty."""
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    create(s, "web", selector="unix:uid:4242")
+    os.chmod(w.dir, 0o755)
+    home = w.dir + "/home"
+    os.mkdir(home)
+    os.chown(home, 4242, 4242)
+    argv = ["setpriv", "--reuid=4242", "--regid=4242", "--clear-groups", shutil.copy(OUR_AGENT, home), "files",
+            "-socketPath", agent.sock, "-dir", home + "/svid"]
+    w.servers.append(Process(w, "files", argv, FAST).spawn())
+    until("the files are written", lambda: "Updated the files" in w.servers[-1].log(), 20)
+    with Caller(agent, 4243) as stranger:
+        same("the response", stranger.begin(REPORT, field(1, 1) + field(2, "/stranger")).next(), b"")
+    s.cli("entry", "delete", "-entryID", "web")
+
+    def is_not_the_strangers():
+        check("/stranger" not in str(problems(agent)), "a process without an entry has raised a problem")
+    shows(agent, "files_waiting", "home/svid", is_not_the_strangers)
 
 
 @test("holders-untrusted-reports")

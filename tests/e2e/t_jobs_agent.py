@@ -6,14 +6,16 @@ import pathlib
 import shutil
 
 from cluster import Cluster
-from lib import OUR_AGENT, create_entry, free_port, has, run, same, test, until
+from lib import OUR_AGENT, OWN_UID, check, create_entry, free_port, has, run, same, test, until
 from problems import FAST, WAIT_S, clears, is_advice, problems, shows, status
 from roles import role_caller
 from t_jobs import breaks_next_start, edit, metrics, pinned_plugin
+from t_news import Waiter
 from t_plugins import Plugin
 from t_registrar import TELEMETRY
 from t_replaced_files import X509POP
 from t_rights import Clock
+from workloads import Caller, field
 
 
 def new_agent(w, server, name="agent", **more):
@@ -66,6 +68,74 @@ def attestor(w):
     breaks_next_start(a, binary, "GOOD # a new version", "checksums did not match")
 
 
+@test("jobs-agent-one-caller", needs="root")
+def one_caller(w):
+    """An attestor that fails for one user is no problem. With a second user, it is."""
+    s, plugin = w.server().start(), Plugin(w, "AgentWorkloadAttestor")
+    a = new_agent(w, s)
+    a.env["TREFOIL_SET"] = "job.speed=25,attestor.probe_ms=3600000"  # the agent's own check sees no failure
+    edit(a, 'WorkloadAttestor "unix".*', plugin.block)
+    join(a, s)
+    plugin.go_wrong("fail AttestWorkload")
+    fails_without_problem(w, a, 4242)
+    shows(a, "attestor_failing", "own", lambda: [call_as(a, uid) for uid in (4242, 4243)])
+
+
+@test("jobs-agent-large-program", needs="root")
+def large_program(w):
+    s = w.server().start()
+    a = new_agent(w, s)
+    edit(a, 'WorkloadAttestor "unix".*',
+         'WorkloadAttestor "unix" { plugin_data { discover_workload_path = true workload_size_limit = 1 } }')
+    fails_without_problem(w, join(a, s), 4242, 4243)
+    has("the log", a.log(), "exceeds size limit")
+
+
+def call_as(agent, uid):
+    with Caller(agent, uid) as caller:
+        return caller.begin().next()[0]
+
+
+def fails_without_problem(w, agent, *uids):
+    """A later problem with the same grace period shows that enough time has passed."""
+    for uid in uids * 3:
+        same("the status of the call", call_as(agent, uid), 14)
+    data = pathlib.Path(w.dir, "agent/agent-data.json")
+    agent.freeze()
+    data.unlink()
+    (data / "obstacle").mkdir(parents=True)
+    os.unlink(w.dir + "/agent/keys.json")
+    agent.resume()
+    shows(agent, "agent_unhealthy", "cannot store")
+    same("problems", problems(agent, "attestor_failing"), [])
+
+
+@test("jobs-agent-pid-namespace", needs="root")
+def pid_namespace(w):
+    s = w.server().start()
+    a = new_agent(w, s)
+    a.argv[:0] = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]
+    join(a, s)
+    create_entry(s, "web", a.id(s), OWN_UID)
+    same("a fetch", run([OUR_AGENT, "api", "fetch", "-socketPath", a.sock])[0], 1)
+    shows(s, "agent_unhealthy", "outside its PID namespace")
+    a.kill()
+
+
+@test("jobs-agent-banned")
+def banned(w):
+    """The report disappears although the agent keeps its connection open, and makes no further call."""
+    s = w.server().start()
+    who, agent_id = w.attest(s, "a")
+    agent = Waiter(s, who)
+    report = field(1, field(1, "data_lost") + field(3, "a")) + field(1, field(1, "clock_offset") + field(3, "b"))
+    same("the sync", agent.status(agent.begin("News.Sync", field(6, field(1, "1")) + field(8, report))), (0, ""))
+    shows(s, "clock_offset", "reports: b")
+    same("a code of the server", problems(s, "data_lost"), [])
+    s.cli("agent", "ban", "-spiffeID", agent_id)
+    clears(s, "clock_offset")
+
+
 @test("jobs-agent-clock")
 def clock_offset(w):
     s, clock = w.server().start(), Clock(w)
@@ -78,6 +148,8 @@ def clock_offset(w):
     same("the verdicts", (status(a)["health"], status(s)["health"]), ("degraded", "healthy"))
     clock.set(0)
     clears(s, "clock_offset")
+    clock.set(-25)  # more than the backdating of SVIDs
+    shows(s, "clock_offset", "behind")
 
 
 @test("jobs-agent-files", limit=400, slow=True)
@@ -106,19 +178,29 @@ def files(w):
     same("problems after a start without a token", problems(a.start()), [])
 
 
-@test("jobs-agent-bootstrap")
+@test("jobs-agent-bootstrap", slow=True)
 def bootstrap(w):
     s = w.server(plugins=X509POP % w.pop_authority(), server="ratelimit { attestation = false }").start()
     a = new_agent(w, s, pop=w.pop_certificate("host"))
     edit(a, "insecure_bootstrap = true", 'trust_bundle_path = "%s"' % w.write("bundle.pem", s.cli("bundle", "show")))
     a.start()
+
+    def validate():
+        return "".join(run([OUR_AGENT, "validate", "-config", a.conf])[1:])
+    check("outdated" not in validate(), validate)
     s.cli("ca", "rotate", "-yes", "-bundleWait", "1s", "-svidWait", "1s")
+    until("validate warns", lambda: "bundle.pem is outdated" in validate(), 30)
+    os.rename(w.dir + "/host.pem", w.dir + "/away.pem")
+    shows(s, "certificate", "host.pem")  # this job has the same interval, and a grace period
+    same("the problems of an agent that does not rely on the file", problems(a, "bootstrap_bundle"), [])
+    os.rename(w.dir + "/away.pem", w.dir + "/host.pem")
+    a.kill()
+    edit(a, "trust_bundle_path", 'rebootstrap_mode = "auto" trust_bundle_path')
+    a.start()
     shows(s, "bootstrap_bundle", "bundle.pem is outdated")
     has("the agent's status", run([OUR_AGENT, "status", "-socketPath", a.sock])[1], "Problems", "Remedy")
     w.write("bundle.pem", s.cli("bundle", "show"))
     clears(s, "bootstrap_bundle")
-    os.unlink(w.dir + "/host.pem")
-    shows(s, "certificate", "host.pem")
 
 
 @test("jobs-agent-store")

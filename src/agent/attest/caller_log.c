@@ -63,3 +63,8 @@ bool caller_log_is_due(struct owner owner, const char *msg, int64_t *dropped)
 	user->dropped = 0;
 	return true;
 }
+
+uint64_t caller_user_key(struct owner owner)
+{
+	return sum_add(0, owner.keys, 2 * sizeof owner.keys[0]);
+}

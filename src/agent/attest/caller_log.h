@@ -20,4 +20,7 @@
 /* Returns whether the line may be written, and then sets `*dropped`. */
 bool caller_log_is_due(struct owner owner, const char *msg, int64_t *dropped);
 
+/* Equal for all processes of one user in one tenant. */
+uint64_t caller_user_key(struct owner owner);
+
 #endif

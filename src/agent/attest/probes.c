@@ -2,8 +2,10 @@
 /* Each attestor has its own task, so a hung service delays no other probe. */
 #include "agent/attest/probes.h"
 
+#include "agent/attest/caller_log.h"
 #include "base/fault.h"
 #include "base/job.h"
+#include "base/reason.h"
 #include "base/task.h"
 #include "config/agent.h"
 
@@ -19,7 +21,9 @@ static enum code probe(void *arg, struct err *err)
 	OWN_BUF selectors = { 0 };
 	enum code rc = attestor->probe(attestor, &agent, &selectors, err);
 
-	if (rc != CODE_OK && rc != CODE_PERMISSION_DENIED && rc != CODE_NOT_FOUND) { /* not a verdict on the agent */
+	/* The other two codes are verdicts on the agent's process. */
+	attestor->probing.has_failed = rc != CODE_OK && rc != CODE_PERMISSION_DENIED && rc != CODE_NOT_FOUND;
+	if (attestor->probing.has_failed) {
 		err_wrap(err, CODE_UNAVAILABLE, "workload attestor \"%s\" failed", attestor->name);
 		*result = *err;
 		return CODE_UNAVAILABLE;
@@ -60,4 +64,32 @@ enum code attestor_probes_check(const struct config *config, struct err *err)
 		if (at->probing.result.code == CODE_OK || job_check(JOB_WORKLOAD_ATTESTOR, at->name, NULL) == CODE_OK)
 			return CODE_OK;
 	return first != NULL ? job_check(JOB_WORKLOAD_ATTESTOR, first->name, err) : CODE_OK;
+}
+
+/* --- failures of calls --- */
+
+/* Process 1 is a sample that no caller controls. It is hidden by hidepid, and its program by a missing capability. */
+static bool can_inspect_processes(const struct workload_attestor *attestor)
+{
+	const struct workload sample = { .pid = 1 };
+	OWN_BUF status = { 0 }, path = { 0 };
+	char first;
+
+	return workload_read(&sample, "status", &status, NULL) == CODE_OK &&
+	       (!attestor->reads_programs || readlink(workload_path(&sample, "exe", &path), &first, 1) >= 0);
+}
+
+/* A caller controls its program, its cgroup and its exit, so it can make any attestor fail for itself. A failure
+ * therefore counts only with a second witness: the agent's own check, or another user whose call failed just before. */
+void attestor_note_call(struct workload_attestor *attestor, enum code rc, const struct err *err)
+{
+	uint64_t user = caller_user_key(task_owner()), previous = attestor->probing.failed_user;
+
+	if (rc == CODE_PERMISSION_DENIED || rc == CODE_NOT_FOUND || rc == CODE_ABORTED ||
+	    (rc != CODE_OK && err->reason == REASON_TOO_LARGE))
+		return; /* a verdict on the caller */
+	attestor->probing.failed_user = rc != CODE_OK ? user : 0;
+	if (rc == CODE_OK || attestor->probing.has_failed || (previous != 0 && previous != user) ||
+	    !can_inspect_processes(attestor))
+		job_report(JOB_WORKLOAD_ATTESTOR, attestor->name, rc, err->text);
 }

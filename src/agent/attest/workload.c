@@ -2,9 +2,9 @@
 #include "agent/attest/workload.h"
 
 #include "agent/attest/caller_log.h"
+#include "agent/attest/probes.h"
 #include "base/clock.h"
 #include "base/file.h"
-#include "base/job.h"
 #include "base/offload.h"
 #include "base/reason.h"
 #include "base/task.h"
@@ -107,7 +107,7 @@ static void log_failure(const struct workload *workload, const char *name, struc
 enum code workload_attest(const struct config *config, const struct workload *workload, struct buf *selectors,
 			  uint64_t *failed, struct err *err)
 {
-	const struct workload_attestor *at = config->agent->workload_attestors;
+	struct workload_attestor *at = config->agent->workload_attestors;
 	int64_t began_us = clock_mono_us();
 
 	*failed = 0;
@@ -128,9 +128,7 @@ enum code workload_attest(const struct config *config, const struct workload *wo
 			selectors->len = before;
 		if (rc != CODE_OK && rc != CODE_PERMISSION_DENIED)
 			*failed |= bit;
-		if (rc != CODE_PERMISSION_DENIED && rc != CODE_NOT_FOUND &&
-		    rc != CODE_ABORTED) /* those concern the caller */
-			job_report(JOB_WORKLOAD_ATTESTOR, at->name, rc, err->text);
+		attestor_note_call(at, rc, err);
 		if (rc != CODE_OK && !is_early)
 			log_failure(workload, at->name, err);
 		TRY(workload_reserve(workload, selectors->len, err));

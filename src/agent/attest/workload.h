@@ -42,7 +42,8 @@ struct workload_attestor {
 	struct { /* probes.c */
 		struct conn_pool *pool;
 		struct err result;
-		bool is_required;
+		bool is_required, has_failed;
+		uint64_t failed_user; /* of the last call, if that failed; otherwise 0 */
 	} probing;
 	bool reads_programs; /* through /proc/PID/exe */
 	void *self; /* what `open` or the check has made */

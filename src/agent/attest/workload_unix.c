@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/offload.h"
+#include "base/reason.h"
 #include "ca/crypto.h"
 
 #include <ctype.h>
@@ -178,8 +179,9 @@ static enum code finish_digest(struct hashing *h, struct buf *selectors, struct 
 	unsigned len = 0;
 
 	if (h->error == EFBIG)
-		return err_set(err, CODE_INTERNAL, "SHA256 digest: workload %s exceeds size limit (%" PRId64 ")",
-			       buf_text(&h->path), h->limit);
+		return err_because(err, CODE_INTERNAL, REASON_TOO_LARGE,
+				   "SHA256 digest: workload %s exceeds size limit (%" PRId64 ")", buf_text(&h->path),
+				   h->limit);
 	if (h->error != 0)
 		return err_errno(err, CODE_INTERNAL, h->error, "SHA256 digest: read", buf_text(&h->path));
 	EVP_DigestFinal_ex(h->context, digest, &len);

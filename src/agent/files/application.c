@@ -229,12 +229,28 @@ static void signal_program(struct files *files)
 		kill(files->program, files->options->signal);
 }
 
+/* Many programs read their certificate only once, and then fail without a message when it expires. */
+static void log_missing_reload(struct files *files)
+{
+	const struct files_options *options = files->options;
+
+	if (options->signal != 0 || options->reload[0] != '\0' || options->once || files->is_withdrawn ||
+	    files->has_logged_no_reload)
+		return;
+	files->has_logged_no_reload = true;
+	LOG_(files->program != 0 ? LOG_WARN : LOG_INFO,
+	     "The files were renewed, and the program must read them again; if it does not, use -signal or -reload",
+	     KV("path", files->directory.path));
+}
+
 /* Brings the application up to the files as of `changes`. */
 static enum code reload(struct files *files, uint64_t changes, struct err *err)
 {
 	bool prepares = files->needs_preparation && (files->is_complete || files->is_ready || changes > 0);
 	enum code rc = CODE_OK;
 
+	if (files->is_ready && changes > files->signaled)
+		log_missing_reload(files);
 	if (prepares) {
 		files->needs_preparation = false;
 		rc = run_hook(files, "-prepare", files->options->prepare, err);

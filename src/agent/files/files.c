@@ -83,6 +83,7 @@ static enum code write_files(struct files *files, bool is_routine, struct err *e
 	struct svid_update update = { &files->directory, .has_all_bundles = !files->is_withdrawn,
 				      .is_reloaded = files->reloaded == files->changes, .is_routine = is_routine };
 	bool is_complete = !files->is_withdrawn;
+	int64_t until_s = files->overdue_s;
 	enum code rc;
 
 	for (const struct set_file *file = files->x509.first; file != NULL; file = file->next)
@@ -93,6 +94,7 @@ static enum code write_files(struct files *files, bool is_routine, struct err *e
 		if (token->is_known)
 			file_set_add(&update.files, token->name, files->secret_mode, buf_span(&token->text));
 		is_complete &= token->text.len > 0;
+		until_s = MIN(until_s, token->overdue_s);
 	}
 	rc = offload_call(svid_directory_update, &update, err);
 	file_set_done(&update.files);
@@ -111,6 +113,9 @@ static enum code write_files(struct files *files, bool is_routine, struct err *e
 			wait_done(&files->wake_writer); /* to record that no reload is pending */
 	}
 	files->is_complete = is_complete;
+	files->current_until_s = is_complete ? until_s : 0;
+	if (update.changed || !is_routine)
+		wait_done(&files->wake_reporter);
 	if ((is_complete || !files->options->once) && (update.changed || !is_routine))
 		wait_done(&files->wake_reloader);
 	if (files->options->once && files->is_ready && is_complete && update.is_reloaded && !update.changed)

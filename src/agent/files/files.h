@@ -25,20 +25,22 @@ struct files_options {
 	bool split, once;
 };
 
-struct token_file {
-	struct files *files;
-	const char *name, *audience;
-	struct buf text; /* empty: withdrawn */
-	bool is_known;   /* if not, the file is left as it is */
-	struct wait wake;
-};
-
 /* The failures of one task. */
 struct files_retry {
 	int64_t pause_ms, logged_ms;
 	int64_t since_ms; /* 0: the task works */
 	const char *logged;
 	struct err error;
+};
+
+struct token_file {
+	struct files *files;
+	const char *name, *audience;
+	struct buf text;   /* empty: withdrawn */
+	bool is_known;     /* if not, the file is left as it is */
+	int64_t overdue_s; /* when a newer token should have arrived */
+	struct files_retry fetching;
+	struct wait wake;
 };
 
 struct files {
@@ -50,13 +52,16 @@ struct files {
 	/* What the directory should contain */
 	struct buf spiffe_id, hint; /* of the chosen SVID; empty before the first one */
 	struct file_set x509;
+	int64_t overdue_s; /* when a newer X509-SVID should have arrived */
 	bool is_withdrawn;
 	struct token_file *tokens; /* one for each of options->jwts */
 
 	struct wait wake_writer, wake_reloader, wake_reporter;
 	struct files_retry watching, writing, reloading;
 	uint64_t changes, reloaded; /* the number of writes that need a reload, and of those that have had one */
+	int64_t current_until_s;    /* when the first SVID on disk is overdue; 0: one is missing or withdrawn */
 	bool needs_preparation;
+	bool has_logged_no_reload;
 	bool is_complete;           /* each file is written, and none is withdrawn */
 	bool is_ready;              /* that has been true once, and -prepare has succeeded */
 	struct err problem;         /* the latest failure of any task */

@@ -103,8 +103,8 @@ static enum code fetch_token(struct token_file *token, int64_t *next_ms, struct 
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__WorkloadJwtRequest request = PB__WORKLOAD_JWT_REQUEST__INIT;
 	Pb__WorkloadJwtResponse *reply;
-	const struct json *claims, *expiry;
-	int64_t expires_s, left_s;
+	const struct json *claims, *expiry, *issued;
+	int64_t expires_s, issued_s, left_s;
 	struct svid_choice choice;
 	struct jws jws;
 
@@ -119,6 +119,10 @@ static enum code fetch_token(struct token_file *token, int64_t *next_ms, struct 
 	TRY(jws_claims(&jws, arena, &claims, err));
 	if ((expiry = json_get(claims, "exp")) == NULL || !json_int64(expiry, &expires_s) || expires_s < 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the JWT-SVID has no valid expiry time");
+	if ((issued = json_get(claims, "iat")) == NULL || !json_int64(issued, &issued_s) || issued_s < 0)
+		issued_s = expires_s;
+	/* The agent renews a token at about half of its lifetime, and the next request can be a sixth later. */
+	token->overdue_s = expires_s - (expires_s - issued_s) / 5;
 	if (!files->is_withdrawn)
 		set_token(token, reply->svids[0]->svid);
 	/* The agent may have returned a cached token, so the time that is left counts, not the lifetime. */
@@ -131,7 +135,6 @@ static void token_task(void *arg)
 {
 	struct token_file *token = arg;
 	struct files *files = token->files;
-	struct files_retry retry = { 0 };
 	struct err err = { 0 };
 
 	for (int64_t next_ms = INT64_MAX; files_wait(&token->wake, next_ms);) {
@@ -141,13 +144,13 @@ static void token_task(void *arg)
 		if (files->spiffe_id.len == 0 || files->is_withdrawn)
 			continue;
 		if ((rc = fetch_token(token, &next_ms, &err)) == CODE_OK) {
-			retry = (struct files_retry){ 0 };
+			files_recovered(files, &token->fetching);
 			continue;
 		}
 		if (rc == CODE_PERMISSION_DENIED)
 			set_token(token, "");
 		(void)err_wrap(&err, rc, "%s", token->name);
-		next_ms = files_failed(files, &retry, "Failed to fetch a JWT-SVID; retrying", &err);
+		next_ms = files_failed(files, &token->fetching, "Failed to fetch a JWT-SVID; retrying", &err);
 	}
 }
 
@@ -236,9 +239,8 @@ static enum code choose(struct files *files, Pb__WorkloadX509SVIDResponse *reply
 	return CODE_OK;
 }
 
-/* Agents renew an SVID at about half of its lifetime. At *overdue_s, three quarters have passed. */
-static enum code accept_svid(struct files *files, Pb__WorkloadX509SVIDResponse *reply, int64_t *overdue_s,
-			     struct err *err)
+/* Agents renew an SVID at about half of its lifetime. At overdue_s, three quarters have passed. */
+static enum code accept_svid(struct files *files, Pb__WorkloadX509SVIDResponse *reply, struct err *err)
 {
 	OWN_STRUCT(own_svid) svid = NULL;
 	OWN_FILE_SET set = { 0 };
@@ -254,7 +256,7 @@ static enum code accept_svid(struct files *files, Pb__WorkloadX509SVIDResponse *
 	buf_puts(&files->spiffe_id, svid->id);
 	buf_puts(&files->hint, reply->svids[0]->hint);
 	files->is_withdrawn = false;
-	*overdue_s = leaf.not_after_s - (leaf.not_after_s - leaf.not_before_s) / 4;
+	files->overdue_s = leaf.not_after_s - (leaf.not_after_s - leaf.not_before_s) / 4;
 	wait_done(&files->wake_writer);
 	refresh_tokens(files);
 	return CODE_OK;
@@ -276,23 +278,23 @@ static void withdraw(struct files *files)
 }
 
 /* Returns when the stream fails. Silence is a failure once a renewal is overdue: the agent may be hung. */
-static enum code follow_x509(struct files *files, struct files_retry *retry, int64_t *overdue_s, struct err *err)
+static enum code follow_x509(struct files *files, struct err *err)
 {
 	static const Pb__WorkloadX509SVIDRequest request = PB__WORKLOAD_X509_SVIDREQUEST__INIT;
 	OWN_CALL call = { 0 };
 
 	for (;;) {
 		OWN_STRUCT(arena) arena = arena_new();
-		int64_t wait_ms = (*overdue_s - clock_wall_s()) * 1000;
+		int64_t wait_ms = (files->overdue_s - clock_wall_s()) * 1000;
 		Pb__WorkloadX509SVIDResponse *reply;
 		enum code rc;
 
 		TRY(receive(files, &call, RPC(FetchX509SVID, &request, &reply),
 			    clock_mono_ms() + (wait_ms > 0 ? wait_ms : ANSWER_MS), arena, err));
-		rc = accept_svid(files, reply, overdue_s, err);
+		rc = accept_svid(files, reply, err);
 		workload_wipe(reply);
 		TRY(rc);
-		files_recovered(files, retry);
+		files_recovered(files, &files->watching);
 	}
 }
 
@@ -300,10 +302,10 @@ static void x509_task(void *arg)
 {
 	struct files *files = arg;
 	struct err err = { 0 };
-	int64_t overdue_s = 0, pause_ms;
+	int64_t pause_ms;
 
 	do {
-		enum code rc = follow_x509(files, &files->watching, &overdue_s, &err);
+		enum code rc = follow_x509(files, &err);
 		bool is_denied = rc == CODE_PERMISSION_DENIED || rc == CODE_NOT_FOUND;
 		const char *message = "The agent is unavailable; keeping the files and retrying";
 
@@ -316,7 +318,7 @@ static void x509_task(void *arg)
 				is_denied ? "Waiting for an entry that matches this process" : "Waiting for the agent";
 		} else if (is_denied) {
 			message = "The identity was withdrawn; emptying the key and token files";
-		} else if (!files->is_withdrawn && clock_wall_s() >= overdue_s) {
+		} else if (!files->is_withdrawn && clock_wall_s() >= files->overdue_s) {
 			message = "The X509-SVID is about to expire or has expired; check the agent and its servers";
 		}
 		pause_ms = files_failed(files, &files->watching, message, &err) - clock_mono_ms();

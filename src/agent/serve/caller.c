@@ -3,11 +3,13 @@
 
 #include "agent/serve/tenant.h"
 #include "base/arena.h"
+#include "base/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -16,6 +18,7 @@
 #endif
 
 enum { STACK_BYTES = 8 << 10 }; /* what a waiting call uses of its stack */
+enum { PROC_STATUS_MAX = 1 << 20 }; /* the list of groups can be long */
 
 /* --- shares --- */
 
@@ -144,4 +147,26 @@ enum code caller_check(const struct local_caller *caller, struct err *err)
 			err, CODE_UNAUTHENTICATED,
 			"could not verify existence of the original caller: the process has changed its user or group");
 	return CODE_OK;
+}
+
+/* NSpid lists one ID for each PID namespace from the agent's down to the caller's. Some sandboxes lack the line. */
+static bool shares_pid_namespace(const struct local_caller *caller)
+{
+	static const char key[] = "\nNSpid:\t";
+	int fd = openat(caller->proc, "status", O_RDONLY | O_CLOEXEC);
+	OWN_BUF text = { 0 };
+	bool was_read = fd >= 0 && file_read_fd(fd, PROC_STATUS_MAX, &text);
+	const char *ids = strstr(buf_text(&text), key);
+
+	if (fd >= 0)
+		close(fd);
+	if (ids == NULL)
+		return was_read;
+	ids += strlen(key);
+	return ids[strcspn(ids, "\t\n")] != '\t';
+}
+
+bool caller_is_administrator(const struct local_caller *caller)
+{
+	return (caller->is.uid == 0 || caller->is.uid == geteuid()) && shares_pid_namespace(caller);
 }

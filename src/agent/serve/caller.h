@@ -50,6 +50,9 @@ void caller_close(struct local_caller *caller, struct account *account);
 /* Checks that the process still runs as the user that connected, so that its PID was not reused. UNAUTHENTICATED. */
 enum code caller_check(const struct local_caller *caller, struct err *err);
 
+/* Whether the process runs as root or as the agent's user. Root in a container is a workload, not an administrator. */
+bool caller_is_administrator(const struct local_caller *caller);
+
 /* Any process may use the first half of `max`. The third quarter is reserved for processes that use little, the next
  * eighth for users that use little, and the last eighth for tenants that use little. Bytes include the stacks of
  * running calls. */

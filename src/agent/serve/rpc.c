@@ -195,6 +195,7 @@ enum code rpc_send_raw(struct rpc_call *call, struct buf *message, struct err *e
 	if (call->attestation != NULL && (!call->grpc.has_responded || call->version != call->attestation->version)) {
 		TRY(caller_check(&conn_of(call)->caller, err));
 		call->version = call->attestation->version;
+		call->socket->invisible_caller_ms = 0;
 		if (call->method->uses != NULL)
 			usage_changed(call->agent);
 	}
@@ -527,6 +528,8 @@ static void accepted(void *ctx, int fd)
 	list_init(&conn->measure_link);
 	if (caller_open(&conn->caller, fd, &socket->total, &conn->grpc.account, &err) != CODE_OK) {
 		warn(conn, "Connection failed during accept", &err);
+		if (conn->caller.is.pid == 0)
+			socket->invisible_caller_ms = clock_mono_ms();
 	} else if (check_quota(&conn->grpc, RESOURCE_CONNECTIONS, &err) != CODE_OK && !evict_for(conn)) {
 		on_release(&conn->grpc);
 	} else {

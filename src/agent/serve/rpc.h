@@ -57,6 +57,7 @@ struct rpc_socket {
 	size_t unsent;     /* bytes of responses */
 	size_t open[4];    /* calls of each service */
 	int64_t warned_ms;
+	int64_t invisible_caller_ms; /* of the last caller from outside the PID namespace; 0: one was served since */
 	struct {                   /* of the memory in the buffers of connections */
 		struct link conns; /* that were active since the last measurement, or had something in their buffers */
 		struct message message;

@@ -5,6 +5,7 @@
 #include "agent/serve/handover.h"
 #include "agent/serve/usage.h"
 #include "base/blocking.h"
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/job.h"
 #include "base/memory.h"
@@ -192,6 +193,20 @@ enum code sockets_check_live(const struct agent *agent, struct err *err)
 	const struct rpc_socket *socket = &agent->sockets->public;
 
 	return socket->lost.code == CODE_ALREADY_EXISTS ? CODE_OK : check_reachable(socket, err);
+}
+
+/* An agent may be meant only for its own container, so an outside caller is no problem while workloads are served. */
+enum code sockets_check_callers(const struct agent *agent, struct err *err)
+{
+	enum { REMEMBER_MS = 10 * 60 * 1000 };
+	const struct rpc_socket *socket = &agent->sockets->public;
+
+	if (socket->invisible_caller_ms == 0 || !list_empty(&socket->watchers) ||
+	    clock_mono_ms() - socket->invisible_caller_ms > job_time_ms(REMEMBER_MS))
+		return CODE_OK;
+	return err_set(err, CODE_UNAVAILABLE,
+		       "the agent cannot identify its callers, because they are outside its PID namespace; run it in "
+		       "the host's PID namespace (hostPID in Kubernetes, --pid=host in Docker)");
 }
 
 static enum code serve_public(struct agent *agent, struct err *err)

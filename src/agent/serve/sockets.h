@@ -7,6 +7,8 @@
 
 #define AGENT_STATUS_SOCKET "status.sock" /* in $RUNTIME_DIRECTORY */
 
+enum { WITHDRAWN_MAX = 64 };
+
 /* Where an agent listens. */
 struct sockets {
 	struct rpc_socket public, admin, status;
@@ -20,6 +22,10 @@ struct sockets {
 	struct metric_page_options page;
 	char host[256];
 	struct wait usage_is_due; /* usage.c */
+	struct {                  /* usage.c: the latest users whose `files` command has lost its last entry */
+		uint64_t users[WITHDRAWN_MAX];
+		size_t n;
+	} withdrawn;
 };
 
 enum code pages_open(struct agent *agent, struct err *err);   /* health and metrics: from the start */
@@ -32,5 +38,7 @@ void sockets_close(struct agent *agent);                      /* the pages; the 
 void sockets_free(struct agent *agent);                       /* after the loop */
 enum code sockets_check_ready(const struct agent *agent, struct err *err); /* includes agent_check_ready */
 enum code sockets_check_live(const struct agent *agent, struct err *err);  /* fails if a restart can help */
+/* Fails if the agent serves no workload, and its recent callers are outside its PID namespace. */
+enum code sockets_check_callers(const struct agent *agent, struct err *err);
 
 #endif

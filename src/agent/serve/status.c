@@ -6,39 +6,12 @@
 #include "agent/serve/usage.h"
 #include "agent_status.pb-c.h"
 #include "base/clock.h"
-#include "base/file.h"
 #include "ca/x509.h"
 #include "proto/job_problems.h"
 #include "proto/pb.h"
 
-#include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
-
-enum { PROC_STATUS_MAX = 1 << 20 }; /* the list of groups can be long */
-
-/* NSpid lists one ID for each PID namespace from the agent's down to the caller's. Some sandboxes lack the line. */
-static bool shares_pid_namespace(const struct local_caller *caller)
-{
-	static const char key[] = "\nNSpid:\t";
-	int fd = openat(caller->proc, "status", O_RDONLY | O_CLOEXEC);
-	OWN_BUF text = { 0 };
-	bool was_read = fd >= 0 && file_read_fd(fd, PROC_STATUS_MAX, &text);
-	const char *ids = strstr(buf_text(&text), key);
-
-	if (fd >= 0)
-		close(fd);
-	if (ids == NULL)
-		return was_read;
-	ids += strlen(key);
-	return ids[strcspn(ids, "\t\n")] != '\t';
-}
-
-/* Root in a container is a workload, not an administrator. */
-static bool may_see_details(const struct local_caller *caller)
-{
-	return (caller->is.uid == 0 || caller->is.uid == geteuid()) && shares_pid_namespace(caller);
-}
 
 static const char *degrading_problem(const Pb__JobProblems *list)
 {
@@ -67,6 +40,8 @@ static const char *verdict(const struct agent *agent, struct arena *arena, const
 		*problem = "the agent cannot sync with a server, and serves workloads from its cache";
 	else if (agent->own_backoff.pause_ms > 0)
 		*problem = "the agent cannot renew its own SVID";
+	else if (sockets_check_callers(agent, &why) != CODE_OK)
+		*problem = arena_strdup(arena, why.text);
 	else if (agent->synced_at_s == 0)
 		*problem = "the agent has not synced since it started, and serves workloads from its cache";
 	else
@@ -144,7 +119,7 @@ static enum code get_status(struct rpc_call *call, const void *request __attribu
 	out.health = verdict(call->agent, arena, &details.problem);
 	details.jobs = job_problems_own(arena);
 	out.problem_count = (uint32_t)details.jobs->n_problems;
-	if (may_see_details(rpc_caller(call))) {
+	if (caller_is_administrator(rpc_caller(call))) {
 		describe(call->agent, &details, arena);
 		out.details = &details;
 	}

@@ -2,6 +2,7 @@
 /* A call remembers nothing about its entries, so a task derives the counts from the open calls after each change. */
 #include "agent/serve/usage.h"
 
+#include "agent/attest/caller_log.h"
 #include "agent/serve/sockets.h"
 #include "agent/sync/holdings.h"
 #include "agent/sync/report.h"
@@ -29,7 +30,8 @@ static bool has_svids(const struct rpc_call *call)
 	return call->method->uses != NULL && call->grpc.has_responded;
 }
 
-static void note_use(const struct rpc_call *call, bool is_open)
+/* Returns the number of entries that the call uses. */
+static size_t note_use(const struct rpc_call *call, bool is_open)
 {
 	int64_t began_s = clock_wall_s() - (clock_mono_us() - call->started_us) / 1000000;
 	OWN_STRUCT(arena) arena = arena_new();
@@ -43,6 +45,22 @@ static void note_use(const struct rpc_call *call, bool is_open)
 		record->fetched_s = (uint32_t)MAX(record->fetched_s, fetched_s);
 		record->workloads += is_open && record->workloads < UINT16_MAX;
 	}
+	return ids.n;
+}
+
+static uint64_t user_of(const struct rpc_call *call)
+{
+	return caller_user_key(account_owner(call->grpc.conn->account));
+}
+
+static bool was_withdrawn(const struct rpc_call *call)
+{
+	const struct sockets *sockets = call->agent->sockets;
+
+	for (size_t i = 0; i < MIN(sockets->withdrawn.n, WITHDRAWN_MAX); i++)
+		if (sockets->withdrawn.users[i] == user_of(call))
+			return true;
+	return false;
 }
 
 void usage_changed(struct agent *agent)
@@ -53,9 +71,13 @@ void usage_changed(struct agent *agent)
 
 void usage_note_end(struct rpc_call *call)
 {
+	struct sockets *sockets = call->agent->sockets;
+	bool is_files = call->wants_empty_bundles; /* no other client asks for them */
+
 	if (!has_svids(call))
 		return;
-	note_use(call, false);
+	if (note_use(call, false) == 0 && is_files && !was_withdrawn(call))
+		sockets->withdrawn.users[sockets->withdrawn.n++ % WITHDRAWN_MAX] = user_of(call);
 	usage_changed(call->agent);
 }
 
@@ -124,6 +146,24 @@ static const char *quoted(const char *untrusted, struct arena *arena)
 	return text;
 }
 
+static const char *describe_cause(const Pb__FilesReport *in, size_t n_entries, struct arena *arena)
+{
+	const char *directory = quoted(in->directory, arena), *error = quoted(in->error, arena);
+	bool has_hint = in->hint[0] != '\0';
+
+	if (in->state == PB__FILES_REPORT__STATE__OUTDATED)
+		return arena_printf(arena, "the files in %s are missing or outdated: %s", directory, error);
+	if (in->state != PB__FILES_REPORT__STATE__WAITING)
+		return arena_printf(arena, "the %s for %.100s fails in %s: %s",
+				    in->state == PB__FILES_REPORT__STATE__WRITE_FAILING ? "write" : "reload",
+				    in->spiffe_id, directory, error);
+	if (n_entries == 0)
+		return arena_printf(arena, "the files in %s are empty, because no entry matches their process",
+				    directory);
+	return arena_printf(arena, "the files in %s need the %s %s, which no entry of that process has", directory,
+			    has_hint ? "hint" : "SPIFFE ID", quoted(has_hint ? in->hint : in->spiffe_id, arena));
+}
+
 static void describe(const Pb__FilesReport *in, const struct identities *ids, struct arena *arena,
 		     struct delivery_problem *out)
 {
@@ -134,15 +174,15 @@ static void describe(const Pb__FilesReport *in, const struct identities *ids, st
 		if (waits || (strcmp(ids->records[i]->spiffe_id, in->spiffe_id) == 0 &&
 			      strcmp(ids->records[i]->hint, in->hint) == 0))
 			out->keys[out->n_keys++] = holding_key(ids->records[i]->spiffe_id, ids->records[i]->id);
-	if (waits)
-		snprintf(out->text, sizeof out->text,
-			 "the files in %s need the %s %s, which no entry of that process has",
-			 quoted(in->directory, arena), in->hint[0] != '\0' ? "hint" : "SPIFFE ID",
-			 quoted(in->hint[0] != '\0' ? in->hint : in->spiffe_id, arena));
-	else
-		snprintf(out->text, sizeof out->text, "the %s for %.100s fails in %s: %s",
-			 in->state == PB__FILES_REPORT__STATE__WRITE_FAILING ? "write" : "reload", in->spiffe_id,
-			 quoted(in->directory, arena), quoted(in->error, arena));
+	snprintf(out->text, sizeof out->text, "%s", describe_cause(in, ids->n, arena));
+}
+
+/* Any process can send a report. It counts only from a workload that has or had an entry, or from an administrator. */
+static bool is_credible(const struct rpc_call *call, const Pb__FilesReport *in, size_t n_entries, size_t n_keys)
+{
+	if (in->state != PB__FILES_REPORT__STATE__WAITING && in->state != PB__FILES_REPORT__STATE__OUTDATED)
+		return n_keys > 0; /* the text names the SPIFFE ID, so that must be the caller's */
+	return n_entries > 0 || was_withdrawn(call) || caller_is_administrator(rpc_caller(call));
 }
 
 enum code usage_take_files_report(struct rpc_call *call, const void *request, struct arena *arena, struct err *err)
@@ -165,8 +205,8 @@ enum code usage_take_files_report(struct rpc_call *call, const void *request, st
 	new.next = agent->delivery_problems;
 	for (const struct delivery_problem *at = new.next; at != NULL; at = at->next, all++)
 		own += at->owner == new.owner || at->keys[0] == new.keys[0];
-	if (in->state != PB__FILES_REPORT__STATE__WORKING && new.n_keys > 0 && all < PROBLEMS_MAX &&
-	    own < OWN_PROBLEMS_MAX)
+	if (in->state != PB__FILES_REPORT__STATE__WORKING && all < PROBLEMS_MAX && own < OWN_PROBLEMS_MAX &&
+	    is_credible(call, in, ids.n, new.n_keys))
 		agent->delivery_problems = xmemdup(&new, sizeof new);
 	usage_changed(agent);
 	return CODE_OK;

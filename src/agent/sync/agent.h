@@ -136,6 +136,8 @@ void agent_close(struct agent *agent); /* after the loop */
 /* For the preflight: whether agent-data.json and trust_bundle_path can be loaded. A missing agent-data.json is fine. */
 enum code agent_check_data(const struct config *config, struct err *err);
 enum code agent_check_trust_bundle(const struct config *config, struct err *err);
+/* Fails if the stored agent can attest again, and trust_bundle_path lacks the CA of its SVID. */
+enum code agent_check_trust_bundle_age(const struct config *config, struct err *err);
 
 enum code bootstrap_check_file(void *agent, struct err *err); /* the step of JOB_BOOTSTRAP */
 

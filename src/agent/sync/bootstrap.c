@@ -63,16 +63,34 @@ enum code agent_check_trust_bundle(const struct config *config, struct err *err)
 	return CODE_OK;
 }
 
-static enum code verify_own_svid(const struct node_svid *own, const Pb__Bundle *bundle, struct err *err)
+/* Fails if the bundle in `text` lacks the CA of the SVID. The SVID may have expired. */
+static enum code check_has_ca(const struct config *config, struct span text, const struct span *svid, size_t n_svid,
+			      struct err *err)
 {
-	OWN_CERTS chain = { 0 };
-	OWN_CERTS roots = { 0 };
-	OWN_CERTS issuers = { 0 };
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_CERTS chain = { 0 }, roots = { 0 }, issuers = { 0 };
+	Pb__Bundle *bundle;
+	int64_t midlife_s;
 
-	TRY(certs_parse(own->chain, own->n_chain, &chain, err));
+	TRY(parse(config, text, arena, &bundle, err));
+	TRY(certs_parse(svid, n_svid, &chain, err));
 	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
 		TRY(certs_parse((struct span[]){ pb_span(bundle->x509_authorities[i]->asn1) }, 1, &roots, err));
-	return chain_verify(chain.list[0], &chain, &roots, own->not_before_s / 2 + own->not_after_s / 2, &issuers, err);
+	midlife_s =
+		cert_time(X509_get0_notBefore(chain.list[0])) / 2 + cert_time(X509_get0_notAfter(chain.list[0])) / 2;
+	if (chain_verify(chain.list[0], &chain, &roots, midlife_s, &issuers, err) == CODE_OK)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION, "%s is outdated: it lacks the CA that signs now",
+		       config->agent->trust_bundle_path);
+}
+
+enum code bootstrap_check_stored(const struct config *config, const struct span *svid, size_t n_svid, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct span text;
+
+	TRY(text_file_read(config->agent->trust_bundle_path, LIMIT_INPUT, arena, &text, err));
+	return check_has_ca(config, text, svid, n_svid, err);
 }
 
 /* The CA of the agent's SVID also signs its server's certificate. An agent that cannot attest again needs a new token
@@ -82,7 +100,6 @@ enum code bootstrap_check_file(void *arg, struct err *err)
 	struct agent *agent = arg;
 	const char *path = agent->config->agent->trust_bundle_path;
 	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Bundle *bundle;
 	struct span text;
 	uint64_t sum;
 
@@ -92,9 +109,7 @@ enum code bootstrap_check_file(void *arg, struct err *err)
 	sum = sum_add((uint64_t)agent->own.not_before_s, text.data, text.len);
 	if (agent->own.arena == NULL || sum == agent->bootstrap_sum)
 		return CODE_OK;
-	TRY(parse(agent->config, text, arena, &bundle, err));
-	if (verify_own_svid(&agent->own, bundle, err) != CODE_OK)
-		return err_set(err, CODE_FAILED_PRECONDITION, "%s is outdated: it lacks the CA that signs now", path);
+	TRY(check_has_ca(agent->config, text, agent->own.chain, agent->own.n_chain, err));
 	agent->bootstrap_sum = sum;
 	return CODE_OK;
 }

@@ -169,6 +169,17 @@ enum code agent_check_data(const struct config *config, struct err *err)
 	return read_data(config->data_dir, arena, &stored, err);
 }
 
+enum code agent_check_trust_bundle_age(const struct config *config, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct stored_data stored;
+
+	if (config->agent->trust_bundle_path == NULL || node_has_enrollment_token(config->agent) ||
+	    read_data(config->data_dir, arena, &stored, err) != CODE_OK || !stored.reattestable || stored.n_svid == 0)
+		return CODE_OK;
+	return bootstrap_check_stored(config, stored.svid, stored.n_svid, err);
+}
+
 struct stored_identity agent_stored_identity(const char *data_dir, const char *keys_path, struct arena *arena)
 {
 	OWN_STRUCT(identity) identity = NULL;

@@ -34,6 +34,8 @@ EVP_PKEY *svid_key_pending(const struct agent *agent);         /* the key of an 
 enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 
 /* bootstrap.c */
+/* Fails if trust_bundle_path lacks the CA of this stored SVID. */
+enum code bootstrap_check_stored(const struct config *config, const struct span *svid, size_t n_svid, struct err *err);
 void trust_bundle(struct agent *agent, const Pb__Bundle *bundle); /* copied; NULL: anybody */
 enum code bootstrap(struct agent *agent, struct err *err);        /* trusts what the configuration names */
 
