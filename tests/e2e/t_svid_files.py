@@ -238,7 +238,7 @@ def bundles(w):
     same("the bundles", (s.changed(name=BUNDLE % "other.org"), s.read(BUNDLE % TD)), (own, both))
     files.wait_log("too long for a file name", 30)
     s.update()
-    same("a removed bundle", s.changed(own, BUNDLE % "other.org"), s.read(".placeholder"))
+    same("a removed bundle", s.changed(own, BUNDLE % "other.org"), s.changed(name=".placeholder"))
 
 
 @test("svid-files-revoked-jwt-key")
