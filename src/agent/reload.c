@@ -3,13 +3,16 @@
 #include "agent/reload.h"
 
 #include "agent/checks.h"
+#include "agent/sync/one_shot.h"
 #include "base/hangup.h"
 #include "base/offload.h"
 #include "base/task.h"
+#include "config/agent.h"
 #include "config/reload.h"
 #include "plugin_host/process.h"
 #include "preflight/next_start.h"
 
+#include <string.h>
 #include <unistd.h>
 
 static const char *reloadable[] = { "agent.log_level", NULL };
@@ -59,11 +62,37 @@ static void on_hangup(void *arg)
 	config_reload_log_success(reload->config.path, (struct strings){ reloadable, changed }, reload->pending, arena);
 }
 
+/* An agent that can attest again gets its identity back. Any other agent needs the stored SVID and its key. */
+static enum code check_identity(const struct config *running, const struct config *next, struct arena *arena,
+				struct err *err)
+{
+	const struct running self = next_start_describe(running, arena);
+	const char *keys = running->agent->keys_path, *next_keys = next->agent->keys_path;
+	struct stored_identity identity = agent_stored_identity(running->data_dir, keys, arena);
+
+	TRY(next_start_compare(&self, next, err));
+	if (identity.spiffe_id == NULL || identity.can_reattest)
+		return CODE_OK;
+	if (!next_start_keeps_data_dir(&self, next))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "data_dir is now %s, but the agent's identity is in %s; change it back, or stop the "
+			       "agent and move the directory before the next start",
+			       next->data_dir, running->data_dir);
+	if (strcmp(keys, next_keys ?: "") != 0 &&
+	    agent_stored_identity(next->data_dir, next_keys, arena).spiffe_id == NULL)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the configured KeyManager lacks the agent's key, which is in %s; change it back, or "
+			       "stop the agent and move the file before the next start",
+			       keys);
+	return CODE_OK;
+}
+
 static enum code load_and_check(void *arg, struct err *err)
 {
 	struct reload *reload = arg;
 
 	TRY(load(reload, err));
+	TRY(check_identity(reload->reloader->running, &reload->config, reload->arena, err));
 	return agent_checks_run_files(&(struct preflight){ PREFLIGHT_SERVICE, &reload->config, reload->arena }, err);
 }
 

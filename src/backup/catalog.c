@@ -191,12 +191,12 @@ enum code catalog_list(struct storage *storage, const char *trust_domain, const 
 	return CODE_OK;
 }
 
-bool catalog_has(const struct catalog *catalog, const char *key)
+const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *key)
 {
 	for (size_t i = 0; i < catalog->n; i++)
 		if (strcmp(catalog->entries[i].key, key) == 0)
-			return true;
-	return false;
+			return &catalog->entries[i];
+	return NULL;
 }
 
 /* --- the latest backup --- */

@@ -63,7 +63,7 @@ enum code catalog_trust_domains(struct storage *storage, struct arena *arena, st
  * theirs, and it has a higher epoch. */
 void catalog_keep_successor(struct catalog *catalog);
 
-bool catalog_has(const struct catalog *catalog, const char *key);
+const struct catalog_entry *catalog_find(const struct catalog *catalog, const char *key); /* or NULL */
 
 /* Chooses the backup that `latest` means. NOT_FOUND: there is none. FAILED_PRECONDITION: the catalog has several
  * cluster IDs, or two histories of which either may be the current one; the text names them, and says how to choose.

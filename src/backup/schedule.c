@@ -21,6 +21,7 @@
 #include "raft/clocks.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -32,6 +33,9 @@ enum {
 	SKIP_AFTER_MS = 30 * 1000, /* every start begins out of service, which is not worth a warning */
 	STALL_MS = 5 * 60 * 1000,
 	CONFIRM_MS = 60 * 1000,
+	VERIFY_MS = 60 * 60 * 1000, /* with the default interval, a new backup comes first, and nothing is read twice */
+	READ_ATTEMPTS = 3,          /* one failed request says nothing about the file */
+	READ_BYTES = 64 << 10,
 	CLOSE_MS = 3000,
 };
 
@@ -54,6 +58,8 @@ struct worker {
 	struct link requests;
 	struct wait wake;
 	int64_t confirm_ms;   /* when to look for the newest file again; 0: the worker is starting */
+	int64_t verified_ms;  /* when that file was last read, or when the worker started */
+	unsigned failed_reads; /* of that file, in a row */
 	int64_t named_at_s;   /* the time in the name of the last attempt's file */
 	int64_t out_since_ms; /* a backup is due, but the node is out of service; 0: not so */
 	bool clock_continued; /* at the start, the previous backup was recent and its clock steady, or none existed */
@@ -177,35 +183,76 @@ static void leave_destination(struct worker *w)
 	pthread_mutex_unlock(&w->lock);
 }
 
-/* Forgets the remembered backup if its file is gone, as it is when a pod has lost its volume. If the
+/* The digest covers the encrypted bytes, so this needs no private key. */
+static enum code read_sum(struct worker *w, struct arena *arena, struct archive_sum *sum, struct err *err)
+{
+	OWN_STRUCT(archive_summer) summer = archive_summer_new((struct io_writer){ 0 });
+	OWN_STRUCT(download) download = NULL;
+	uint8_t *bytes = arena_alloc(arena, READ_BYTES);
+	size_t got;
+
+	TRY(download_begin(w->storage, w->record.key, &download, err));
+	do {
+		enter_destination(w); /* progress is no stall */
+		TRY(download_read(download, bytes, READ_BYTES, &got, err));
+		TRY(archive_summer_write(summer, (struct span){ bytes, got }, err));
+	} while (got > 0 && !atomic_load(&w->cancelled));
+	*sum = archive_summer_end(summer);
+	return CODE_OK;
+}
+
+/* Returns what is wrong with the newest file, or NULL. The listing has the size, so only the digest needs a read. */
+static const char *find_damage(struct worker *w, const struct catalog_entry *listed, struct arena *arena)
+{
+	struct archive_sum sum;
+	struct err err = { 0 };
+
+	if (listed->len != w->record.sum.len)
+		return arena_printf(arena, "has %" PRIu64 " bytes instead of %" PRIu64, listed->len, w->record.sum.len);
+	if (clock_mono_ms() - w->verified_ms < fault_number("backup.verify_ms", VERIFY_MS))
+		return NULL;
+	if (read_sum(w, arena, &sum, &err) != CODE_OK)
+		return ++w->failed_reads < READ_ATTEMPTS ? NULL : arena_printf(arena, "cannot be read: %s", err.text);
+	w->verified_ms = clock_mono_ms();
+	w->failed_reads = 0;
+	return memcmp(sum.digest, w->record.sum.digest, ARCHIVE_DIGEST) == 0 ? NULL : "has changed";
+}
+
+/* Forgets the remembered backup if its file is damaged, or is gone, as it is when a pod has lost its volume. If the
  * destination looks unusable, a backup is attempted at once, so that the log names the problem. */
 static void confirm_record(struct worker *w)
 {
-	const char *trust_domain = w->server->td, *directory = w->block->directory;
+	const char *trust_domain = w->server->td, *directory = w->block->directory, *damage, *location;
 	OWN_STRUCT(arena) arena = arena_new();
 	bool is_starting = w->confirm_ms == 0, is_missing;
+	const struct catalog_entry *listed;
 	struct catalog catalog;
 	struct err err = { 0 };
 	enum code rc;
 
 	w->confirm_ms = clock_mono_ms() + job_time_ms(CONFIRM_MS);
+	if (is_starting)
+		w->verified_ms = clock_mono_ms();
 	if (w->record.taken_at_s == 0)
 		return;
 	enter_destination(w);
 	rc = catalog_list(w->storage, trust_domain, NULL, arena, &catalog, &err);
 	w->doubts_destination = rc != CODE_OK || (directory != NULL && access(directory, W_OK | X_OK) != 0);
-	is_missing = rc == CODE_OK ? !catalog_has(&catalog, w->record.key)
-				   : !is_starting && directory != NULL && access(directory, F_OK) != 0;
+	listed = rc == CODE_OK ? catalog_find(&catalog, w->record.key) : NULL;
+	is_missing = rc == CODE_OK ? listed == NULL : !is_starting && directory != NULL && access(directory, F_OK) != 0;
+	damage = listed != NULL ? find_damage(w, listed, arena) : NULL;
 	leave_destination(w);
 	if (w->stalled)
 		set_problem(w, "", false);
-	if (!is_missing)
+	if ((!is_missing && damage == NULL) || atomic_load(&w->cancelled))
 		return;
-	log_warn("The newest backup of this node is no longer in its destination; taking a new one", ABOUT(w),
-		 KV("location", storage_location(w->block, w->record.key, arena)));
-	if (!is_starting) {
+	location = storage_location(w->block, w->record.key, arena);
+	log_warn(is_missing ? "The newest backup of this node is no longer in its destination; taking a new one"
+			    : "The newest backup of this node is damaged; taking a new one",
+		 ABOUT(w), KV("location", location), KV("error", damage));
+	if (!is_starting || damage != NULL) {
 		job_report(JOB_BACKUP_FILE, w->block->name, CODE_NOT_FOUND,
-			   storage_location(w->block, w->record.key, arena));
+			   is_missing ? location : arena_printf(arena, "%s %s", location, damage));
 		w->confirm_ms += w->block->interval_s * 1000; /* a program may be moving each file away */
 	}
 	set_record(w, &(struct backup_record){ w->record.settings });
@@ -247,6 +294,8 @@ static void remember(struct worker *w, const struct backup_record *record, const
 		log_warn("Failed to record the backup; the next start will take another one", ABOUT(w),
 			 KV("error", err.text));
 	set_record(w, record);
+	w->verified_ms = clock_mono_ms();
+	w->failed_reads = 0;
 	set_problem(w, "", false);
 	log_info("Backup verified", ABOUT(w), KV("reason", reason),
 		 KV("location", storage_location(w->block, record->key, arena)),

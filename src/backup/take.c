@@ -205,7 +205,7 @@ static enum code await_listing(const struct capture *c, struct storage *storage,
 {
 	for (unsigned attempt = 1;; attempt++) {
 		TRY(catalog_list(storage, c->config->trust_domain, entry->cluster_id, c->arena, out, err));
-		if (catalog_has(out, entry->key))
+		if (catalog_find(out, entry->key) != NULL)
 			return CODE_OK;
 		if (attempt == LIST_ATTEMPTS ||
 		    task_sleep(fault_number("backup.list_pause_ms", LIST_PAUSE_MS)) != CODE_OK)

@@ -6,9 +6,8 @@
 /* clang-format off */
 const struct job_kind_info job_kinds[JOB_KINDS] = {
 	[JOB_NEXT_START] = {
-		"next_start", JOB_CONDITION, "the next start would fail, or lack a feature",
-		"Correct the file before you restart. The check repeats when a configured file "
-		"changes.",
+		"next_start", JOB_CONDITION, "the next start would fail, or lack its data or a feature",
+		"Correct the file before you restart. The check repeats by itself.",
 	},
 	[JOB_CERTIFICATE] = {
 		"certificate", JOB_RETRIED, "certificate",
@@ -32,16 +31,18 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"Find out what has deleted the file. This notice clears after 10 minutes.",
 	},
 	[JOB_DATA_FILES] = {
-		"data_lost", JOB_CONDITION, "the state is not on disk",
-		"Do not restart yet. If the files were moved, move them back. Otherwise replace "
-		"this node, or on a single server run `" NAME " snapshot save FILE` first. Then stop the "
-		"server, move data_dir away, and restore that file with -config and -keys.",
+		"data_lost", JOB_CONDITION, "data on disk is missing or damaged",
+		"Do not restart yet. If the files were moved, move them back. Otherwise run `" NAME " snapshot save "
+		"FILE` on that node, and repair its key file if that is listed too. Then stop the server, move "
+		"data_dir away, and run `" NAME " snapshot restore FILE -config CONFIG -keys KEY_FILE`. If no snapshot "
+		"can be saved, restore a backup (docs/incidents/disaster-recovery.md#rescue-the-state-of-a-running-server).",
 		.degrades = true,
 	},
 	[JOB_KEY_FILE] = {
-		"key_file", JOB_CONDITION, "the CA keys are not on disk",
-		"Do not restart yet. Make the directory writable, and move a damaged file away. "
-		"The server then writes the keys again.",
+		"key_file", JOB_CONDITION, "the next start could not use the CA keys",
+		"Do not restart yet. If the file is world-writable, run `chmod 600` on it, and `" NAME " ca rotate` "
+		"if others had access. If it is damaged or outdated, move it away. The server writes a missing file "
+		"again once its directory exists and is writable.",
 		.degrades = true,
 	},
 	[JOB_RELOAD] = {
@@ -125,8 +126,8 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"requirements and permissions.",
 	},
 	[JOB_BACKUP_FILE] = {
-		"backup_missing", JOB_EVENT, "the newest file is missing from backup",
-		"Check the destination, and what has removed the file. Then run `" NAME " snapshot "
+		"backup_missing", JOB_EVENT, "the newest file is missing or damaged in backup",
+		"Check the destination, and what has changed the file. Then run `" NAME " snapshot "
 		"backup` on that node.",
 	},
 	[JOB_HISTORY] = {

@@ -2,15 +2,22 @@
 /* `validate` accepts a missing state and missing keys, because a first start has neither. So jobs check those. */
 #include "daemon/conditions.h"
 
+#include "base/file.h"
 #include "base/job.h"
 #include "base/offload.h"
+#include "daemon/same_server.h"
 #include "daemon/settings_check.h"
-#include "preflight/next_start.h"
+#include "raft/link/peer_key.h"
+#include "raft/membership_peek.h"
+#include "raft/node.h"
+#include "raft/state_files.h"
+#include "store/store.h"
 
 #include <errno.h>
+#include <string.h>
 #include <unistd.h>
 
-enum { DATA_MS = 2000, KEYS_MS = 20 * 1000 };
+enum { DATA_MS = 2000, KEYS_MS = 20 * 1000, CONTENTS_MS = 20 * 1000 };
 
 /* It opens no file, so that a lack of descriptors does not look like a loss. */
 static enum code find_data_files(void *arg, struct err *err)
@@ -32,15 +39,9 @@ static enum code find_data_files(void *arg, struct err *err)
 	return err_errno(err, CODE_DATA_LOSS, errno, "access", replica_state_path(server->replica, arena));
 }
 
-/* A member continues, because the other members store its writes. */
-static enum code check_data(void *arg, struct err *err)
+static bool has_key_file(const struct conditions *conditions)
 {
-	struct server *server = arg;
-	enum code rc = offload_call(find_data_files, server, err);
-
-	if (!server->config->cluster.enabled)
-		replica_refuse_writes(server->replica, rc != CODE_OK);
-	return rc;
+	return conditions->server->config->key_manager->file != NULL && conditions->keys->ops->check_stored != NULL;
 }
 
 static enum code check_keys(void *arg, struct err *err)
@@ -58,6 +59,87 @@ static enum code check_keys(void *arg, struct err *err)
 	return CODE_OK;
 }
 
+/* A member continues if other members store its writes. The remedy needs the key file, so that is written at once. */
+static enum code check_data(void *arg, struct err *err)
+{
+	struct conditions *conditions = arg;
+	struct server *server = conditions->server;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct replica_member *members;
+	struct err why = { 0 };
+	enum code rc = offload_call(find_data_files, server, err);
+
+	replica_refuse_writes(server->replica, rc != CODE_OK && replica_members(server->replica, arena, &members) <= 1);
+	if (rc != CODE_OK && has_key_file(conditions))
+		job_report(JOB_KEY_FILE, NULL, check_keys(conditions, &why), why.text);
+	return rc;
+}
+
+/* Other errors say nothing about a file's content: find_data_files reports a missing file, or descriptors are short. */
+static enum code only_damage(enum code rc)
+{
+	return rc == CODE_DATA_LOSS || rc == CODE_FAILED_PRECONDITION ? rc : CODE_OK;
+}
+
+static enum code read_state(void *arg, struct err *err)
+{
+	const struct server *server = arg;
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = replica_state_path(server->replica, arena);
+	enum code rc = store_probe(path, err);
+
+	/* A Raft snapshot can replace the file meanwhile. */
+	return strcmp(path, replica_state_path(server->replica, arena)) == 0 ? only_damage(rc) : CODE_OK;
+}
+
+static enum code read_node_files(void *arg, struct err *err)
+{
+	const struct server *server = arg;
+	const char *data_dir = server->config->data_dir;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct membership membership;
+	struct span id;
+
+	if (find_data_files(arg, err) != CODE_OK ||
+	    file_read(arena_printf(arena, "%s/node/id", data_dir), arena, &id, err) != CODE_OK)
+		return CODE_OK;
+	if (strncmp((const char *)id.data, server->node, strlen(server->node)) != 0)
+		return err_set(err, CODE_DATA_LOSS, "%s/node/id must contain this node's ID, %s", data_dir,
+			       server->node);
+	if (only_damage(membership_peek(data_dir, arena, &membership, err)) != CODE_OK)
+		return err->code = CODE_DATA_LOSS;
+	if (!server->config->cluster.enabled)
+		return CODE_OK;
+	return only_damage(peer_key_check(arena_printf(arena, "%s/node/peer.key", data_dir), err));
+}
+
+static enum code check_state(void *server, struct err *err)
+{
+	return offload_call(read_state, server, err);
+}
+
+/* A wrong mode only needs a correction, but a damaged file cannot be repaired. */
+static enum code check_node_files(void *server, struct err *err)
+{
+	enum code rc = offload_call(read_node_files, server, err);
+
+	job_report(JOB_NEXT_START, "because of its peer key", rc == CODE_FAILED_PRECONDITION ? rc : CODE_OK, err->text);
+	return rc == CODE_FAILED_PRECONDITION ? CODE_OK : rc;
+}
+
+struct description {
+	const struct server *server;
+	struct arena *arena;
+	struct running *out;
+};
+
+static enum code describe(void *arg, struct err *err)
+{
+	struct description *description = arg;
+
+	return same_server_describe(description->server, description->arena, description->out, err);
+}
+
 static enum code check_start(void *arg, struct err *err)
 {
 	const struct conditions *conditions = arg;
@@ -67,6 +149,11 @@ static enum code check_start(void *arg, struct err *err)
 
 	if (job_has_problem(JOB_RELOAD))
 		return CODE_OK; /* one problem is enough */
+	if (job_has_problem(JOB_DATA_FILES) || job_has_problem(JOB_KEY_FILE)) {
+		next_start_repeat(); /* after the repair */
+		return CODE_OK;
+	}
+	TRY(offload_call(describe, &(struct description){ conditions->server, arena, &handover.running }, err));
 	handover.purpose = HANDOVER_NEXT_START;
 	handover.settings = handover.old_settings;
 	return settings_check(conditions->server->config, &handover, arena, &checked, err);
@@ -77,8 +164,12 @@ void conditions_start(struct conditions *conditions)
 	struct server *server = conditions->server;
 
 	job_start(loop_self(),
-		  &(struct job_plan){ JOB_DATA_FILES, NULL, check_data, server, DATA_MS, .waits_first = true });
-	if (server->config->key_manager->file != NULL && conditions->keys->ops->check_stored != NULL)
+		  &(struct job_plan){ JOB_DATA_FILES, NULL, check_data, conditions, DATA_MS, .waits_first = true });
+	job_start(loop_self(), &(struct job_plan){ JOB_DATA_FILES, STATE_IS_DAMAGED, check_state, server,
+						   job_time_ms(CONTENTS_MS), .waits_first = true });
+	job_start(loop_self(), &(struct job_plan){ JOB_DATA_FILES, "in the node's records", check_node_files, server,
+						   job_time_ms(CONTENTS_MS), .waits_first = true });
+	if (has_key_file(conditions))
 		job_start(loop_self(), &(struct job_plan){ JOB_KEY_FILE, NULL, check_keys, conditions,
 							   job_time_ms(KEYS_MS), .waits_first = true });
 	next_start_watch(server->config, check_start, conditions);

@@ -82,6 +82,11 @@ static struct handover read_handover(int fd, struct arena *arena)
 	out.settings = next_field(&at, end, arena);
 	out.old_settings = next_field(&at, end, arena);
 	out.failure = next_field(&at, end, arena);
+	out.running.trust_domain = next_field(&at, end, arena);
+	out.running.data_dir = next_field(&at, end, arena);
+	out.running.ports = next_field(&at, end, arena);
+	out.running.key_store = next_field(&at, end, arena);
+	out.running.journal = next_field(&at, end, arena);
 	return out;
 }
 
@@ -119,7 +124,18 @@ enum code handover_load(const struct handover *handover, const char *settings, c
 
 static void encode(const struct handover *handover, const char *file, struct buf *bytes)
 {
-	const char *const fields[] = { file, handover->settings, handover->old_settings, handover->failure };
+	const struct running *running = &handover->running;
+	const char *const fields[] = {
+		file,
+		handover->settings,
+		handover->old_settings,
+		handover->failure,
+		running->trust_domain,
+		running->data_dir,
+		running->ports,
+		running->key_store,
+		running->journal,
+	};
 
 	buf_printf(bytes, MAGIC "%d", handover->purpose);
 	for (size_t i = 0; i < sizeof fields / sizeof *fields; i++) {
@@ -185,6 +201,7 @@ enum code handover_read_stored(const struct config *config, const char *file, in
 	close(fd);
 	unlink(path);
 	if (out->settings == NULL || out->purpose > HANDOVER_NEXT_START ||
+	    (out->purpose == HANDOVER_NEXT_START && out->running.key_store == NULL) ||
 	    (out->purpose == HANDOVER_START) != (number == RESTART_FILE))
 		return err_set(err, CODE_DATA_LOSS, "%s is damaged", path);
 	return CODE_OK;

@@ -3,6 +3,7 @@
 #define DAEMON_HANDOVER_H
 
 #include "config/config.h"
+#include "preflight/next_start.h"
 
 /* Runs the server's own program again, with the same arguments and environment: as a child that checks new shared
  * settings, or in place of the main process, to apply them. That needs no service manager.
@@ -27,6 +28,7 @@ struct handover {
 	const char *settings;     /* to use */
 	const char *old_settings; /* to fall back to if the start fails; NULL: exit instead */
 	const char *failure;      /* the error of a start with other settings, from which this is the fallback */
+	struct running running;   /* only for HANDOVER_NEXT_START */
 };
 
 /* Call it first, with the arguments of `run`. Remembers them and the environment, before anything changes them. */

@@ -12,6 +12,7 @@
 #include "daemon/backup_checks.h"
 #include "daemon/checks.h"
 #include "daemon/reload.h"
+#include "daemon/same_server.h"
 #include "keys/approval.h"
 #include "keys/client.h"
 #include "keys/service.h"
@@ -101,6 +102,8 @@ static enum code check(struct comparison *c, const struct handover *handover, co
 	else
 		TRY(handover_load(handover, handover->settings, flags, arena, &c->new, &c->notes, err));
 	TRY(config_plugins(&c->new, arena, &(struct config_notes){ 0 }, err));
+	if (handover->purpose == HANDOVER_NEXT_START)
+		TRY(same_server_check(&handover->running, &c->new, arena, err));
 	TRY(confine(c, err));
 	TRY(settings_check_upstream(&c->preflight, err));
 	if (c->is_proposal)

@@ -6,8 +6,10 @@
 #include "base/offload.h"
 #include "base/sum.h"
 #include "config/hcl_flatten.h"
+#include "preflight/ports.h"
 
 #include <fnmatch.h>
+#include <string.h>
 #include <sys/stat.h>
 
 enum { LOOK_MS = 20 * 1000, LOOKS_UNTIL_REPEAT_MAX = 128 };
@@ -18,11 +20,35 @@ struct watch {
 	enum code (*check)(void *arg, struct err *err);
 	void *arg;
 
-	uint64_t seen, previous, checked; /* sums of the metadata */
-	bool has_pipe;                    /* a check could not read it again */
+	uint64_t seen, previous, checked, at_start; /* sums of the metadata */
+	bool has_pipe;                              /* a check could not read it again */
 	struct err result;
 	unsigned looks; /* since the files have changed */
 };
+
+struct running next_start_describe(const struct config *running, struct arena *arena)
+{
+	return (struct running){ running->trust_domain, running->data_dir, preflight_list_ports(running, arena) };
+}
+
+/* A copy does not count, because it lacks all later writes. */
+bool next_start_keeps_data_dir(const struct running *running, const struct config *next)
+{
+	struct stat a, b;
+
+	return strcmp(running->data_dir, next->data_dir) == 0 ||
+	       (stat(running->data_dir, &a) == 0 && stat(next->data_dir, &b) == 0 && a.st_dev == b.st_dev &&
+		a.st_ino == b.st_ino);
+}
+
+enum code next_start_compare(const struct running *running, const struct config *next, struct err *err)
+{
+	if (strcmp(running->trust_domain, next->trust_domain) != 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "trust_domain is now \"%s\", but the data belongs to \"%s\"; change it back",
+			       next->trust_domain, running->trust_domain);
+	return preflight_new_ports(next, running->ports, err);
+}
 
 static _Atomic uint64_t n_repeats;
 
@@ -61,7 +87,8 @@ static void sum_metadata(void *arg)
 }
 
 /* New files get one interval to become complete. A failed check repeats ever more rarely, because its cause can be in
- * another file, and because it reads each plugin's binary. */
+ * another file, and because it reads each plugin's binary. A successful check repeats rarely, because a changed
+ * configuration can name files and ports that the timer does not watch. */
 static enum code look(void *arg, struct err *err)
 {
 	struct watch *watch = arg;
@@ -72,11 +99,15 @@ static enum code look(void *arg, struct err *err)
 	if (is_failing)
 		is_due = (watch->looks & (watch->looks - 1)) == 0 || watch->looks % LOOKS_UNTIL_REPEAT_MAX == 0;
 	else
-		is_due = watch->seen != watch->checked && watch->looks > 0;
+		is_due = watch->looks > 0 &&
+			 (watch->seen != watch->checked ||
+			  (watch->seen != watch->at_start && watch->looks % LOOKS_UNTIL_REPEAT_MAX == 0));
 	if (is_due && !watch->has_pipe) {
 		job_expect(JOB_NEXT_START, NULL, 3L * LOOK_MS);
 		watch->checked = watch->seen;
 		watch->result.code = watch->check(watch->arg, &watch->result);
+		if (!is_failing && watch->result.code != CODE_OK)
+			watch->looks = 1; /* the cause may be brief, so the first repeats come soon */
 	}
 	*err = watch->result;
 	return err->code;
@@ -99,7 +130,7 @@ void next_start_watch(const struct config *config, enum code (*check)(void *arg,
 		if (config->plugins[i].cmd != NULL)
 			ARENA_PUSH(arena, watch->files.items, watch->files.n, config->plugins[i].cmd);
 	offload_wait(sum_metadata, watch);
-	watch->checked = watch->seen;
+	watch->checked = watch->at_start = watch->seen;
 	job_start(loop_self(), &(struct job_plan){ JOB_NEXT_START, NULL, look, watch, job_time_ms(LOOK_MS),
 						   .waits_first = true, .done = watch_free });
 }

@@ -9,6 +9,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+enum { PORTS_MAX = 5 };
+
 struct port {
 	const char *key, *address; /* NULL: all */
 	int number;
@@ -117,11 +119,9 @@ static enum code check_port(const struct port *port, const struct port *before, 
 				  port->address, strerror(why));
 }
 
-static enum code check_ports(struct preflight *preflight, bool must_be_free, struct err *err)
+static size_t ports_of(const struct config *config, struct port ports[PORTS_MAX])
 {
-	const struct config *config = preflight->config;
 	const struct config_bundle_endpoint *endpoint = &config->bundle_endpoint;
-	struct port ports[5];
 	size_t n = 0;
 
 	if (config->agent == NULL)
@@ -137,6 +137,15 @@ static enum code check_ports(struct preflight *preflight, bool must_be_free, str
 	if (config->health_enabled)
 		ports[n++] =
 			(struct port){ "health_checks.bind_port", config->health_address, config->health_port, false };
+	return n;
+}
+
+static enum code check_ports(struct preflight *preflight, bool must_be_free, struct err *err)
+{
+	const struct config *config = preflight->config;
+	struct port ports[PORTS_MAX];
+	size_t n = ports_of(config, ports);
+
 	for (size_t i = 0; i < n; i++) {
 		struct err why = { 0 };
 		enum code rc = check_port(&ports[i], ports, i, &why);
@@ -164,4 +173,27 @@ enum code preflight_ports(struct preflight *preflight, struct err *err)
 enum code preflight_free_ports(struct preflight *preflight, struct err *err)
 {
 	return check_ports(preflight, true, err);
+}
+
+const char *preflight_list_ports(const struct config *config, struct arena *arena)
+{
+	struct port ports[PORTS_MAX];
+	const char *list = " ";
+
+	for (size_t i = 0, n = ports_of(config, ports); i < n; i++)
+		list = arena_printf(arena, "%s%d ", list, ports[i].number);
+	return list;
+}
+
+enum code preflight_new_ports(const struct config *config, const char *held, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct port ports[PORTS_MAX];
+
+	for (size_t i = 0, n = ports_of(config, ports); i < n; i++)
+		if (strstr(held, arena_printf(arena, " %d ", ports[i].number)) == NULL && is_in_use(&ports[i]))
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "%s: another process uses port %d; choose a free port", ports[i].key,
+				       ports[i].number);
+	return CODE_OK;
 }

@@ -11,4 +11,8 @@ enum code preflight_ports(struct preflight *preflight, struct err *err);
 /* The same, for a caller that knows that the program is not running. A port that is in use is then an error. */
 enum code preflight_free_ports(struct preflight *preflight, struct err *err);
 
+/* For a running program: lists the ports that it holds, and checks that the other ports of a new `config` are free. */
+const char *preflight_list_ports(const struct config *config, struct arena *arena);
+enum code preflight_new_ports(const struct config *config, const char *held, struct err *err);
+
 #endif

@@ -325,6 +325,25 @@ enum code store_look(const char *path, const char *trust_domain, struct arena *a
 	return rc == CODE_FAILED_PRECONDITION ? err_set(err, rc, "%s", found.text) : CODE_OK;
 }
 
+enum code store_probe(const char *path, struct err *err)
+{
+	struct store store = { 0 };
+	struct stat st;
+	bool empty;
+	enum code rc;
+
+	if (stat(path, &st) == 0 && st.st_size == 0) /* SQLite would delete the WAL of an empty file */
+		return err_set(err, CODE_DATA_LOSS, "state database '%s' is empty", path);
+	rc = db_open(path, DB_READER, &store.db, err);
+	if (rc == CODE_OK)
+		rc = check_format(&store, &empty, err);
+	if (rc == CODE_OK)
+		rc = meta_read(&store, err);
+	db_abandon(store.db);
+	free(store.trust_domain);
+	return rc;
+}
+
 static void renumber_digest(struct store *store, const uint64_t before[NUMBERS])
 {
 	if (memcmp(before, store->numbers, sizeof store->numbers) == 0)

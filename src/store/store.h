@@ -67,6 +67,9 @@ enum code store_position(struct store *store, struct arena *arena, struct store_
 /* The refusals of store_open without opening it: nothing is written or locked, and a server may have it open. What cannot be read
  * so is not judged; *out is all zero unless the last server has ended in good order. */
 enum code store_look(const char *path, const char *trust_domain, struct arena *arena, struct store_position *out, struct err *err);
+/* Reads what a start reads first, from a state that this process has open, without its caches. FAILED_PRECONDITION or
+ * DATA_LOSS: the file is damaged. Blocks. */
+enum code store_probe(const char *path, struct err *err);
 
 /* From here on the state stands under another configuration, at the index where it is: the step from one voter to two, which no
  * log entry makes (availability.md V18). On the disk when it returns. */

@@ -184,7 +184,7 @@ struct stored_identity agent_stored_identity(const char *data_dir, const char *k
 	for (size_t i = 0; i < keys.n && identity == NULL; i++)
 		identity_new(keys.entries[i].key, stored.svid, stored.n_svid, &identity, NULL);
 	ERR_clear_error();
-	return (struct stored_identity){ identity != NULL ? facts.uri : NULL, facts.not_after_s };
+	return (struct stored_identity){ identity != NULL ? facts.uri : NULL, facts.not_after_s, stored.reattestable };
 }
 
 static void restore(struct agent *agent, const struct stored_data *stored, struct arena *arena)

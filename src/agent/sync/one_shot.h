@@ -21,6 +21,7 @@ bool agent_error_is_final(const struct err *err);
 struct stored_identity {
 	const char *spiffe_id; /* NULL: there is no readable SVID, or its private key is missing */
 	int64_t expires_s;
+	bool can_reattest;
 };
 
 #define AGENT_DATA_FILE "agent-data.json" /* in data_dir */

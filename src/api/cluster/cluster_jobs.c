@@ -4,6 +4,7 @@
 #include "api/cluster/agent_problems.h"
 #include "api/cluster/cluster_problems.h"
 #include "base/string_list.h"
+#include "kube/pod_remedy.h"
 #include "proto/job_problems.h"
 #include "raft/job_reports.h"
 #include "server/holder_table.h"
@@ -55,6 +56,8 @@ struct group {
 struct groups {
 	struct group *items;
 	size_t n;
+	size_t copies;                /* the members, up or down, that have reported no loss of data */
+	size_t voters, intact_voters; /* the latter are up, and have their data */
 };
 
 static bool is_alike(const Pb__JobProblem *a, const Pb__JobProblem *b)
@@ -86,8 +89,40 @@ static const char *name_of(struct call *call, const char *agent_id)
 	return call_view(call, &view) == CODE_OK ? view_agent_name(view, agent_id, call->arena) ?: agent_id : agent_id;
 }
 
+static bool is_data_loss(const Pb__JobProblem *problem)
+{
+	return problem->agents == 0 && job_kind_of(problem->code) == JOB_DATA_FILES;
+}
+
+static void count_copy(struct groups *groups, const struct replica_member *member, const Pb__JobProblems *report)
+{
+	bool has_data = true;
+
+	for (size_t i = 0; report != NULL && i < report->n_problems; i++)
+		has_data &= !is_data_loss(report->problems[i]);
+	groups->copies += has_data;
+	groups->voters += member->voter;
+	groups->intact_voters += member->voter && has_data && report != NULL;
+}
+
+/* Replacing a node destroys its copy of the state, and needs a quorum of the other voters. */
+static const char *data_loss_remedy(const struct groups *groups)
+{
+	if (groups->intact_voters > groups->voters / 2)
+		return pod_remedy(REMEDY_LOST_MEMBER,
+				  "If the files were moved, move them back. Otherwise stop that node and replace it, "
+				  "because the other members have the state (docs/incidents/replace-node.md).");
+	if (groups->copies > 0)
+		return "Do not restart or replace that node yet. If the files were moved, move them back. Otherwise run "
+		       "`" NAME " snapshot save FILE` there, and start the members that are down. If most voters have "
+		       "lost their data, stop all members, and run `" NAME " cluster recover` on one that has its data "
+		       "(docs/incidents/disaster-recovery.md#rescue-the-state-of-a-running-server).";
+	return job_kinds[JOB_DATA_FILES].remedy;
+}
+
 /* The remedy comes from this program's table, so that no agent can give an administrator a command to run. */
-static void add_group(struct call *call, const struct group *group, Pb__ClusterStatus *status)
+static void add_group(struct call *call, const struct groups *groups, const struct group *group,
+		      Pb__ClusterStatus *status)
 {
 	struct arena *arena = call->arena;
 	const Pb__JobProblem *example = group->example;
@@ -116,7 +151,12 @@ static void add_group(struct call *call, const struct group *group, Pb__ClusterS
 		problem.text =
 			arena_printf(arena, "%s: %s", strings_join(arena, group->members.items, group->members.n, ", "),
 				     example->text);
-	cluster_add_problem(arena, status, &problem);
+	if (is_data_loss(example)) {
+		problem.remedy = data_loss_remedy(groups);
+		cluster_add_root_cause(arena, status, &problem);
+	} else {
+		cluster_add_problem(arena, status, &problem);
+	}
 }
 
 /* A member that is down has a problem of its own, and its agents report to the others. */
@@ -130,13 +170,17 @@ void cluster_add_job_problems(struct call *call, Pb__ClusterStatus *status)
 
 	if (n == 0)
 		add_report(&groups, own_problems(arena), NULL, arena);
-	for (size_t i = 0; i < n; i++)
+	for (size_t i = 0; i < n; i++) {
+		const Pb__JobProblems *report = NULL;
+
 		if (members[i].self)
-			add_report(&groups, own_problems(arena), members[i].name, arena);
+			report = own_problems(arena);
 		else if (members[i].up)
-			add_report(&groups,
-				   job_problems_decode(job_reports_get(server->replica, members[i].id, arena), arena),
-				   members[i].name, arena);
+			report = job_problems_decode(job_reports_get(server->replica, members[i].id, arena), arena);
+		if (report != NULL)
+			add_report(&groups, report, members[i].name, arena);
+		count_copy(&groups, &members[i], report);
+	}
 	for (size_t i = 0; i < groups.n; i++)
-		add_group(call, &groups.items[i], status);
+		add_group(call, &groups, &groups.items[i], status);
 }

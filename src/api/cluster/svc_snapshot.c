@@ -10,6 +10,7 @@
 #include "base/job.h"
 #include "base/offload.h"
 #include "cluster.pb-c.h"
+#include "raft/state_files.h"
 #include "server/server.h"
 
 #include <errno.h>
@@ -53,13 +54,14 @@ static void take(void *ctx)
 	unlink(path);
 }
 
-/* The state's files are deleted, so only this loop's open reader still has the state. The loop blocks meanwhile. */
+/* The state's files are deleted, so only this loop's open reader still has the state. The loop blocks meanwhile. A
+ * member does this too, because it cannot be sure that another member still has a copy. */
 static void rescue(struct call *call, struct taking *t)
 {
 	BLOCKING_ALLOWED;
 
 	t->by.node_id = call->server->node;
-	t->by.node = "";
+	t->by.node = call->server->config->cluster.enabled ? call->server->config->cluster.name : "";
 	t->by.reader = call->api->reader;
 	t->fd = memfd_create("snapshot", MFD_CLOEXEC);
 	t->code = snapshot_take(NULL, arena_printf(t->arena, "/proc/self/fd/%d", t->fd), &t->by, go_on, t, t->arena,
@@ -149,7 +151,9 @@ enum code cluster_snapshot_save(struct call *call)
 	rc = offload(take, release, t);
 	if (rc != CODE_OK)
 		return err_set(call->err, CODE_UNAVAILABLE, "this node is stopping");
-	if (t->code != CODE_OK && !call->server->config->cluster.enabled && job_has_problem(JOB_DATA_FILES))
+	if (t->code != CODE_OK && job_has_problem(JOB_DATA_FILES) &&
+	    job_check(JOB_DATA_FILES, STATE_IS_DAMAGED, &(struct err){ 0 }) ==
+		    CODE_OK) /* that reader exits on damage */
 		rescue(call, t);
 	rc = send_taken(call, t);
 	release(t);

@@ -398,6 +398,19 @@ enum code peer_key_open(const char *path, struct peer_key **out, bool *made, str
 	return rc;
 }
 
+enum code peer_key_check(const char *path, struct err *err)
+{
+	OWN_STRUCT(peer_key) key = NULL;
+	int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+	enum code rc;
+
+	if (fd < 0)
+		return err_errno(err, CODE_INTERNAL, errno, "open", path);
+	rc = load(fd, path, &key, err);
+	close(fd);
+	return rc;
+}
+
 enum code peer_key_rotate(const struct peer_key *old, const char *path, struct peer_key **out, struct err *err)
 {
 	OWN_STRUCT(peer_key) key = key_new();

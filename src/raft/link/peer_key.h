@@ -38,6 +38,7 @@ struct peer_key;
  * read the file; DATA_LOSS: it holds no such key (a node without its key must be removed and join again), both by name.
  * INTERNAL with the system's words otherwise. */
 enum code peer_key_open(const char *path, struct peer_key **out, bool *made, struct err *err);
+enum code peer_key_check(const char *path, struct err *err); /* fails like peer_key_open, but creates no key */
 struct peer_key *peer_key_ref(struct peer_key *key); /* thread-safe */
 void peer_key_unref(struct peer_key *key);           /* thread-safe; NULL is fine */
 OWNABLE_STRUCT(peer_key, peer_key_unref)
