@@ -6,11 +6,13 @@
 #include "base/offload.h"
 #include "base/sum.h"
 #include "config/hcl_flatten.h"
+#include "config/reload.h"
 #include "preflight/ports.h"
 
 #include <fnmatch.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 enum { LOOK_MS = 20 * 1000, LOOKS_UNTIL_REPEAT_MAX = 128 };
 
@@ -113,6 +115,28 @@ static enum code look(void *arg, struct err *err)
 	return err->code;
 }
 
+static bool has_text(int fd, const struct config *config, bool expand_env)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct span text;
+
+	return config_reload_read(fd, config->path, expand_env, arena, &text, &(struct err){ 0 }) == CODE_OK &&
+	       text.len == strlen(config->text) && memcmp(text.data, config->text, text.len) == 0;
+}
+
+/* The file can change during a start, and a restart for shared settings does not read it. */
+static enum code compare_text(void *arg, struct err *err)
+{
+	const struct config *config = arg;
+	int fd;
+
+	TRY(config_reload_open(config->path, &fd, err));
+	if (!has_text(fd, config, false) && !has_text(fd, config, true))
+		next_start_repeat();
+	close(fd);
+	return CODE_OK;
+}
+
 static void watch_free(void *arg)
 {
 	arena_free(((struct watch *)arg)->arena);
@@ -131,6 +155,8 @@ void next_start_watch(const struct config *config, enum code (*check)(void *arg,
 			ARENA_PUSH(arena, watch->files.items, watch->files.n, config->plugins[i].cmd);
 	offload_wait(sum_metadata, watch);
 	watch->checked = watch->at_start = watch->seen;
+	if (!watch->has_pipe)
+		offload_call(compare_text, (void *)config, &(struct err){ 0 });
 	job_start(loop_self(), &(struct job_plan){ JOB_NEXT_START, NULL, look, watch, job_time_ms(LOOK_MS),
 						   .waits_first = true, .done = watch_free });
 }
