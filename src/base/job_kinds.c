@@ -7,7 +7,7 @@
 const struct job_kind_info job_kinds[JOB_KINDS] = {
 	[JOB_NEXT_START] = {
 		"next_start", JOB_CONDITION, "the next start would fail, or lack its data or a feature",
-		"Correct the file before you restart. The check repeats by itself.",
+		"Correct the file before you restart. The check repeats automatically.",
 	},
 	[JOB_CERTIFICATE] = {
 		"certificate", JOB_RETRIED, "certificate",
@@ -34,8 +34,9 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"data_lost", JOB_CONDITION, "data on disk is missing or damaged",
 		"Do not restart yet. If the files were moved, move them back. Otherwise run `" NAME " snapshot save "
 		"FILE` on that node, and repair its key file if that is listed too. Then stop the server, move "
-		"data_dir away, and run `" NAME " snapshot restore FILE -config CONFIG -keys KEY_FILE`. If no snapshot "
-		"can be saved, restore a backup (docs/incidents/disaster-recovery.md#rescue-the-state-of-a-running-server).",
+		"data_dir away, and run `" NAME " snapshot restore FILE -config CONFIG -keys KEY_FILE`. If no "
+		"snapshot can be saved, restore a backup "
+		"(docs/incidents/disaster-recovery.md#rescue-the-state-of-a-running-server).",
 		.degrades = true,
 	},
 	[JOB_KEY_FILE] = {

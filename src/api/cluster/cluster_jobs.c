@@ -105,7 +105,7 @@ static void count_copy(struct groups *groups, const struct replica_member *membe
 	groups->intact_voters += member->voter && has_data && report != NULL;
 }
 
-/* Replacing a node destroys its copy of the state, and needs a quorum of the other voters. */
+/* Replacing a node destroys its data, and needs a quorum of the other voters. */
 static const char *data_loss_remedy(const struct groups *groups)
 {
 	if (groups->intact_voters > groups->voters / 2)
@@ -113,9 +113,9 @@ static const char *data_loss_remedy(const struct groups *groups)
 				  "If the files were moved, move them back. Otherwise stop that node and replace it, "
 				  "because the other members have the state (docs/incidents/replace-node.md).");
 	if (groups->copies > 0)
-		return "Do not restart or replace that node yet. If the files were moved, move them back. Otherwise run "
-		       "`" NAME " snapshot save FILE` there, and start the members that are down. If most voters have "
-		       "lost their data, stop all members, and run `" NAME " cluster recover` on one that has its data "
+		return "Do not restart or replace that node yet. If the files were moved, move them back. Otherwise "
+		       "run `" NAME " snapshot save FILE` there, and start the members that are down. If most voters "
+		       "have lost their data, stop all members, and run `" NAME " cluster recover` on one that has its data "
 		       "(docs/incidents/disaster-recovery.md#rescue-the-state-of-a-running-server).";
 	return job_kinds[JOB_DATA_FILES].remedy;
 }
