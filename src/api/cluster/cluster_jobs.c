@@ -115,8 +115,8 @@ static const char *data_loss_remedy(const struct groups *groups)
 	if (groups->copies > 0)
 		return "Do not restart or replace that node yet. If the files were moved, move them back. Otherwise "
 		       "run `" NAME " snapshot save FILE` there, and start the members that are down. If most voters "
-		       "have lost their data, stop all members, and run `" NAME " cluster recover` on one that has its data "
-		       "(docs/incidents/disaster-recovery.md#rescue-the-state-of-a-running-server).";
+		       "have lost their data, stop all members, and run `" NAME " cluster recover` on one that has "
+		       "its data (docs/incidents/disaster-recovery.md#rescue-the-state-of-a-running-server).";
 	return job_kinds[JOB_DATA_FILES].remedy;
 }
 
