@@ -210,12 +210,12 @@ groups:
       # Fires when the status lists a critical problem that has no alert of its own, such as lost data or keys.
       - alert: ProblemIsCritical
         expr: |
-          max by (code, subject) (trefoil_problem{severity="critical", due_to="",
+          max by (code) (trefoil_problem{severity="critical", due_to="",
             code!~"agents_missing|backup_unusable|(upstream_)?ca_expires|disk_low|federation|kubernetes_failing",
             code!~"no_quorum|pod_certificates|state_differs"})
         labels: {severity: critical}
         annotations:
-          summary: "Trefoil reports the problem {{ $labels.code }}{{ with $labels.subject }} ({{ . }}){{ end }}"
+          summary: "Trefoil reports the critical problem {{ $labels.code }}"
           remedy: >-
             Run `trefoil status` to see the cause and the remedy. See docs/reference/health.md.
 

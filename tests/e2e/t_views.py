@@ -78,7 +78,7 @@ def panel(title):
 
 
 def expected_alerts(rows, severity):
-    return len({(code, subject, member if code in ONE_FOR_EACH_MEMBER else "")
+    return len({(code, "" if code == "data_lost" else subject, member if code in ONE_FOR_EACH_MEMBER else "")
                 for code, subject, member, found, cause in rows if found == severity and not cause})
 
 

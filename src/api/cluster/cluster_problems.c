@@ -290,7 +290,7 @@ static const char *no_quorum_remedy(struct arena *arena, const Pb__ClusterStatus
 		" cluster recover` (docs/incidents/disaster-recovery.md).");
 }
 
-/* This problem comes first, because a small screen shows only the first problems. */
+/* A small screen shows only the first problems. Only lost data comes earlier, because it changes the remedy. */
 static void add_no_quorum(const struct findings *findings)
 {
 	Pb__ClusterStatus *status = findings->status;
@@ -302,8 +302,11 @@ static void add_no_quorum(const struct findings *findings)
 		.remedy = no_quorum_remedy(findings->arena, status),
 		.degrades = true,
 	};
+	size_t at = 0;
 
-	insert_problem(findings->arena, status, &problem, 0);
+	while (at < status->n_problems && strcmp(status->problems[at]->code, "data_lost") == 0)
+		at++;
+	insert_problem(findings->arena, status, &problem, at);
 }
 
 const char *cluster_write_remedy(struct arena *arena, const Pb__ClusterStatus *status, const char *remedy)
