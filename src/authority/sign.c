@@ -301,13 +301,21 @@ struct sign_site {
 	struct metric_counter failures;
 };
 
+/* A CredentialComposer chooses the code with which it denies a request, and a plain error of a Go plugin is UNKNOWN.
+ * A composer that denies every request shows as the problem composer_failing. */
+static bool is_service_failure(enum code rc)
+{
+	return rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_RESOURCE_EXHAUSTED ||
+	       rc == CODE_INTERNAL;
+}
+
 static enum code counted(struct sign_site *site, int64_t begin_us, enum code rc)
 {
 	const struct metric_label *kind = METRIC_LABELS({ "kind", site->kind });
 
 	if (rc == CODE_OK)
 		metric_time(&site->seconds, NAME "_svid_issue_seconds", kind, (double)(clock_mono_us() - begin_us) / 1e6);
-	else if (rc != CODE_INVALID_ARGUMENT && rc != CODE_CANCELLED)
+	else if (is_service_failure(rc))
 		metric_count(&site->failures, NAME "_svid_rotation_failures_total", kind);
 	return rc;
 }

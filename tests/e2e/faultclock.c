@@ -2,9 +2,11 @@
 /*
  * Preloaded into a server under test: its wall clock is off by as many seconds as the file $FAULTCLOCK says, a number in plain text.
  * Two more may follow: since when (Unix time) the clock runs at another rate, and how many millionths it gains (or, below 0, loses).
+ * With $FAULTCLOCK_SUSPENDS, CLOCK_BOOTTIME moves too, as if the machine had been suspended.
  * Nothing else is changed. The file is mapped, so the test moves the clock while the server runs.
  */
 #include <fcntl.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -14,6 +16,7 @@
 #include <unistd.h>
 
 static const char *control;
+static bool suspends;
 
 __attribute__((constructor)) static void map_control(void)
 {
@@ -23,6 +26,7 @@ __attribute__((constructor)) static void map_control(void)
 
 	if (fd < 0)
 		return;
+	suspends = getenv("FAULTCLOCK_SUSPENDS") != NULL;
 	p = mmap(NULL, 64, PROT_READ, MAP_SHARED, fd, 0);
 	if (p != MAP_FAILED)
 		control = p;
@@ -46,7 +50,7 @@ int clock_gettime(clockid_t which, struct timespec *out)
 {
 	int rc = (int)syscall(SYS_clock_gettime, which, out);
 
-	if (rc == 0 && which == CLOCK_REALTIME && control != NULL)
+	if (rc == 0 && (which == CLOCK_REALTIME || (which == CLOCK_BOOTTIME && suspends)) && control != NULL)
 		put_off(out);
 	return rc;
 }

@@ -11,9 +11,11 @@ import wire
 from cluster import Cluster, Node
 from console import Console
 from fleet import Balancer
-from lib import PATIENCE, SERVER, answer, check, has, run, same, test, until
+from lib import PATIENCE, SERVER, TD, answer, check, has, run, same, test, until
+from problems import clears, problems, shows
 from t_agent_members import address, enrolled, knows
 from t_enroll import NO_LIMIT
+from t_rights import Clock
 
 QUICK = {"TREFOIL_SET": "agents.census_ms=100,agents.missing_ms=300"}
 
@@ -25,8 +27,8 @@ def status(server):
 def await_missing(server, text, degrades):
     """text: the beginning of the problem's text, or None for no such problem."""
     def reported():
-        problems = [p for p in status(server)["problems"] if p["code"] == "agents_missing"]
-        return any(p["text"].startswith(text) and p["degrades"] == degrades for p in problems) if text else not problems
+        found = problems(server, "agents_missing")
+        return any(p["text"].startswith(text) and p["degrades"] == degrades for p in found) if text else not found
     until("the status reports %r" % text, reported, 30)
 
 
@@ -37,11 +39,16 @@ def connect(server, who):
     return link
 
 
+def enroll(w, server, name):
+    request = {"ttl": 600, "agent_id": {"trust_domain": TD, "path": "/host/" + name}}
+    return w.attest(server, name, server.call("Agent.CreateJoinToken", request)["value"])
+
+
 @test("agents-missing")
 def missing(w):
     """The agents are connected to another member than the one that reports."""
     first, second = Cluster(w, 2, server=NO_LIMIT, env=QUICK).nodes
-    agents = [w.attest(first, "agent%d" % i) for i in range(4)]
+    agents = [enroll(w, first, "agent%d" % i) for i in range(4)]
     await_missing(first, "4 of 4 agents", True)
     until("the exit code is 3", lambda: first.cli("status", "-check", code=None)[0] == 3, 30)  # 4 during an election
     has("the findings", first.cli("doctor", code=None)[1], "4 of 4 agents")
@@ -55,14 +62,40 @@ def missing(w):
     await_missing(first, "3 of 3 agents", True)
 
 
-@test("agents-missing-until-expired")
-def until_expired(w):
-    server = w.server(server='agent_ttl = "10s"', env=QUICK).start()
-    w.attest(server, "agent")
-    await_missing(server, "1 of 1 agents", True)
-    until("the agent has expired", lambda: "expired" in server.cli("agent", "list", "-output", "table"), 30)
-    await_missing(server, None, False)
-    same("the health", status(server)["health"], "healthy")
+@test("agents-missing-after-expiry")
+def after_expiry(w):
+    """Neither the expiry nor a restart ends the problem. Its remedies do."""
+    clock = Clock(w)
+    env = dict(clock.env, FAULTCLOCK_SUSPENDS="1")
+    server = w.server(server=NO_LIMIT, env=dict(env, **QUICK)).start()
+    enroll(w, server, "retired")
+    clock.set(2 * 3600)
+    shows(server, "agents_missing", "retired; 1 agent's SVID has expired")
+    for name in "web1", "web2":
+        enroll(w, server, name)
+    clock.set(4 * 3600)
+    shows(server, "agents_missing", "2 of 2 agents have had no connection for a minute or more: web1, web2; 2 agents'")
+    server.stop()
+    server.env = env  # an expired agent gets no further minute
+    problem = shows(server.start(), "agents_missing", "2 of 2 agents")
+    check(problem["degrades"], "the server is healthy")
+    has("the remedy", problem["remedy"], "agent evict", "attest again")
+    server.cli("agent", "evict", "-name", "web2")
+    shows(server, "agents_missing", "1 of 1 agents")
+    link = connect(server, enroll(w, server, "web1")[0])
+    clears(server, "agents_missing")
+    link.close()
+
+
+@test("agents-missing-enrolled-again")
+def enrolled_again(w):
+    server = w.server(server=NO_LIMIT, env=QUICK).start()
+    links = [connect(server, enroll(w, server, "db")[0])]
+    for name in "web1", "web2":
+        enroll(w, server, name)
+    shows(server, "agents_missing", "2 of 3 agents have had no connection for a minute or more: web1, web2")
+    links += [connect(server, enroll(w, server, name)[0]) for name in ("web1", "web2")]
+    clears(server, "agents_missing")
 
 
 def restored(w, old):
@@ -89,7 +122,7 @@ def awaited(w):
     new.stop()
     os.utime(new.data + "/node/id", (0, time.time() - 2 * 3600))
     new.env = QUICK
-    await_missing(new.start(), "1 of 1 agents", True)
+    await_missing(new.start(), "2 of 2 agents", True)
     check("agents_awaited" not in status(new), "the agent is still awaited after agent_ttl")
 
 

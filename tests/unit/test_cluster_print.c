@@ -126,7 +126,6 @@ TEST(status_warns)
 	status.voters = 2;
 	one.x509_ca_issued_at = now_s - 240 * 3600;
 	one.x509_ca_expires_at = now_s + 3600;
-	one.disk_free_mb = 100;
 	one.former_peer_key = "4e";
 	one.clock_ahead_ms = -1500;
 	one.lag = 1001;
@@ -142,7 +141,7 @@ TEST(status_warns)
 	text = printed(print_text, &status);
 	assert_ptr_equal(strstr(text, "Health           : no quorum\n"), text);
 	assert_non_null(strstr(text, " s\n  Remedy: Start the voters that are down."));
-	assert_true(strstr(text, "the clock of n1") < strstr(text, "n1 has only 100 MiB")); /* advice comes last */
+	assert_true(strstr(text, "the clock of n1") < strstr(text, "a cluster of two")); /* advice comes last */
 	assert_non_null(strstr(text, "a cluster of two voters cannot survive a failure"));
 	assert_non_null(strstr(text, "n2 cannot be reached"));
 	assert_non_null(strstr(text, "leader check at the API port of n2: it has contact with a leader"));
@@ -152,8 +151,7 @@ TEST(status_warns)
 	assert_non_null(strstr(text, "n1 is up, but this node cannot reach its API address h:2 "
 				     "(connection refused)"));
 	assert_non_null(strstr(text, "n1 lags by 1001 changes"));
-	assert_non_null(strstr(text, "the CA of n1 expires within a day"));
-	assert_non_null(strstr(text, "n1 has only 100 MiB of free disk space"));
+	assert_non_null(strstr(text, "the CA of n1 was not rotated on schedule"));
 	assert_non_null(strstr(text, "n1 (version 0.1.0) does not support all features of the other members"));
 	assert_non_null(strstr(text, "the clock of n1 is 1500 ms behind"));
 	assert_non_null(strstr(text, "different versions"));
@@ -161,6 +159,53 @@ TEST(status_warns)
 	assert_null(strstr(text, "n3 cannot"));
 	assert_null(strstr(text, "remove ")); /* a removal needs quorum */
 	free(text);
+}
+
+static const char *outcome(const Pb__ClusterStatus *status)
+{
+	return status->n_problems == 0 ? "none" : status->problems[0]->degrades ? "degrades" : "warning";
+}
+
+TEST(the_disk_needs_room_for_the_logs_and_a_copy_of_the_state)
+{
+	static const struct {
+		uint64_t free_mb;
+		int64_t state_mb;
+		const char *outcome;
+	} cases[] = {
+		{ 900, 0, "none" },    { 200, 50, "none" },   { 2000, 3000, "warning" },
+		{ 100, 0, "warning" }, { 20, 0, "degrades" }, { 0, 0, "none" },
+	};
+	OWN_STRUCT(arena) arena = arena_new();
+
+	for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+		Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
+
+		cluster_check_disk(arena, &status, "n1", cases[i].free_mb, cases[i].state_mb << 20);
+		CHECK_STR(outcome(&status), cases[i].outcome);
+	}
+}
+
+TEST(a_ca_is_reported_once_its_successor_is_late)
+{
+	enum { HOUR = 3600, DAY = 24 * HOUR };
+	static const struct {
+		int64_t ttl_s, left_s;
+		const char *outcome;
+	} cases[] = {
+		{ DAY, 4 * HOUR - 10, "none" },      { DAY, 3 * HOUR, "degrades" },     { 600, 90, "none" },
+		{ 600, 60, "degrades" },             { 60, 0, "degrades" },             { 90 * DAY, 7 * DAY - 10, "none" },
+		{ 365 * DAY, 7 * DAY - 10, "none" }, { 365 * DAY, 6 * DAY, "warning" }, { 365 * DAY, HOUR, "degrades" },
+	};
+	OWN_STRUCT(arena) arena = arena_new();
+
+	for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+		Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
+		int64_t expires_s = clock_wall_s() + cases[i].left_s;
+
+		cluster_check_ca(arena, &status, NULL, expires_s - cases[i].ttl_s, expires_s);
+		CHECK_STR(outcome(&status), cases[i].outcome);
+	}
 }
 
 TEST(status_blames_the_clock_that_differs_from_the_others)

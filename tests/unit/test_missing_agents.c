@@ -12,9 +12,18 @@ TEST(only_the_loss_of_almost_all_agents_degrades_the_cluster)
 		struct agent_census census;
 		const char *result;
 	} cases[] = {
-		{ { 0, 0 }, "none" },     { { 2, 1 }, "none" },        { { 100, 9 }, "none" },
-		{ { 4, 2 }, "advice" },   { { 100, 10 }, "advice" },   { { 100, 89 }, "advice" },
-		{ { 1, 1 }, "degrades" }, { { 100, 90 }, "degrades" }, { { 4, 4 }, "degrades" },
+		{ { 0, 0 }, "none" },
+		{ { 2, 1, .enrolled = 1 }, "none" },
+		{ { 100, 9, .enrolled = 9 }, "none" },
+		{ { 100, 75 }, "none" },
+		{ { 100, 89, .expired = 89 }, "none" },
+		{ { 4, 2, .enrolled = 2 }, "advice" },
+		{ { 100, 10, .enrolled = 10, .expired = 10 }, "advice" },
+		{ { 100, 76 }, "advice" },
+		{ { 100, 89 }, "advice" },
+		{ { 1, 1 }, "degrades" },
+		{ { 100, 90 }, "degrades" },
+		{ { 4, 4, .expired = 4 }, "degrades" },
 	};
 	OWN_STRUCT(arena) arena = arena_new();
 

@@ -11,11 +11,13 @@
 enum { LARGE_FLEET = 10000 }; /* from this size on, the status also takes the reattestable agents from the census */
 
 struct agent_census {
-	uint64_t expected;          /* agents that are not banned, and are connected or have a valid SVID */
+	uint64_t expected;          /* agents that are not banned, replaced, or part of an earlier loss */
 	uint64_t missing;           /* of those, the ones that have had no connection for a minute or more */
 	uint64_t returned, awaited; /* after a restore or a recovery */
 	uint64_t reattestable;      /* these two: as view_reattestable returns them */
 	int64_t reattestable_end_s;
+	uint64_t enrolled, expired; /* of the missing agents: those with a join token and a name; without a valid SVID */
+	char names[512];            /* of the first missing agents */
 };
 
 void agent_census_start(struct api_loop *api); /* before the loop runs */

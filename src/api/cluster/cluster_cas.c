@@ -30,6 +30,8 @@ static void add_node(struct arena *arena, const Pb__Authorities *all, const char
 		ca->authority_id = active->id;
 		ca->expires_at = active->expires_at;
 	}
+	if (active != NULL && node[0] == '\0') /* cluster_conclude checks the CAs of members */
+		cluster_check_ca(arena, status, NULL, active->issued_at, active->expires_at);
 	if (prepared != NULL) {
 		ca->next_authority_id = prepared->id;
 		ca->next_may_sign_at = prepared->may_sign_at;

@@ -2,22 +2,27 @@
 #include "api/cluster/cluster_problems.h"
 
 #include "api/cluster/strays.h"
+#include "authority/slots.h"
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/sort.h"
 #include "kube/pod_remedy.h"
 #include "proto/pb.h"
+#include "raft/capacity.h"
 #include "raft/health_text.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
-	DISK_LOW_MB = 1024,
-	DISK_FULL_MB = 64,
+	LOGS_MB = 128,                        /* the Raft and SQLite logs need up to 100 MiB */
+	DISK_FULL_MB = 4 * CAPACITY_MIN / 16, /* four times the space below which the leader rejects writes */
 	CLOCK_MS = 1000,
 	DAY_S = 24 * 3600,
-	OVERDUE = 6, /* a CA is replaced before the last sixth of its life */
+	LATE_PART = 24,  /* an activation may be late by this part of the time that the CA has left then */
+	LATE_MIN_S = 30, /* the rotation checks its schedule every 10 s */
 	SOON_S = 60,
 };
 
@@ -87,20 +92,48 @@ void cluster_check_log(struct arena *arena, Pb__ClusterStatus *status, bool is_s
 		cluster_add_problem(arena, status, &problem);
 }
 
-void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const char *member, uint64_t free_mb)
+/* A Raft snapshot, a backup and a restore each write a second copy of the state. */
+void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const char *member, uint64_t free_mb,
+			int64_t state_bytes)
 {
+	uint64_t needed_mb = LOGS_MB + ((uint64_t)MAX(state_bytes, 0) >> 20);
 	const struct cluster_problem problem = {
 		.code = "disk_low",
 		.member = member,
-		.text = arena_printf(arena, "%s has only %" PRIu64 " MiB of free disk space", member ?: "the server",
-				     free_mb),
+		.text = arena_printf(arena,
+				     "%s has only %" PRIu64 " MiB of free disk space, and needs %" PRIu64
+				     " MiB for its logs and a copy of the state",
+				     member ?: "the server", free_mb, needed_mb),
 		.remedy = pod_remedy(REMEDY_DISK,
 				     "Free up space on the volume that holds its data_dir, or enlarge the volume."),
 		.degrades = free_mb < DISK_FULL_MB,
 	};
 
-	if (free_mb > 0 && free_mb < DISK_LOW_MB)
+	if (free_mb > 0 && free_mb < needed_mb)
 		cluster_add_problem(arena, status, &problem);
+}
+
+void cluster_check_ca(struct arena *arena, Pb__ClusterStatus *status, const char *member, int64_t issued_s,
+		      int64_t expires_s)
+{
+	int64_t due_s = slot_activate_after_s(&(struct slot){ .issued_at_s = issued_s, .not_after_s = expires_s });
+	int64_t margin_s = MAX((expires_s - due_s) / LATE_PART, LATE_MIN_S), now_s = clock_wall_s();
+	struct cluster_problem problem = {
+		.code = "ca_expires",
+		.member = member,
+		.remedy = member != NULL ? "Check the member's log to see why its CA was not rotated."
+					 : "Check the server's log to see why its CA was not rotated.",
+		.degrades = expires_s - now_s < DAY_S,
+	};
+
+	if (expires_s == 0 || now_s < MIN(due_s + margin_s, expires_s))
+		return;
+	if (now_s >= expires_s)
+		problem.text = arena_printf(arena, "the CA of %s has expired", member ?: "the server");
+	else
+		problem.text = arena_printf(arena, "the CA of %s was not rotated on schedule, and expires in %s",
+					    member ?: "the server", duration_rounded(expires_s - now_s, arena));
+	cluster_add_problem(arena, status, &problem);
 }
 
 size_t cluster_count_problems(const Pb__ClusterStatus *status)
@@ -180,12 +213,9 @@ static void check_state(const struct findings *findings)
 static void check_ca(const struct findings *findings)
 {
 	const Pb__ClusterMember *member = findings->member;
-	int64_t left_s = member->x509_ca_expires_at - clock_wall_s();
-	int64_t life_s = member->x509_ca_expires_at - member->x509_ca_issued_at;
 
-	if (member->x509_ca_expires_at != 0 && left_s < DAY_S && left_s < life_s / OVERDUE)
-		add(findings, DEGRADES, "ca_expires", "Check the member's log to see why its CA was not rotated.",
-		    "the CA of %s %s", member->name, left_s <= 0 ? "has expired" : "expires within a day");
+	cluster_check_ca(findings->arena, findings->status, member->name, member->x509_ca_issued_at,
+			 member->x509_ca_expires_at);
 	if (member->x509_ca_issued_at > clock_wall_s() + SOON_S)
 		add(findings, DEGRADES, "ca_not_yet_valid", "Correct the clocks. The member then rotates its CA.",
 		    "the CA of %s is not valid yet: a clock was ahead when it was issued", member->name);
@@ -226,7 +256,6 @@ static void check_member(const struct findings *findings)
 		    "%s is up, but this node cannot reach its API address %s (%s)", member->name, member->api_address,
 		    member->api_unreachable);
 	check_ca(findings);
-	cluster_check_disk(findings->arena, findings->status, member->name, member->disk_free_mb);
 	if (member->holds_back)
 		add(findings, ADVICE, "old_version",
 		    pod_remedy(REMEDY_ROLLOUT, "Upgrade the member. Newer features are unavailable until then."),

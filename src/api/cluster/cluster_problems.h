@@ -27,7 +27,10 @@ void cluster_add_root_cause(struct arena *arena, Pb__ClusterStatus *status, cons
 void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status, const char *reason);
 /* These add nothing if all is well. `failure` may be empty. `member` is NULL for a single server. */
 void cluster_check_log(struct arena *arena, Pb__ClusterStatus *status, bool is_stalled, const char *failure);
-void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const char *member, uint64_t free_mb);
+void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const char *member, uint64_t free_mb,
+			int64_t state_bytes);
+void cluster_check_ca(struct arena *arena, Pb__ClusterStatus *status, const char *member, int64_t issued_s,
+		      int64_t expires_s);
 size_t cluster_count_problems(const Pb__ClusterStatus *status); /* without notes, which need no action */
 
 /* Adds the problems that the other fields of `status` show, and sets the verdict. The CLI

@@ -228,9 +228,22 @@ static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
 	TRY(add_totals(call, view, out));
 	TRY(cluster_add_cas(call, view, out));
 	view_close(TAKE(view));
-	cluster_check_disk(call->arena, out, NULL, capacity_free_mb(call->server->replica));
+	cluster_check_disk(call->arena, out, NULL, capacity_free_mb(call->server->replica),
+			   capacity_state_bytes(call->server->replica));
 	cluster_add_job_problems(call, out);
 	return cluster_add_settings_problems(call, out);
+}
+
+/* All members have the same state, so this node's size stands for theirs. */
+static void check_disks(struct call *call, Pb__ClusterStatus *status)
+{
+	for (size_t i = 0; i < status->n_members; i++) {
+		const Pb__ClusterMember *member = status->members[i];
+
+		if (member_state_of(member) != STATE_REMOVED && member_state_of(member) != STATE_UNREACHABLE)
+			cluster_check_disk(call->arena, status, member->name, member->disk_free_mb,
+					   capacity_state_bytes(call->server->replica));
+	}
 }
 
 static enum code describe_cluster(struct call *call, struct replica_cluster cluster, Pb__ClusterStatus *out)
@@ -283,6 +296,7 @@ static enum code describe_cluster(struct call *call, struct replica_cluster clus
 	view_close(TAKE(view));
 	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
 	add_health_problems(call->arena, &cluster, out);
+	check_disks(call, out);
 	if (call->server->config->cluster.kubernetes != NULL)
 		cluster_add_placement(call->arena, &cluster, out);
 	cluster_add_autopilot_problems(call, &cluster, out);

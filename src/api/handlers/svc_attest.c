@@ -454,7 +454,7 @@ enum code agent_renew(struct call *call, const void *request, void *reply)
 	svid_command(&svid.svid, &written);
 	rc = alone ? replay_note_renewal(call, &record, &written)
 		   : write_renewal(call, call->caller->id, call->caller->serial, &written);
-	if (rc != CODE_OK && rc != CODE_CANCELLED)
+	if (rc != CODE_OK && rc != CODE_CANCELLED && rc != CODE_PERMISSION_DENIED)
 		metric_count(&failures, NAME "_svid_rotation_failures_total", METRIC_LABELS({ "kind", "agent" }));
 	TRY(rc);
 	((Pb__RenewAgentResponse *)reply)->svid = svid_to_proto(call, &svid, id.td, id.path);

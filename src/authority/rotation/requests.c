@@ -2,6 +2,7 @@
 /* LocalAuthority, as the rotation carries it out: a request is a letter to the rotation's loop, answered between
  * passes, so that a timer and an operator never cross. The letter has two owners: who asks may give up first. */
 #include "authority/rotation/inside.h"
+#include "authority/rotation_record.h"
 #include "authority/upstream_chain.h"
 #include "availability/availability.h"
 #include "base/clock.h"
@@ -80,6 +81,19 @@ static const char *kind_name(const struct slots *slots)
 	return slots->kind == AUTHORITY_X509 ? "X.509" : "JWT";
 }
 
+/* `ca rotate` checks for itself which agents have the new authority, and reports the others. */
+static bool is_replaced_by_ca_rotate(struct rotation *r, const struct slot *slot)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	Pb__RotationRecord *record;
+	struct err ignored = { 0 };
+
+	return view_open(r->reader, &view, &ignored) == CODE_OK &&
+	       rotation_record_read(view, arena, &record, &ignored) == CODE_OK &&
+	       rotation_record_has(record, slot->authority_id);
+}
+
 /* Its age is the operator's to judge; but who serves clients must at least have it (availability.md V9). */
 static enum code await_members(struct rotation *r, struct slots *slots, struct slot *next, struct err *err)
 {
@@ -95,7 +109,7 @@ static enum code await_members(struct rotation *r, struct slots *slots, struct s
 	}
 	TRY(replica_await_ports(r->server->replica, index, clock_mono_ms() + AWAIT_MS, err));
 	TRY(rotate_collect(r, slots, &facts, err));
-	if (!facts.slots[next - slots->slots].is_propagated)
+	if (!facts.slots[next - slots->slots].is_propagated && !is_replaced_by_ca_rotate(r, slots_current(slots)))
 		log_warn("Activating an authority that has not propagated yet; agents that have not received it will "
 			 "fail",
 			 KV("subsystem_name", "ca_manager"), KV("local_authority_id", next->authority_id));

@@ -73,6 +73,9 @@ static void complete_older_member(struct cli *cli, Pb__ClusterStatus *status)
 	for (size_t i = 0; i < status->n_members && !has_cas; i++)
 		if (member_state_of(status->members[i]) != STATE_REMOVED)
 			derive_ca(cli_replies(cli), status, status->members[i]);
+	for (size_t i = 0; i < status->n_members && status->health[0] == '\0'; i++) /* release 0.2.0 */
+		cluster_check_disk(cli_replies(cli), status, status->members[i]->name, status->members[i]->disk_free_mb,
+				   0);
 	if (status->quorum)
 		count_records(cli, status, &ignored);
 }
