@@ -26,8 +26,8 @@ static const char table[] =
 	METRIC(NAME "_svid_issue_seconds", histogram, "kind=x509,jwt,x509_ca",
 	       "Time to sign an SVID, including the round trip if another member signs it for this node.")
 	METRIC(NAME "_svid_rotation_failures_total", counter, "kind=x509,jwt,x509_ca,agent,server",
-	       "SVIDs that this node failed to sign or renew, not counting invalid or canceled requests. The kinds "
-	       "agent and server are the SVIDs of agents and of this node.")
+	       "SVIDs that this node failed to sign or renew, not counting invalid, denied or canceled requests. The "
+	       "kinds agent and server are the SVIDs of agents and of this node.")
 	METRIC(NAME "_registrar_pods", gauge, "cluster state=registered,refused,waiting",
 	       "Number of pods that need a SPIFFE ID from the registrar. A waiting pod has no Kubernetes node yet or "
 	       "is queued. Only the leader reports this metric.")

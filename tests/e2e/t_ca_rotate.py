@@ -371,6 +371,7 @@ def members(world):
     for rotation in runs:
         rotation.finishes()
     same("keys from before the rotation", bundle_keys(voter) & before, set())
+    check("has not propagated yet; agents" not in voter.log(), "the log warns although the rotation has waited")
     same("active authorities", len(ids(voter, state="active")), 8)
 
 

@@ -236,6 +236,41 @@ def plugins(w):
     clears(s, "composer_failing", mint)
 
 
+@test("composer-denial")
+def composer_denial(w):
+    """A denial is no failure of the service, but a composer that denies every request shows."""
+    composer, port = Plugin(w, "CredentialComposer", "claims"), free_port()
+    telemetry = 'telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % port
+    s = w.server(env=FAST, plugins=composer.block, top=telemetry).start()
+
+    def mint():
+        s.cli("jwt", "mint", "-spiffeID", WEB, "-audience", "a", code=1)
+
+    def failures():
+        return sum(map(float, re.findall(r"(?m)^trefoil_svid_rotation_failures_total\S* (\S+)$", metrics(port))))
+
+    composer.go_wrong("deny ComposeWorkloadJWTSVID")
+    mint()
+    same("after a denial", (failures(), problems(s)), (0, []))
+    shows(s, "composer_failing", "claims", mint)
+    composer.go_wrong("fail ComposeWorkloadJWTSVID")
+    mint()
+    same("after an internal error", failures(), 1)
+
+
+@test("ca-overdue-single", slow=True)
+def ca_overdue(w):
+    clock, keys = Clock(w), Plugin(w, "KeyManager", "kms")
+    s = w.server(env=dict(clock.env, FAULTCLOCK_SUSPENDS="1", TREFOIL_SET="rotate.check_ms=200"))
+    edit(s, 'KeyManager "disk".*', keys.block)
+    s.start()
+    keys.go_wrong("fail GenerateKey")
+    clock.set(21 * 3600)
+    check(shows(s, "ca_expires", "the CA of the server was not rotated")["degrades"], "the server is healthy")
+    keys.go_wrong(None)
+    until("the CA is rotated", lambda: not problems(s, "ca_expires"), 60)
+
+
 @test("jobs-certificates", slow=True)
 def certificates(w):
     clock, port = Clock(w), free_port()
