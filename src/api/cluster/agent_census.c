@@ -383,8 +383,10 @@ void agent_census_report(struct agent_census census, struct arena *arena, Pb__Cl
 	if (census.expired > 0) {
 		problem.text = arena_printf(arena, "%s; %" PRIu64 " %s expired", problem.text, census.expired,
 					    census.expired == 1 ? "agent's SVID has" : "agents' SVIDs have");
-		check = arena_printf(arena, "%s An expired agent must attest again "
-					    "(docs/incidents/agents-after-outage.md).", check);
+		check = arena_printf(arena,
+				     "%s An expired agent must attest again "
+				     "(docs/incidents/agents-after-outage.md).",
+				     check);
 	}
 	problem.remedy = arena_printf(
 		arena, "%s If a machine is permanently gone, run `" NAME " agent evict` with its name or ID.", check);

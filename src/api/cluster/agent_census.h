@@ -16,8 +16,9 @@ struct agent_census {
 	uint64_t returned, awaited; /* after a restore or a recovery */
 	uint64_t reattestable;      /* these two: as view_reattestable returns them */
 	int64_t reattestable_end_s;
-	uint64_t enrolled, expired; /* of the missing agents: those with a join token and a name; without a valid SVID */
-	char names[512];            /* of the first missing agents */
+	uint64_t enrolled,
+		expired; /* of the missing agents: those with a join token and a name; without a valid SVID */
+	char names[512]; /* of the first missing agents */
 };
 
 void agent_census_start(struct api_loop *api); /* before the loop runs */
