@@ -64,7 +64,7 @@ def missing(w):
 
 @test("agents-missing-after-expiry")
 def after_expiry(w):
-    """Neither the expiry nor a restart ends the problem. Its remedies do."""
+    """Neither the expiry nor a restart clears the problem. Its remedies do."""
     clock = Clock(w)
     env = dict(clock.env, FAULTCLOCK_SUSPENDS="1")
     server = w.server(server=NO_LIMIT, env=dict(env, **QUICK)).start()

@@ -19,7 +19,7 @@ from t_rights import Clock
 
 HOUR, DAY = 3600, 24 * 3600
 LATEST_S = 9  # a server checks its schedule every 10 s
-SCRAPE_S, QUIET_SCRAPES = 300, 4  # a quiet page lasts longer than any rule waits
+SCRAPE_S, QUIET_SCRAPES = 300, 4  # a quiet page lasts as long as any rule waits
 RULES = ROOT + "/deploy/alerts.yml"
 MACHINES = "web1", "web2", "db"
 AFTER_SKIP = {"agents_missing", "out_of_service"}

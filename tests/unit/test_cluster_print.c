@@ -193,9 +193,15 @@ TEST(a_ca_is_reported_once_its_successor_is_late)
 		int64_t ttl_s, left_s;
 		const char *outcome;
 	} cases[] = {
-		{ DAY, 4 * HOUR - 10, "none" },      { DAY, 3 * HOUR, "degrades" },     { 600, 90, "none" },
-		{ 600, 60, "degrades" },             { 60, 0, "degrades" },             { 90 * DAY, 7 * DAY - 10, "none" },
-		{ 365 * DAY, 7 * DAY - 10, "none" }, { 365 * DAY, 6 * DAY, "warning" }, { 365 * DAY, HOUR, "degrades" },
+		{ DAY, 4 * HOUR - 10, "none" },
+		{ DAY, 3 * HOUR, "degrades" },
+		{ 600, 90, "none" },
+		{ 600, 60, "degrades" },
+		{ 60, 0, "degrades" },
+		{ 90 * DAY, 7 * DAY - 10, "none" },
+		{ 365 * DAY, 7 * DAY - 10, "none" },
+		{ 365 * DAY, 6 * DAY, "warning" },
+		{ 365 * DAY, HOUR, "degrades" },
 	};
 	OWN_STRUCT(arena) arena = arena_new();
 

@@ -102,7 +102,7 @@ void cluster_check_log(struct arena *arena, Pb__ClusterStatus *status, bool is_s
 		cluster_add_problem(arena, status, &problem);
 }
 
-/* A Raft snapshot, a backup and a restore each write a second copy of the state. */
+/* A Raft snapshot, a backup and a restore each write a file of the state's size. */
 void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const char *member, uint64_t free_mb,
 			int64_t state_bytes)
 {
@@ -112,7 +112,7 @@ void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const ch
 		.member = member,
 		.text = arena_printf(arena,
 				     "%s has only %" PRIu64 " MiB of free disk space, and needs %" PRIu64
-				     " MiB for its logs and a copy of the state",
+				     " MiB for its logs and a snapshot",
 				     member ?: "the server", free_mb, needed_mb),
 		.remedy = pod_remedy(REMEDY_DISK,
 				     "Free up space on the volume that holds its data_dir, or enlarge the volume."),
