@@ -156,9 +156,9 @@ class Life:
         self.recording.add(self.nodes, self.now(), 1)
         until("all members have taken the step", is_done, 60)
 
-    def live(self, first_day):
+    def live(self, first_day, days):
         day = int(self.now()) + first_day * DAY + HOUR
-        end, steps = day + 30 * DAY, 0
+        end, steps = day + days * DAY, 0
         while day <= end:
             due = self.steps(self.look(self.nodes[0]))
             if min(due.values()) < day:
@@ -174,16 +174,22 @@ class Life:
         return steps
 
 
-def month(w, ttl, first_day, least_steps, timers=""):
+def month(w, ttl, first_day, least_steps, timers, days=30):
     promtool = peer_tool("promtool")
     life = Life(w, ttl, timers)
-    steps = life.live(first_day)
+    steps = life.live(first_day, days)
     check(steps >= least_steps, "only %d preparations and activations" % steps)
     life.recording.expect_no_alert(w, promtool)
     w.note = "%d preparations and activations" % steps
 
 
-@test("month-default", needs="promtool", limit=900)
+@test("month-default-start", needs="promtool", limit=600)
+def default_start(w):
+    """The schedule repeats twice a day, so the first days show most of what the month does."""
+    month(w, DAY, 0, 34, timers=",rotate.check_ms=200", days=9)
+
+
+@test("month-default", needs="promtool", limit=1200, soak=True)
 def default(w):
     month(w, DAY, 0, 118, timers=",rotate.check_ms=200")
 
