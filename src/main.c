@@ -2,10 +2,12 @@
 /* The server's commands, sorted by words, and their help. -h, trefoil(1) and docs/reference/cli.md are printed from
  * these tables. After a change, record the page again: RECORD=1 tests/e2e/run help-page */
 #include "cli/command.h"
+#include "cli/reach.h"
 #include "cmd/commands.h"
 #include "cmd/login/token_exchange.h"
 #include "cmd/run/run_flags.h"
 #include "cmd/short_forms.h"
+#include "setup/unit.h"
 
 #include <string.h>
 
@@ -841,6 +843,7 @@ int main(int argc, char **argv)
 		return 127;
 	}
 	cli_expand_ids = short_forms_expand;
+	reach_explain_outage = unit_explain_outage;
 	credentials_exchange = token_exchange_credentials;
 	output_filter_install();
 	return command_main(&program, argc, argv);

@@ -339,6 +339,28 @@ void reach_advise_restore(struct reach *reach)
 	reach->restores = true;
 }
 
+const char *(*reach_explain_outage)(const char *unit, struct arena *arena);
+
+#define NO_SERVER "No server is listening at " CLI_SOCKET_PATH " or " CLI_SERVICE_SOCKET ".\n"
+
+/* On a machine that is set up, the advice to set it up would hide the cause, and could lead to a second cluster. */
+static const char *advise_on_missing_server(const struct reach *reach, struct arena *arena)
+{
+	bool means_service = reach->searched || strcmp(reach->socket, CLI_SERVICE_SOCKET) == 0;
+	const char *outage =
+		means_service && reach_explain_outage != NULL ? reach_explain_outage(NAME ".service", arena) : NULL;
+
+	if (!reach->searched)
+		return outage;
+	if (outage != NULL)
+		return arena_printf(arena, NO_SERVER "%s", outage);
+	return NO_SERVER "Start the server, or specify its socket (-socketPath or " CLI_OWN_SOCKET_VARIABLE
+			 ") or its address (-server or " CLI_SERVERS_VARIABLE ").\n" OFFLINE_RESTORE ".\n"
+			 "To set up a server on this machine, run `" NAME " init` or `" NAME " join TOKEN`.\n"
+			 "For a cluster on other machines, run `" NAME " login token` on one of its nodes, "
+			 "and then `" NAME " login TOKEN` here";
+}
+
 const char *reach_advice(const struct reach *reach, struct arena *arena)
 {
 	if (reach->denied && reach->credentials.exchanged)
@@ -378,14 +400,7 @@ const char *reach_advice(const struct reach *reach, struct arena *arena)
 		return "No server is listening on this machine's socket. Without -config, this command restores only "
 		       "entries and federation into a running cluster.\n" OFFLINE_RESTORE ".\n"
 		       "If the cluster still exists, start the server, or use -socketPath, -server or a login";
-	if (!reach->searched)
-		return NULL;
-	return "No server is listening at " CLI_SOCKET_PATH " or " CLI_SERVICE_SOCKET
-	       ".\nStart the server, or specify its socket (-socketPath or " CLI_OWN_SOCKET_VARIABLE
-	       ") or its address (-server or " CLI_SERVERS_VARIABLE ").\n" OFFLINE_RESTORE ".\n"
-	       "To set up a server on this machine, run `" NAME " init` or `" NAME " join TOKEN`.\n"
-	       "For a cluster on other machines, run `" NAME " login token` on one of its nodes, "
-	       "and then `" NAME " login TOKEN` here";
+	return advise_on_missing_server(reach, arena);
 }
 
 void reach_set_timeout(struct reach *reach, int64_t ms)

@@ -39,6 +39,8 @@ enum code reach_connect(const struct reach *reach, const char *address, int64_t 
 			struct err *err);
 /* What to do after a failure to reach the socket or a context, or a denial that names no cause. Otherwise NULL. */
 const char *reach_advice(const struct reach *reach, struct arena *arena);
+/* unit_explain_outage of setup/unit.h, which is in a higher layer. The program sets it. */
+extern const char *(*reach_explain_outage)(const char *unit, struct arena *arena);
 void reach_advise_restore(struct reach *reach); /* if no server runs, the advice is an offline restore, not a setup */
 void reach_set_timeout(struct reach *reach, int64_t ms); /* of reads from now on, in place of -timeout */
 

@@ -21,6 +21,8 @@ enum {
 	TIMEOUT_MS = 90000, /* well above TimeoutStopSec of both units */
 	OUTPUT_MAX = 256 << 10,
 	JOURNAL_LINES = 10,
+	EXIT_WAIT_MS = 2000,
+	EXIT_POLL_MS = 100,
 	POLICY_DENIES = 101, /* the exit code of policy-rc.d, as deb-systemd-invoke reads it */
 };
 
@@ -142,7 +144,7 @@ static const char *property(struct arena *arena, const char *text, const char *k
 enum code unit_state(const struct unit *unit, struct unit_state *out, struct err *err)
 {
 	static const char wanted[] = "LoadState,UnitFileState,ActiveState,SubState,Job,StatusText,ExecStart,"
-				     "InvocationID,MainPID";
+				     "InvocationID,MainPID,Result,NRestarts";
 	const char *argv[] = { "systemctl", "show", "-p", wanted, unit->name, NULL };
 	struct arena *arena = unit->setup->arena;
 	const char *text, *load, *active, *program;
@@ -162,6 +164,8 @@ enum code unit_state(const struct unit *unit, struct unit_state *out, struct err
 		.status = property(arena, text, "StatusText="),
 		.program = arena_strndup(arena, program, strcspn(program, " ")),
 		.invocation = property(arena, text, "InvocationID="),
+		.result = property(arena, text, "Result="),
+		.restarts = atol(property(arena, text, "NRestarts=")),
 		.pid = (pid_t)atol(property(arena, text, "MainPID=")),
 	};
 	return CODE_OK;
@@ -326,4 +330,42 @@ enum code unit_await_active(struct unit *unit, int64_t timeout_ms, struct err *e
 		TRY(waiter_pause(&waiter, state.status, err));
 	}
 	return CODE_OK;
+}
+
+/* In a restart loop, systemd has the result and the Status line only between two processes, so this waits for the next
+ * exit. False if the service is not set up: `init`, `join` and `enroll` enable the unit. */
+static bool read_outage(const struct unit *unit, struct unit_state *state)
+{
+	for (int64_t until_ms = clock_mono_ms() + EXIT_WAIT_MS;; usleep(EXIT_POLL_MS * 1000)) {
+		if (unit_state(unit, state, &(struct err){ 0 }) != CODE_OK)
+			return false;
+		if (!state->busy || state->pid == 0 || state->restarts == 0 || clock_mono_ms() > until_ms)
+			return state->enabled || state->busy || state->active;
+	}
+}
+
+const char *unit_explain_outage(const char *name, struct arena *arena)
+{
+	struct unit unit = { &(struct setup){ arena }, name };
+	struct unit_state state;
+	OWN_BUF text = { 0 };
+
+	if (!unit_has_systemd() || !read_outage(&unit, &state))
+		return NULL;
+	unit.new_invocation = state.invocation;
+	if (strcmp(state.result, "exit-code") == 0)
+		buf_printf(&text, "%s has failed. Its last error: %s\n", name, printable(exit_cause(&unit, &state)));
+	else if (strcmp(state.result, "success") != 0)
+		buf_printf(&text, "%s has failed with systemd's result '%s'.\n", name, state.result);
+	else if (state.active)
+		buf_printf(&text, "%s is running. Its configuration may name another socket.\n", name);
+	else if (state.busy)
+		buf_printf(&text, "%s is starting or stopping%s%s\n", name, state.status[0] != '\0' ? ": " : ".",
+			   printable(state.status));
+	else
+		buf_printf(&text, "%s is stopped.\n", name);
+	buf_printf(&text, "To read its log, run `journalctl -u %s -n 20` as root", name);
+	if (!state.active && !state.busy)
+		buf_printf(&text, ". To start it, run `systemctl start %s`", name);
+	return arena_strdup(arena, buf_text(&text));
 }

@@ -24,6 +24,8 @@ struct unit_state {
 	const char *status;     /* the service's own Status line; may be empty */
 	const char *program;    /* the path in ExecStart; may be empty */
 	const char *invocation; /* changes with each start; may be empty */
+	const char *result;     /* of the last process: "success", "exit-code", "signal"; a start resets it */
+	long restarts;          /* automatic ones, since the last requested start */
 	pid_t pid;              /* 0: no process */
 };
 
@@ -71,5 +73,9 @@ enum code unit_await_active(struct unit *unit, int64_t timeout_ms, struct err *e
 /* The service's last log lines, since unit_launch if that was called. Empty if the journal is unavailable. */
 const char *unit_journal(const struct unit *unit, int lines);
 void unit_print_journal(const struct unit *unit); /* on standard error */
+
+/* For a command that cannot reach the service: its state, its last error and the commands to run next, as lines
+ * without a last newline. NULL if the service is not set up on this machine. Needs no root. */
+const char *unit_explain_outage(const char *name, struct arena *arena);
 
 #endif

@@ -6,6 +6,7 @@
 #include "cli/client.h"
 #include "cli/terminal.h"
 #include "grpc/workload.h"
+#include "setup/unit.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -23,6 +24,7 @@ const char ask_default_socket[] = CONFIG_AGENT_SOCKET;
 static struct {
 	const char *named; /* by the flag or the variable; "": by neither; NULL: not determined yet */
 	bool warned;
+	bool misses_service;         /* the last call found no Workload API where the service has it */
 	char advice[PATH_MAX + 256]; /* for the last call; empty: none */
 } discovery;
 
@@ -94,7 +96,9 @@ static void note_advice(const char *path, bool is_early, const struct err *err)
 			 "The current user cannot open %s. Check the permissions of its directories, or run the "
 			 "command as root",
 			 printable(path));
-	else if (discovery.named[0] == '\0')
+	else
+		discovery.misses_service = discovery.named[0] == '\0' || strcmp(path, ASK_SERVICE_SOCKET) == 0;
+	if (discovery.misses_service && discovery.named[0] == '\0')
 		snprintf(discovery.advice, sizeof discovery.advice,
 			 "No agent is listening at " CONFIG_AGENT_SOCKET " or " ASK_SERVICE_SOCKET ".\n"
 			 "Start the agent, or specify its socket (-socketPath or " ASK_SOCKET_VARIABLE ").\n"
@@ -107,8 +111,21 @@ static void note_advice(const char *path, bool is_early, const struct err *err)
 void ask_print_advice(void)
 {
 	static char printed[sizeof discovery.advice];
+	static bool asked_systemd;
 
-	if (discovery.advice[0] == '\0' || strcmp(discovery.advice, printed) == 0 || flags_are_spires())
+	if (flags_are_spires())
+		return;
+	if (discovery.misses_service && !asked_systemd) {
+		OWN_STRUCT(arena) arena = arena_new();
+		const char *outage = unit_explain_outage(NAME "-agent.service", arena);
+
+		asked_systemd = true;
+		if (outage != NULL) { /* replaces the advice to enroll */
+			terminal_say("%s", outage);
+			memcpy(printed, discovery.advice, sizeof printed);
+		}
+	}
+	if (discovery.advice[0] == '\0' || strcmp(discovery.advice, printed) == 0)
 		return;
 	memcpy(printed, discovery.advice, sizeof printed);
 	terminal_say("%s", discovery.advice);
@@ -127,13 +144,16 @@ static enum code connect_to_agent(struct cli *cli, const char *fallback, int64_t
 	searches = discovery.named[0] == '\0';
 	options.unix_path = searches ? usual_socket() : discovery.named;
 	discovery.advice[0] = '\0';
+	discovery.misses_service = false;
 	rc = client_open(&options, &cli->client, err);
 	if (rc != CODE_OK && fallback != NULL && (searches || strcmp(discovery.named, ASK_SERVICE_SOCKET) == 0)) {
 		struct client_options other = options;
 
 		other.unix_path = fallback;
-		if (client_open(&other, &cli->client, &ignored) == CODE_OK)
+		if (client_open(&other, &cli->client, &ignored) == CODE_OK) {
+			discovery.misses_service = true; /* a new process does not know why the last one has exited */
 			return CODE_OK;
+		}
 	}
 	if (rc != CODE_OK)
 		note_advice(options.unix_path, fallback != NULL && geteuid() == 0, err);

@@ -143,16 +143,33 @@ static void print_cluster(const struct page *page)
 		print_reattestable(page);
 }
 
+static void print_survey_count(const struct page *page)
+{
+	const struct entry_survey *survey = page->report->survey;
+	enum terminal_style style = survey != NULL && survey->n_broken > 0 ? STYLE_WARNING : STYLE_PLAIN;
+
+	if (survey == NULL || (survey->n_broken == 0 && survey->incomplete == NULL))
+		return;
+	if (survey->incomplete == NULL)
+		field(page, "Broken entries", style, "%zu, see below", survey->n_broken);
+	else if (survey->n_checked == 0)
+		field(page, "Broken entries", style, "not checked: %s", survey->incomplete);
+	else
+		field(page, "Broken entries", style, "%zu of the oldest %zu; the others were not checked: %s",
+		      survey->n_broken, survey->n_checked, survey->incomplete);
+}
+
 static void print_totals(const struct page *page)
 {
 	const Pb__AgentContacts *contacts = page->report->contacts;
 	const Pb__StateTotals *totals = page->status->totals;
 	OWN_BUF silent = { 0 };
 
-	if (totals != NULL) {
+	if (totals != NULL)
 		field(page, "Entries", STYLE_PLAIN, "%" PRIu64, totals->entries);
+	print_survey_count(page);
+	if (totals != NULL)
 		field(page, "Agents", STYLE_PLAIN, "%" PRIu64, totals->agents);
-	}
 	if (totals != NULL && totals->agents_awaited > 0)
 		field(page, "Agents returned", STYLE_WARNING, "%" PRIu64 " of %" PRIu64 " since the restore",
 		      totals->agents_returned, totals->agents_returned + totals->agents_awaited);
@@ -313,6 +330,29 @@ static void print_problems(const struct page *page)
 		cluster_print_stray(page->out, status->stray_authorities[i], status->quorum);
 }
 
+/* These are notes, because they are no problems of the servers. */
+static void print_broken_entries(const struct page *page, const struct entry_survey *survey)
+{
+	size_t rest = survey->n_broken;
+
+	for (size_t i = 0; i < survey->n_causes; i++) {
+		const struct survey_cause *cause = &survey->causes[i];
+		OWN_BUF text = { 0 };
+
+		buf_printf(&text, "entry %s", cause->first->spiffe_id->path);
+		if (cause->count > 1)
+			buf_printf(&text, " and %zu more", cause->count - 1);
+		buf_printf(&text, " cannot work: %s", cause->step.finding);
+		print_labeled(page->out, "Note: ", STYLE_WARNING, buf_text(&text), STYLE_PLAIN);
+		if (cause->step.remedy != NULL) /* not print_remedy, because a quoted value must not start a line */
+			print_labeled(page->out, "  Remedy: ", STYLE_PLAIN, cause->step.remedy, STYLE_PLAIN);
+		rest -= cause->count;
+	}
+	if (rest > 0)
+		fprintf(page->out, "Note: %zu more %s cannot work; `" NAME " console` lists all\n", rest,
+			cli_plural(rest, "entry", "entries"));
+}
+
 void cluster_print_status(FILE *out, const struct status_report *report, enum status_detail detail)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -335,4 +375,6 @@ void cluster_print_status(FILE *out, const struct status_report *report, enum st
 	if (detail != STATUS_BRIEF)
 		backup_print_table(out, status);
 	print_problems(&page);
+	if (report->survey != NULL)
+		print_broken_entries(&page, report->survey);
 }

@@ -4,6 +4,7 @@
 
 #include "api/cluster/cluster_decode.h"
 #include "cli/cli.h"
+#include "cmd/explain/entry_survey.h"
 #include "contacts.pb-c.h"
 
 /* What `status` reports. The functions print nothing, and call servers only through cli_call. */
@@ -13,6 +14,7 @@ struct status_report {
 	Pb__ClusterStatus *status;
 	const Pb__AgentContacts *contacts; /* only the counts; NULL: unknown */
 	int64_t now_s;
+	const struct entry_survey *survey; /* NULL: not requested; the functions below do not set it */
 };
 
 /* For a member or a single server. The report lives in cli->replies if that is set, and otherwise in cli->arena. */

@@ -56,6 +56,7 @@ static void ask_for_clashes(struct lookups *lookups, Pb__Entry **entries, size_t
 	request.removed = lookups->replaced.items;
 	request.n_removed = MIN(lookups->replaced.n, REMOVED_MAX);
 	if (flags_are_spires() || lookups->clashes_ms >= CLASHES_MS || lookups->failure.code != CODE_OK ||
+	    lookups_check_budget(lookups, &(struct err){ 0 }) != CODE_OK ||
 	    cli_call(lookups->cli, RPC(FindClashes, &request, &found), &(struct err){ 0 }) != CODE_OK) {
 		lookups->clashes_ms = CLASHES_MS;
 		return;

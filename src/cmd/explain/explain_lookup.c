@@ -61,6 +61,13 @@ struct answer {
 	const char *error;
 };
 
+enum code lookups_check_budget(const struct lookups *lookups, struct err *err)
+{
+	if (lookups->deadline_ms != 0 && clock_mono_ms() > lookups->deadline_ms)
+		return err_set(err, CODE_ABORTED, LOOKUP_OVER_BUDGET);
+	return CODE_OK;
+}
+
 enum code lookup_call(struct lookups *lookups, struct rpc rpc, struct err *err)
 {
 	struct arena *arena = lookups->cli->arena;
@@ -76,6 +83,11 @@ enum code lookup_call(struct lookups *lookups, struct rpc rpc, struct err *err)
 	if (answer == NULL) {
 		struct err why = lookups->failure;
 
+		TRY(lookups_check_budget(lookups, err));
+		if (lookups->deadline_ms != 0 && lookups->calls_left-- == 0) {
+			lookups->deadline_ms = -1; /* some callers ignore an error, so the next check must fail too */
+			return lookups_check_budget(lookups, err);
+		}
 		*slot = answer = arena_zalloc(arena, sizeof *answer);
 		answer->rc = why.code ?: cli_call(lookups->cli, rpc_with(rpc, rpc.request, &answer->reply), &why);
 		if (answer->rc == CODE_UNAVAILABLE || answer->rc == CODE_DEADLINE_EXCEEDED)
@@ -184,6 +196,52 @@ bool selectors_have_all(Pb__Selector *const *selectors, size_t n, Pb__Selector *
 static enum code fetch_cached(struct list_reader *list, struct arena *arena __attribute__((unused)), struct err *err)
 {
 	return lookup_call(list->ctx, list->rpc, err);
+}
+
+static enum code preload_agents(struct lookups *lookups, size_t max, struct err *err)
+{
+	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__AgentContactsRequest filter = PB__AGENT_CONTACTS_REQUEST__INIT;
+	Pb__ListAgentsResponse *page;
+	struct list_reader list = { lookups->cli, RPC(ListAgents, &request, &page), NULL, fetch_cached, lookups };
+	Pb__AgentContacts *contacts;
+
+	while (list.n_kept < max && listing_next(&list, err))
+		listing_keep(&list, page->agents[list.index]);
+	TRY(listing_end(&list));
+	if (list.n_kept >= max)
+		return CODE_OK;
+	lookups_set_agents(lookups, (Pb__Agent **)list.kept, list.n_kept);
+	filter.skip = lookups->silent.items;
+	filter.n_skip = lookups->silent.n;
+	if (agent_contacts_query(lookups->cli, &filter, &contacts, &(struct err){ 0 }) == CODE_OK)
+		lookups->contacts = contacts;
+	return CODE_OK;
+}
+
+enum code lookups_preload(struct lookups *lookups, size_t max, Pb__ListEntriesResponse *out, struct err *err)
+{
+	Pb__ListEntriesResponse found = PB__LIST_ENTRIES_RESPONSE__INIT, *page;
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	struct list_reader list = { lookups->cli, RPC(ListEntries, &request, &page), NULL, fetch_cached, lookups };
+	int64_t until_ms;
+
+	if (caller_may(lookups->roles, PERMIT_AGENTS_READ))
+		TRY(preload_agents(lookups, max, err));
+	until_ms = (clock_mono_ms() + lookups->deadline_ms) / 2; /* leaves time for the checks */
+	while (found.next_page_token[0] == '\0' && listing_next(&list, err)) {
+		if (list.n_kept < max && (list.n_kept < SOME_MIN || clock_mono_ms() < until_ms))
+			listing_keep(&list, page->entries[list.index]);
+		else
+			found.next_page_token = "more";
+	}
+	TRY(listing_end(&list));
+	found.entries = (Pb__Entry **)list.kept;
+	found.n_entries = list.n_kept;
+	if (found.next_page_token[0] == '\0')
+		lookups_set_entries(lookups, found.entries, found.n_entries);
+	*out = found;
+	return CODE_OK;
 }
 
 enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,
@@ -376,7 +434,8 @@ const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *ag
 	known = group_of(lookups, "contacts", agent_id, "");
 	if (known->n > 0)
 		return known->items[0];
-	request.id = lookups->n_contact_calls++ < CONTACT_CALLS_MAX ? agent_id : "";
+	/* The contacts of a large fleet would exceed a budget. */
+	request.id = lookups->n_contact_calls++ < CONTACT_CALLS_MAX || lookups->deadline_ms != 0 ? agent_id : "";
 	request.skip = lookups->silent.items;
 	request.n_skip = lookups->silent.n;
 	lookups->lacks_contacts = agent_contacts_query(lookups->cli, &request, &found, &ignored) != CODE_OK;

@@ -20,6 +20,9 @@ struct lookups {
 	struct strings silent;             /* members that have not sent their contacts, and are not asked again */
 	bool lacks_contacts;
 	struct err failure; /* of a call that no server has answered; later calls then fail at once */
+	/* An optional budget. The calls for contacts and clashes only count against the time. */
+	int64_t deadline_ms; /* 0: no budget */
+	size_t calls_left;
 
 	/* Private. */
 	bool has_all_entries, has_all_agents, has_parents, has_token_agents, has_clashes;
@@ -33,7 +36,11 @@ enum code lookups_open(struct lookups *lookups, struct err *err); /* may be repe
 void lookups_done(struct lookups *lookups);
 #define OWN_LOOKUPS __attribute__((cleanup(lookups_done))) struct lookups
 
-/* These three come before the first lookup, and borrow the messages. */
+#define LOOKUP_OVER_BUDGET "a full check takes too long; `" NAME " console` checks all entries"
+/* ABORTED if the budget is spent. */
+enum code lookups_check_budget(const struct lookups *lookups, struct err *err);
+
+/* These four come before the first lookup, and borrow the messages. */
 
 /* Lookups then see the state after this write. Either entry may be NULL. */
 void lookups_plan(struct lookups *lookups, const Pb__Entry *before, const Pb__Entry *after);
@@ -41,6 +48,9 @@ void lookups_plan(struct lookups *lookups, const Pb__Entry *before, const Pb__En
  * IDs and selectors. It may be left out if it is no alias and no other entry's parent. */
 void lookups_set_entries(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
 void lookups_set_agents(struct lookups *lookups, Pb__Agent *const *agents, size_t n);
+/* Requires a budget. Lists at most `max` entries and `max` agents, and passes each complete list to the functions
+ * above. *out has the oldest entries, and a next_page_token if there are more. */
+enum code lookups_preload(struct lookups *lookups, size_t max, Pb__ListEntriesResponse *out, struct err *err);
 
 /* The cache's slot for a key. It holds NULL at first. */
 void **lookup_slot(struct lookups *lookups, const char *key);

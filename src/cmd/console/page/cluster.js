@@ -55,24 +55,28 @@ function summary(status) {
 
 export const healthTone = ({health = "healthy"}) => ({healthy: "good", degraded: "warn"})[health] ?? "bad";
 
+const isNote = ({code}) => code === "orphaned_authority";
+
+export const liveProblems = status => (status.problems ?? []).filter(problem => !isNote(problem));
+
 export function headline(status) {
-  const open = (status.problems ?? []).filter(({code}) => code !== "orphaned_authority").length;
+  const open = liveProblems(status).length;
   return capitalized(status.health) + (open > 0 && status.health === "healthy" ? `, ${count(open, "problem")}` : "");
 }
 
 export function verdict(status, caveat) {
-  return h(`section.verdict.${healthTone(status)}`,
+  const tone = healthTone(status) === "good" && liveProblems(status).length > 0 ? "warn" : healthTone(status);
+  return h(`section.verdict.${tone}`,
     h("div.headline", h("h1", headline(status)), h("p", summary(status)), caveat),
-    status.problems.filter(problem => problem.degrades).map(({text, remedy}) =>
-      finding("warn", "problem", "", text, remedy)));
+    liveProblems(status).sort((a, b) => b.degrades - a.degrades).map(({text, remedy, degrades}) =>
+      finding("warn", degrades ? "problem" : "warning", "", text, remedy)));
 }
 
-// `doctor` runs rarely, so the problems that it takes from the status are replaced with the current ones.
+// `doctor` runs rarely, so the problems that it takes from the status are omitted. The verdict shows the current ones.
 function doctorFindings(status, report) {
   const own = (report?.checks ?? []).flatMap(({findings, page}) => findings.map(item => ({...item, page})))
     .filter(item => !item.code && (item.result !== "unknown" || status.roles.length === 0));
-  const notices = status.problems.filter(problem => !problem.degrades).map(problem =>
-    ({...problem, members: [], result: problem.code === "orphaned_authority" ? "ok" : "warning"}));
+  const notices = status.problems.filter(isNote).map(problem => ({...problem, members: [], result: "ok"}));
   const all = [...notices, ...own], having = result => all.filter(item => item.result === result);
   return {open: Object.keys(FINDING_TONES).flatMap(having), notes: having("ok")};
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The first view: the identities, and what needs attention.
 import {pollAll} from "./api.js";
-import {doctorCard, headline, healthTone, verdict} from "./cluster.js";
+import {doctorCard, headline, healthTone, liveProblems, verdict} from "./cluster.js";
 import {card, empty, finding, h, link, quiet, state, tile, whenLoaded} from "./dom.js";
 import {agentName, count, number, relative, spiffePath} from "./format.js";
 import {guides} from "./guides.js";
@@ -24,10 +24,13 @@ function countTile(label, reading, summarize, target) {
   return tile(label, ...reading?.data ? summarize(reading.data) : missing, target);
 }
 
+const needsAttention = status => healthTone(status) !== "good" || liveProblems(status).length > 0;
+
 function clusterTile(status) {
   if (status.denied) return tile("Cluster", "–", "hidden by your roles", "cluster");
-  const detail = !status.newest_backup ? state("warn", "no known backup")
-    : ["backed up ", relative(status.newest_backup.taken_at)];
+  const detail = needsAttention(status) ? state("warn", "see the problems above")
+    : !status.newest_backup ? state("warn", "no known backup")
+      : ["backed up ", relative(status.newest_backup.taken_at)];
   return tile(status.members ? "Cluster" : "Single server", headline(status), detail, "cluster");
 }
 
@@ -51,7 +54,7 @@ export function overviewView(context) {
   function render(status) {
     const {entries, agents, refusals, doctor} = readings;
     return !status ? empty("Loading…") : [
-      healthTone(status) !== "good" && verdict(status),
+      needsAttention(status) && verdict(status),
       h("div.tiles", countTile("Entries", entries, entriesSummary, "entries"),
         countTile("Agents", agents, agentsSummary, "agents"),
         countTile("Refused workloads", refusals, refusalsSummary, "refused"), clusterTile(status)),

@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`status` names the entries that cannot work, and the last error of a service that is down."""
+import json
+import shutil
+
+from lib import OUR_AGENT, ROOT, SERVER, TD, Process, check, create_entry, has, same, test, until
+from machine import Machine, Network, needs_machines
+from page_enroll import new_token
+from roles import RoleCaller, set_role
+from t_console_mistakes import create, plant_mistakes
+from t_mistakes import ID
+
+
+def entry_check(caller):
+    return json.loads(caller.cli("status", "-output", "json"))["entry_check"]
+
+
+def audit_records(server):
+    return server.log().count("API accessed")
+
+
+@test("status-entries", slow=True)
+def entries(w):
+    server = w.server().start()
+    same("no entries", entry_check(server), {"checked": 0, "broken": 0, "causes": []})
+    token = server.cli("token", "generate", "-spiffeID", ID + "/host/new").split()[1]
+    check("Broken" not in server.cli("status"), "an unused token counts as a mistake")
+    create(server, "/early", "/spire/agent/join_token/" + token, "unix:uid:1")
+    plant_mistakes(w, server)
+    create(server, "/shop/eu/pay", "/host/web01", "unix:uid:4244")
+    until("all mistakes are counted", lambda: entry_check(server)["broken"] == 6, 20)
+    text = server.cli("status")
+    has("the text", text, "Health           : healthy", "Broken entries   : 6, see below",
+        "Note: entry /shop/eu/cart and 1 more cannot work: the parent ID", "  Remedy: Did you mean /host/web1?",
+        "Did you mean unix:user:www-data?", "Note: 2 more entries cannot work")
+    check(token not in text + json.dumps(entry_check(server)), "the status shows an unused token")
+    same("the causes", [(c["entry_id"], c["count"], c["label"]) for c in entry_check(server)["causes"]],
+         [("early", 1, "agent not attested"), ("cart", 2, "unknown parent"), ("api", 1, "invalid selector")])
+    server.cli("status", "-strict")
+
+    for name, flags, expected in (("reader", ("-allow", "read"), "Broken entries   : 6, see below"),
+                                  ("shop", ("-allow", "cluster:read,entries:read", "-path", "/shop/"),
+                                   "entry /shop/api cannot work"),
+                                  ("monitor", ("-allow", "cluster:read"), "not checked: your roles cannot read")):
+        caller = RoleCaller(w, server, name)
+        set_role(server, name, *flags, "-spiffeID", caller.id)
+        text = caller.cli("status")
+        has(name, text, expected)
+        check(name == "reader" or "/early" not in text, text)
+
+
+@test("status-entries-bounded", slow=True)
+def bounded(w):
+    """Monitors cause no audit records, and many entries with many parents cause few."""
+    server = w.server(server="audit_log_enabled = true").start()
+
+    def add(first, last):
+        server.call("Entry.BatchCreateEntry", {"entries": [
+            {"spiffe_id": {"trust_domain": TD, "path": "/w%d" % i}, "selectors": [{"type": "a", "value": "b"}],
+             "parent_id": {"trust_domain": TD, "path": "/p%d" % i}} for i in range(first, last)]})
+    add(0, 1)
+    before = audit_records(server)
+    watch = Process(w, "watch", [SERVER, "status", "-watch", "-interval", "100ms", "-socketPath", server.sock]).spawn()
+    until("two updates", lambda: watch.log().count("Health") >= 2, 20)
+    watch.kill()
+    server.cli("status", "-check")
+    server.cli("status", "-strict")
+    server.cli("entry", "count")
+    until("the record of the count", lambda: "CountEntries" in server.log(), 10)
+    same("audit records", audit_records(server), before + 1)
+
+    for first in range(1, 10500, 500):
+        add(first, first + 500)
+    before = audit_records(server)
+    has("the text", server.cli("status"), "not checked: ", "Health           : healthy")
+    check(audit_records(server) <= before + 100, "too many audit records")
+
+
+def other_server(w, server):
+    create_entry(server, "web", ID + "/host/web01", "unix:uid:1")
+    has("the text", server.cli("status"), "Broken entries   : 1, see below", "entry /web cannot work")
+
+
+SERVER_CONF = """server {
+  bind_address = "127.0.0.1" trust_domain = "%s" data_dir = "/var/lib/trefoil" socket_path = "/run/trefoil/api.sock"
+}
+plugins {
+  KeyManager "disk" { plugin_data { keys_path = "/var/lib/trefoil/keys.json" } }
+  NodeAttestor "join_token" { plugin_data {} }
+}""" % TD
+
+
+def reports(machine, program, *phrases):
+    """Waits until `status` has the phrases, and checks that it advises no new setup."""
+    seen = []
+
+    def found():
+        seen.append(machine.run(program + " status", code=None))
+        return all(phrase in seen[-1] for phrase in phrases)
+    try:
+        until("`%s status` says %s" % (program, phrases), found, 30)
+    finally:
+        print(seen[-1])
+    has("the text", seen[-1], "journalctl -u ")
+    check(not any(word in seen[-1] for word in ("trefoil init", "trefoil join", "To set up")), seen[-1])
+
+
+@test("status-service-down", needs="root systemd", limit=300)
+def service_down(w):
+    needs_machines()
+    shutil.copy(SERVER, w.dir + "/trefoil")
+    shutil.copy(OUR_AGENT, w.dir + "/trefoil-agent")
+    w.write("server.conf", SERVER_CONF)
+    m = Machine(w, "host", Network(w)).boot()
+    try:
+        m.run("set -e; cd {0}; install trefoil trefoil-agent /usr/local/bin; install -D -t /etc/trefoil server.conf;"
+              "cp {1}/deploy/trefoil.service {1}/deploy/trefoil-agent.service /etc/systemd/system;"
+              "id trefoil || useradd -r trefoil; systemctl daemon-reload".format(w.dir, ROOT))
+        has("before the setup", m.run("trefoil status", code=1), "trefoil init")
+        has("before the enrollment", m.run("trefoil-agent status", code=1), "enroll TOKEN")
+        m.run("set -e; mkdir -p /var/lib/trefoil; mount -t tmpfs -o size=64m,mode=700 none /var/lib/trefoil;"
+              "systemctl enable --now trefoil")
+        m.run("trefoil-agent enroll " + new_token(m))
+
+        for program, name in ("trefoil-agent", "agent"), ("trefoil", "server"):
+            m.run("systemctl stop " + program)
+            reports(m, program, "is stopped", "systemctl start " + program)
+            m.run("sed -i '1i }' /etc/trefoil/%s.conf; systemctl start --no-block %s" % (name, program))
+            reports(m, program, "Its last error: ", name + ".conf")
+            reports(m, "setpriv --reuid 1000 " + program, "has failed")
+            m.run("sed -i 1d /etc/trefoil/%s.conf; systemctl restart %s" % (name, program))
+
+        agent_id = json.loads(m.run("trefoil-agent status -output json"))["agent_id"]
+        m.run("trefoil agent ban -spiffeID " + agent_id)
+        reports(m, "trefoil-agent", "Its last error: ", "token")
+
+        m.run("systemctl stop trefoil-agent trefoil; cat /dev/zero > /var/lib/trefoil/filler;"
+              "systemctl start --no-block trefoil")
+        reports(m, "trefoil", "Its last error: ", "space")
+    finally:
+        m.off()
