@@ -4,6 +4,7 @@
 #include "setup/unit.h"
 
 #include "base/clock.h"
+#include "cli/print.h"
 #include "cli/terminal.h"
 #include "setup/waiter.h"
 
@@ -344,6 +345,17 @@ static bool read_outage(const struct unit *unit, struct unit_state *state)
 	}
 }
 
+/* The server reads a temporary copy of its configuration, but the user has to edit the original. */
+static const char *with_original_path(const char *error, struct arena *arena)
+{
+	static const char copy[] = "/run/credentials/" NAME ".service/server.conf";
+	const char *at = strstr(error, copy);
+
+	if (at == NULL)
+		return error;
+	return arena_printf(arena, "%.*s/etc/" NAME "/server.conf%s", (int)(at - error), error, at + strlen(copy));
+}
+
 const char *unit_explain_outage(const char *name, struct arena *arena)
 {
 	struct unit unit = { &(struct setup){ arena }, name };
@@ -354,7 +366,8 @@ const char *unit_explain_outage(const char *name, struct arena *arena)
 		return NULL;
 	unit.new_invocation = state.invocation;
 	if (strcmp(state.result, "exit-code") == 0)
-		buf_printf(&text, "%s has failed. Its last error: %s\n", name, printable(exit_cause(&unit, &state)));
+		buf_printf(&text, "%s has failed. Its last error: %s\n", name,
+			   printable(with_original_path(exit_cause(&unit, &state), arena)));
 	else if (strcmp(state.result, "success") != 0)
 		buf_printf(&text, "%s has failed with systemd's result '%s'.\n", name, state.result);
 	else if (state.active)

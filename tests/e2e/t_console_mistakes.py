@@ -7,6 +7,7 @@ from console import Console
 from history import recording
 from lib import OWN_UID, check, has, peer_tool, same, test, until
 from logins import Laptop
+from problems import FAST, shows
 from roles import set_role
 from t_mistakes import DENIED, ID, named_agent
 from workloads import ask, served
@@ -93,6 +94,23 @@ def page(w):
                                                          % json.dumps("Run `trefoil explain %s`" % word)), buttons)
         browser.click("Access")
         browser.shows("Role viewers", "trefoil login revoke")
+        same("errors of the page", browser.errors, [])
+
+
+@test("console-page-problems", limit=240, needs="chromium")
+def problems(w):
+    """A problem that leaves the server healthy still comes first, and only once."""
+    server = w.server(env=FAST).start()
+    create(server, "/web", "/host/web01", "unix:uid:1")
+    with open(server.conf, "a", encoding="ascii") as file:
+        file.write("}")
+    remedy = shows(server, "next_start", "")["remedy"].split("`")[0]
+    with Browser(w) as browser:
+        browser.open(Console(w, "-socketPath", server.sock).url)
+        browser.shows("1 problem", remedy, within="#view > :first-child")
+        browser.shows("checks passed", "Entries with problems", "see the problems above")
+        check("no known backup" not in browser.text(".tiles"), "the tile names something else than the problem")
+        same("copies of the remedy", browser.text().count(remedy), 1)
         same("errors of the page", browser.errors, [])
 
 

@@ -103,6 +103,7 @@ def cluster(w):
     check(max(map(len, screen.splitlines())) <= 80 and "Need a leader" not in screen, screen)
 
     n1.cli("cluster", "transfer", "n1")
+    create_entry(n1, "web", "spiffe://example.org/nowhere", "unix:uid:1")
     n3.kill()
     n1.cli("cluster", "remove", "n3")
     text = n1.cli("status")
@@ -122,7 +123,8 @@ def cluster(w):
     new.kill()
     until("no quorum", lambda: status(n1)["health"] == "no quorum" and codes(n1).count("unreachable") == 3, 30)
     text = n1.cli("status")
-    check("cluster remove" not in text and "Entries          : 0" in text, text)
+    check("cluster remove" not in text and "Entries          : 1" in text, text)
+    has("the entries", text, "Broken entries   : not checked: there is no quorum")
     same("the first problem", codes(n1)[0], "no_quorum")
     n2.kill()
 

@@ -3,10 +3,10 @@
 import json
 import shutil
 
-from lib import OUR_AGENT, ROOT, SERVER, TD, Process, check, create_entry, has, same, test, until
+from lib import OUR_AGENT, ROOT, SERVER, STOCK_SERVER, TD, Process, check, has, peer_tool, same, test, until
 from machine import Machine, Network, needs_machines
 from page_enroll import new_token
-from roles import RoleCaller, set_role
+from roles import role_caller
 from t_console_mistakes import create, plant_mistakes
 from t_mistakes import ID
 
@@ -42,9 +42,7 @@ def entries(w):
                                   ("shop", ("-allow", "cluster:read,entries:read", "-path", "/shop/"),
                                    "entry /shop/api cannot work"),
                                   ("monitor", ("-allow", "cluster:read"), "not checked: your roles cannot read")):
-        caller = RoleCaller(w, server, name)
-        set_role(server, name, *flags, "-spiffeID", caller.id)
-        text = caller.cli("status")
+        text = role_caller(w, server, name, *flags).cli("status")
         has(name, text, expected)
         check(name == "reader" or "/early" not in text, text)
 
@@ -76,9 +74,19 @@ def bounded(w):
     check(audit_records(server) <= before + 100, "too many audit records")
 
 
-def other_server(w, server):
-    create_entry(server, "web", ID + "/host/web01", "unix:uid:1")
+def finds_wrong_parent(server):
+    create(server, "/web", "/host/web01", "unix:uid:1")
     has("the text", server.cli("status"), "Broken entries   : 1, see below", "entry /web cannot work")
+
+
+@test("status-entries-0.5.0", needs="0.5.0")
+def released(w):
+    finds_wrong_parent(w.server(binary=peer_tool("0.5.0")).start())
+
+
+@test("status-entries-spire", cli=True)
+def spire(w):
+    finds_wrong_parent(w.server(binary=STOCK_SERVER).start(60))
 
 
 SERVER_CONF = """server {
@@ -98,7 +106,7 @@ def reports(machine, program, *phrases):
         seen.append(machine.run(program + " status", code=None))
         return all(phrase in seen[-1] for phrase in phrases)
     try:
-        until("`%s status` says %s" % (program, phrases), found, 30)
+        until("`%s status` says %s" % (program, phrases), found, 15)
     finally:
         print(seen[-1])
     has("the text", seen[-1], "journalctl -u ")
@@ -115,10 +123,10 @@ def service_down(w):
     try:
         m.run("set -e; cd {0}; install trefoil trefoil-agent /usr/local/bin; install -D -t /etc/trefoil server.conf;"
               "cp {1}/deploy/trefoil.service {1}/deploy/trefoil-agent.service /etc/systemd/system;"
-              "id trefoil || useradd -r trefoil; systemctl daemon-reload".format(w.dir, ROOT))
+              "systemctl daemon-reload".format(w.dir, ROOT))
         has("before the setup", m.run("trefoil status", code=1), "trefoil init")
         has("before the enrollment", m.run("trefoil-agent status", code=1), "enroll TOKEN")
-        m.run("set -e; mkdir -p /var/lib/trefoil; mount -t tmpfs -o size=64m,mode=700 none /var/lib/trefoil;"
+        m.run("set -e; mkdir -p /var/lib/private; mount -t tmpfs -o size=128m,mode=700 none /var/lib/private;"
               "systemctl enable --now trefoil")
         m.run("trefoil-agent enroll " + new_token(m))
 
@@ -126,11 +134,11 @@ def service_down(w):
             m.run("systemctl stop " + program)
             reports(m, program, "is stopped", "systemctl start " + program)
             m.run("sed -i '1i }' /etc/trefoil/%s.conf; systemctl start --no-block %s" % (name, program))
-            reports(m, program, "Its last error: ", name + ".conf")
+            reports(m, program, "Its last error: ", "/etc/trefoil/%s.conf" % name)
             reports(m, "setpriv --reuid 1000 " + program, "has failed")
             m.run("sed -i 1d /etc/trefoil/%s.conf; systemctl restart %s" % (name, program))
 
-        agent_id = json.loads(m.run("trefoil-agent status -output json"))["agent_id"]
+        agent_id = json.loads(m.run("trefoil-agent status -output json", code=None).splitlines()[0])["agent_id"]
         m.run("trefoil agent ban -spiffeID " + agent_id)
         reports(m, "trefoil-agent", "Its last error: ", "token")
 

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #define SPIRE_DIRECTORY "/tmp/spire-agent" /* of CONFIG_AGENT_SOCKET */
+#define NO_AGENT "No agent is listening at " CONFIG_AGENT_SOCKET " or " ASK_SERVICE_SOCKET ".\n"
 
 enum { PROBE_MS = 2000 };
 
@@ -100,9 +101,8 @@ static void note_advice(const char *path, bool is_early, const struct err *err)
 		discovery.misses_service = discovery.named[0] == '\0' || strcmp(path, ASK_SERVICE_SOCKET) == 0;
 	if (discovery.misses_service && discovery.named[0] == '\0')
 		snprintf(discovery.advice, sizeof discovery.advice,
-			 "No agent is listening at " CONFIG_AGENT_SOCKET " or " ASK_SERVICE_SOCKET ".\n"
-			 "Start the agent, or specify its socket (-socketPath or " ASK_SOCKET_VARIABLE ").\n"
-			 "%sTo set up an agent on this machine, run `" NAME "-agent enroll TOKEN`",
+			 NO_AGENT "Start the agent, or specify its socket (-socketPath or " ASK_SOCKET_VARIABLE ").\n"
+				  "%sTo set up an agent on this machine, run `" NAME "-agent enroll TOKEN`",
 			 is_early ? ""
 				  : "An agent opens its socket after it has attested; "
 				    "run `" NAME "-agent status` as root.\n");
@@ -121,7 +121,7 @@ void ask_print_advice(void)
 
 		asked_systemd = true;
 		if (outage != NULL) { /* replaces the advice to enroll */
-			terminal_say("%s", outage);
+			fprintf(stderr, "%s%s\n", discovery.advice[0] != '\0' ? NO_AGENT : "", outage);
 			memcpy(printed, discovery.advice, sizeof printed);
 		}
 	}
