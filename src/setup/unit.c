@@ -15,6 +15,7 @@
 #include <spawn.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -24,6 +25,7 @@ enum {
 	JOURNAL_LINES = 10,
 	EXIT_WAIT_MS = 2000,
 	EXIT_POLL_MS = 100,
+	FULL_DISK_BYTES = 8 << 20,
 	POLICY_DENIES = 101, /* the exit code of policy-rc.d, as deb-systemd-invoke reads it */
 };
 
@@ -356,6 +358,17 @@ static const char *with_original_path(const char *error, struct arena *arena)
 	return arena_printf(arena, "%.*s/etc/" NAME "/server.conf%s", (int)(at - error), error, at + strlen(copy));
 }
 
+/* On a full disk, the last error may only say "disk I/O error". Both units name their state directory after them. */
+static void note_full_disk(struct buf *out, const char *name, struct arena *arena)
+{
+	const char *directory = arena_printf(arena, "/var/lib/%.*s", (int)strcspn(name, "."), name);
+	struct statvfs disk;
+
+	if (statvfs(directory, &disk) == 0 && disk.f_blocks > 0 && disk.f_bavail * disk.f_frsize < FULL_DISK_BYTES)
+		buf_printf(out, "The disk of %s is full. Free some space, but delete nothing in that directory.\n",
+			   directory);
+}
+
 const char *unit_explain_outage(const char *name, struct arena *arena)
 {
 	struct unit unit = { &(struct setup){ arena }, name };
@@ -367,16 +380,17 @@ const char *unit_explain_outage(const char *name, struct arena *arena)
 	unit.new_invocation = state.invocation;
 	if (strcmp(state.result, "exit-code") == 0)
 		buf_printf(&text, "%s has failed. Its last error: %s\n", name,
-			   printable(with_original_path(exit_cause(&unit, &state), arena)));
+			   printable(plain_error(with_original_path(exit_cause(&unit, &state), arena))));
 	else if (strcmp(state.result, "success") != 0)
 		buf_printf(&text, "%s has failed with systemd's result '%s'.\n", name, state.result);
 	else if (state.active)
 		buf_printf(&text, "%s is running. Its configuration may name another socket.\n", name);
 	else if (state.busy)
 		buf_printf(&text, "%s is starting or stopping%s%s\n", name, state.status[0] != '\0' ? ": " : ".",
-			   printable(state.status));
+			   printable(plain_error(state.status)));
 	else
 		buf_printf(&text, "%s is stopped.\n", name);
+	note_full_disk(&text, name, arena);
 	buf_printf(&text, "To read its log, run `journalctl -u %s -n 20` as root", name);
 	if (!state.active && !state.busy)
 		buf_printf(&text, ". To start it, run `systemctl start %s`", name);

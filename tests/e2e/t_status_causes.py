@@ -140,10 +140,10 @@ def service_down(w):
 
         agent_id = json.loads(m.run("trefoil-agent status -output json", code=None).splitlines()[0])["agent_id"]
         m.run("trefoil agent ban -spiffeID " + agent_id)
-        reports(m, "trefoil-agent", "Its last error: ", "token")
+        reports(m, "trefoil-agent", "trefoil-agent.service ", "join token does not exist")
 
         m.run("systemctl stop trefoil-agent trefoil; cat /dev/zero > /var/lib/trefoil/filler;"
               "systemctl start --no-block trefoil")
-        reports(m, "trefoil", "Its last error: ", "space")
+        reports(m, "trefoil", "Its last error: ", "The disk of /var/lib/trefoil is full")
     finally:
         m.off()
