@@ -335,6 +335,14 @@ enum code unit_await_active(struct unit *unit, int64_t timeout_ms, struct err *e
 	return CODE_OK;
 }
 
+/* An agent that keeps failing delays its exit, with the error in its Status line (agent/restart_delay.c). */
+static const char *delayed_error(const struct unit_state *state)
+{
+	const char *error = strstr(state->status, ": ");
+
+	return error != NULL && strncmp(state->status, "Restarting in ", 14) == 0 ? error + 2 : NULL;
+}
+
 /* In a restart loop, systemd has the result and the Status line only between two processes, so this waits for the next
  * exit. False if the service is not set up: `init`, `join` and `enroll` enable the unit. */
 static bool read_outage(const struct unit *unit, struct unit_state *state)
@@ -342,7 +350,8 @@ static bool read_outage(const struct unit *unit, struct unit_state *state)
 	for (int64_t until_ms = clock_mono_ms() + EXIT_WAIT_MS;; usleep(EXIT_POLL_MS * 1000)) {
 		if (unit_state(unit, state, &(struct err){ 0 }) != CODE_OK)
 			return false;
-		if (!state->busy || state->pid == 0 || state->restarts == 0 || clock_mono_ms() > until_ms)
+		if (!state->busy || state->pid == 0 || state->restarts == 0 || delayed_error(state) != NULL ||
+		    clock_mono_ms() > until_ms)
 			return state->enabled || state->busy || state->active;
 	}
 }
@@ -374,13 +383,17 @@ const char *unit_explain_outage(const char *name, struct arena *arena)
 	struct unit unit = { &(struct setup){ arena }, name };
 	struct unit_state state;
 	OWN_BUF text = { 0 };
+	const char *error;
 
 	if (!unit_has_systemd() || !read_outage(&unit, &state))
 		return NULL;
 	unit.new_invocation = state.invocation;
-	if (strcmp(state.result, "exit-code") == 0)
+	error = delayed_error(&state);
+	if (error == NULL && strcmp(state.result, "exit-code") == 0)
+		error = exit_cause(&unit, &state);
+	if (error != NULL)
 		buf_printf(&text, "%s has failed. Its last error: %s\n", name,
-			   printable(plain_error(with_original_path(exit_cause(&unit, &state), arena))));
+			   printable(plain_error(with_original_path(error, arena))));
 	else if (strcmp(state.result, "success") != 0)
 		buf_printf(&text, "%s has failed with systemd's result '%s'.\n", name, state.result);
 	else if (state.active)

@@ -3,7 +3,7 @@
 import json
 import shutil
 
-from lib import OUR_AGENT, ROOT, SERVER, STOCK_SERVER, TD, Process, check, has, peer_tool, same, test, until
+from lib import OUR_AGENT, ROOT, SERVER, STOCK_SERVER, TD, Fail, Process, check, has, peer_tool, same, test, until
 from machine import Machine, Network, needs_machines
 from page_enroll import new_token
 from roles import role_caller
@@ -107,8 +107,8 @@ def reports(machine, program, *phrases):
         return all(phrase in seen[-1] for phrase in phrases)
     try:
         until("`%s status` says %s" % (program, phrases), found, 15)
-    finally:
-        print(seen[-1])
+    except Fail as failure:
+        raise Fail("%s:\n%s" % (failure, seen[-1])) from None
     has("the text", seen[-1], "journalctl -u ")
     check(not any(word in seen[-1] for word in ("trefoil init", "trefoil join", "To set up")), seen[-1])
 
@@ -140,7 +140,7 @@ def service_down(w):
 
         agent_id = json.loads(m.run("trefoil-agent status -output json", code=None).splitlines()[0])["agent_id"]
         m.run("trefoil agent ban -spiffeID " + agent_id)
-        reports(m, "trefoil-agent", "trefoil-agent.service ", "join token does not exist")
+        reports(m, "trefoil-agent", "Its last error: failed to", "join token does not exist")
 
         m.run("systemctl stop trefoil-agent trefoil; cat /dev/zero > /var/lib/trefoil/filler;"
               "systemctl start --no-block trefoil")
