@@ -107,7 +107,7 @@ def problems(w):
     remedy = shows(server, "next_start", "")["remedy"].split("`")[0]
     with Browser(w) as browser:
         browser.open(Console(w, "-socketPath", server.sock).url)
-        browser.shows("1 problem", remedy, within="#view > :first-child")
+        browser.shows("1 problem", "warning", remedy, within="#view > :first-child")
         browser.shows("checks passed", "Entries with problems", "see the problems above")
         check("no known backup" not in browser.text(".tiles"), "the tile names something else than the problem")
         same("copies of the remedy", browser.text().count(remedy), 1)

@@ -8,6 +8,7 @@ import {bytes, capitalized, count, duration, number, relative} from "./format.js
 
 const SAMPLES = 40, ELECTIONS_SHOWN = 3, LAGGING_MS = 2000, GAP_MS = 15000, DOCTOR_OUTDATED_S = 90;
 const FINDING_TONES = {failure: "bad", warning: "warn", unknown: "quiet"};
+const SEVERITY_TONES = {critical: "bad", degraded: "warn", warning: "warn", advice: "quiet"};
 const MEMBER_TONES = {up: "good", lagging: "warn", unhealthy: "warn", unreachable: "bad"};
 const BACKUP_TONES = {ok: "good", pending: "quiet", failing: "bad", unreachable: "warn"};
 
@@ -65,11 +66,14 @@ export function headline(status) {
 }
 
 export function verdict(status, caveat) {
-  const tone = healthTone(status) === "good" && liveProblems(status).length > 0 ? "warn" : healthTone(status);
+  const rank = ({severity}) => Object.keys(SEVERITY_TONES).indexOf(severity);
+  const problems = liveProblems(status).sort((a, b) => rank(a) - rank(b));
+  const worst = SEVERITY_TONES[problems[0]?.severity];
+  const tone = worst === "bad" || worst === "warn" && healthTone(status) === "good" ? worst : healthTone(status);
   return h(`section.verdict.${tone}`,
     h("div.headline", h("h1", headline(status)), h("p", summary(status)), caveat),
-    liveProblems(status).sort((a, b) => b.degrades - a.degrades).map(({text, remedy, degrades}) =>
-      finding("warn", degrades ? "problem" : "warning", "", text, remedy)));
+    problems.map(({text, remedy, severity}) =>
+      finding(SEVERITY_TONES[severity] ?? "warn", severity, "", text, remedy)));
 }
 
 // `doctor` runs rarely, so the problems that it takes from the status are omitted. The verdict shows the current ones.
