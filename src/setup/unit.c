@@ -4,6 +4,7 @@
 #include "setup/unit.h"
 
 #include "base/clock.h"
+#include "cli/print.h"
 #include "cli/terminal.h"
 #include "setup/waiter.h"
 
@@ -14,6 +15,7 @@
 #include <spawn.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -21,6 +23,9 @@ enum {
 	TIMEOUT_MS = 90000, /* well above TimeoutStopSec of both units */
 	OUTPUT_MAX = 256 << 10,
 	JOURNAL_LINES = 10,
+	EXIT_WAIT_MS = 2000,
+	EXIT_POLL_MS = 100,
+	FULL_DISK_BYTES = 8 << 20,
 	POLICY_DENIES = 101, /* the exit code of policy-rc.d, as deb-systemd-invoke reads it */
 };
 
@@ -142,7 +147,7 @@ static const char *property(struct arena *arena, const char *text, const char *k
 enum code unit_state(const struct unit *unit, struct unit_state *out, struct err *err)
 {
 	static const char wanted[] = "LoadState,UnitFileState,ActiveState,SubState,Job,StatusText,ExecStart,"
-				     "InvocationID,MainPID";
+				     "InvocationID,MainPID,Result,NRestarts";
 	const char *argv[] = { "systemctl", "show", "-p", wanted, unit->name, NULL };
 	struct arena *arena = unit->setup->arena;
 	const char *text, *load, *active, *program;
@@ -162,6 +167,8 @@ enum code unit_state(const struct unit *unit, struct unit_state *out, struct err
 		.status = property(arena, text, "StatusText="),
 		.program = arena_strndup(arena, program, strcspn(program, " ")),
 		.invocation = property(arena, text, "InvocationID="),
+		.result = property(arena, text, "Result="),
+		.restarts = atol(property(arena, text, "NRestarts=")),
 		.pid = (pid_t)atol(property(arena, text, "MainPID=")),
 	};
 	return CODE_OK;
@@ -326,4 +333,79 @@ enum code unit_await_active(struct unit *unit, int64_t timeout_ms, struct err *e
 		TRY(waiter_pause(&waiter, state.status, err));
 	}
 	return CODE_OK;
+}
+
+/* An agent that keeps failing delays its exit, with the error in its Status line (agent/restart_delay.c). */
+static const char *delayed_error(const struct unit_state *state)
+{
+	const char *error = strstr(state->status, ": ");
+
+	return error != NULL && strncmp(state->status, "Restarting in ", 14) == 0 ? error + 2 : NULL;
+}
+
+/* In a restart loop, systemd has the result and the Status line only between two processes, so this waits for the next
+ * exit. False if the service is not set up: `init`, `join` and `enroll` enable the unit. */
+static bool read_outage(const struct unit *unit, struct unit_state *state)
+{
+	for (int64_t until_ms = clock_mono_ms() + EXIT_WAIT_MS;; usleep(EXIT_POLL_MS * 1000)) {
+		if (unit_state(unit, state, &(struct err){ 0 }) != CODE_OK)
+			return false;
+		if (!state->busy || state->pid == 0 || state->restarts == 0 || delayed_error(state) != NULL ||
+		    clock_mono_ms() > until_ms)
+			return state->enabled || state->busy || state->active;
+	}
+}
+
+/* The server reads a temporary copy of its configuration, but the user has to edit the original. */
+static const char *with_original_path(const char *error, struct arena *arena)
+{
+	static const char copy[] = "/run/credentials/" NAME ".service/server.conf";
+	const char *at = strstr(error, copy);
+
+	if (at == NULL)
+		return error;
+	return arena_printf(arena, "%.*s/etc/" NAME "/server.conf%s", (int)(at - error), error, at + strlen(copy));
+}
+
+/* On a full disk, the last error may only say "disk I/O error". Both units name their state directory after them. */
+static void note_full_disk(struct buf *out, const char *name, struct arena *arena)
+{
+	const char *directory = arena_printf(arena, "/var/lib/%.*s", (int)strcspn(name, "."), name);
+	struct statvfs disk;
+
+	if (statvfs(directory, &disk) == 0 && disk.f_blocks > 0 && disk.f_bavail * disk.f_frsize < FULL_DISK_BYTES)
+		buf_printf(out, "The disk of %s is full. Free some space, but delete nothing in that directory.\n",
+			   directory);
+}
+
+const char *unit_explain_outage(const char *name, struct arena *arena)
+{
+	struct unit unit = { &(struct setup){ arena }, name };
+	struct unit_state state;
+	OWN_BUF text = { 0 };
+	const char *error;
+
+	if (!unit_has_systemd() || !read_outage(&unit, &state))
+		return NULL;
+	unit.new_invocation = state.invocation;
+	error = delayed_error(&state);
+	if (error == NULL && strcmp(state.result, "exit-code") == 0)
+		error = exit_cause(&unit, &state);
+	if (error != NULL)
+		buf_printf(&text, "%s has failed. Its last error: %s\n", name,
+			   printable(plain_error(with_original_path(error, arena))));
+	else if (strcmp(state.result, "success") != 0)
+		buf_printf(&text, "%s has failed with systemd's result '%s'.\n", name, state.result);
+	else if (state.active)
+		buf_printf(&text, "%s is running. Its configuration may name another socket.\n", name);
+	else if (state.busy)
+		buf_printf(&text, "%s is starting or stopping%s%s\n", name, state.status[0] != '\0' ? ": " : ".",
+			   printable(plain_error(state.status)));
+	else
+		buf_printf(&text, "%s is stopped.\n", name);
+	note_full_disk(&text, name, arena);
+	buf_printf(&text, "To read its log, run `journalctl -u %s -n 20` as root", name);
+	if (!state.active && !state.busy)
+		buf_printf(&text, ". To start it, run `systemctl start %s`", name);
+	return arena_strdup(arena, buf_text(&text));
 }

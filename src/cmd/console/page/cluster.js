@@ -8,6 +8,7 @@ import {bytes, capitalized, count, duration, number, relative} from "./format.js
 
 const SAMPLES = 40, ELECTIONS_SHOWN = 3, LAGGING_MS = 2000, GAP_MS = 15000, DOCTOR_OUTDATED_S = 90;
 const FINDING_TONES = {failure: "bad", warning: "warn", unknown: "quiet"};
+const SEVERITY_TONES = {critical: "bad", degraded: "warn", warning: "warn", advice: "quiet"};
 const MEMBER_TONES = {up: "good", lagging: "warn", unhealthy: "warn", unreachable: "bad"};
 const BACKUP_TONES = {ok: "good", pending: "quiet", failing: "bad", unreachable: "warn"};
 
@@ -55,24 +56,31 @@ function summary(status) {
 
 export const healthTone = ({health = "healthy"}) => ({healthy: "good", degraded: "warn"})[health] ?? "bad";
 
+const isNote = ({code}) => code === "orphaned_authority";
+
+export const liveProblems = status => (status.problems ?? []).filter(problem => !isNote(problem));
+
 export function headline(status) {
-  const open = (status.problems ?? []).filter(({code}) => code !== "orphaned_authority").length;
+  const open = liveProblems(status).length;
   return capitalized(status.health) + (open > 0 && status.health === "healthy" ? `, ${count(open, "problem")}` : "");
 }
 
 export function verdict(status, caveat) {
-  return h(`section.verdict.${healthTone(status)}`,
+  const rank = ({severity}) => Object.keys(SEVERITY_TONES).indexOf(severity);
+  const problems = liveProblems(status).sort((a, b) => rank(a) - rank(b));
+  const worst = SEVERITY_TONES[problems[0]?.severity];
+  const tone = worst === "bad" || worst === "warn" && healthTone(status) === "good" ? worst : healthTone(status);
+  return h(`section.verdict.${tone}`,
     h("div.headline", h("h1", headline(status)), h("p", summary(status)), caveat),
-    status.problems.filter(problem => problem.degrades).map(({text, remedy}) =>
-      finding("warn", "problem", "", text, remedy)));
+    problems.map(({text, remedy, severity}) =>
+      finding(SEVERITY_TONES[severity] ?? "warn", severity, "", text, remedy)));
 }
 
-// `doctor` runs rarely, so the problems that it takes from the status are replaced with the current ones.
+// `doctor` runs rarely, so the problems that it takes from the status are omitted. The verdict shows the current ones.
 function doctorFindings(status, report) {
   const own = (report?.checks ?? []).flatMap(({findings, page}) => findings.map(item => ({...item, page})))
     .filter(item => !item.code && (item.result !== "unknown" || status.roles.length === 0));
-  const notices = status.problems.filter(problem => !problem.degrades).map(problem =>
-    ({...problem, members: [], result: problem.code === "orphaned_authority" ? "ok" : "warning"}));
+  const notices = status.problems.filter(isNote).map(problem => ({...problem, members: [], result: "ok"}));
   const all = [...notices, ...own], having = result => all.filter(item => item.result === result);
   return {open: Object.keys(FINDING_TONES).flatMap(having), notes: having("ok")};
 }
