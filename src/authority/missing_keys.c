@@ -144,8 +144,7 @@ static enum code refuse(const struct config *config, const char *const *ids, siz
 		       plugin->name, check, strings_join(arena, ids, n, "\", \""));
 }
 
-/* After KeyManager "memory", the keys are gone whatever the next KeyManager is, so a refusal would not help. */
-static enum code follow_volatile_keys(const struct missing_keys *missing, const struct config *config, struct err *err)
+enum code missing_keys_note_store(const struct missing_keys *missing, const struct config *config, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *path = arena_printf(arena, "%s/node/volatile-keys", config->data_dir);
@@ -175,7 +174,6 @@ enum code missing_keys_check(const struct missing_keys *missing, struct key_mana
 	const char *ids[MISSING_KEYS_MAX];
 	size_t n = 0;
 
-	TRY(follow_volatile_keys(missing, config, err));
 	for (size_t i = 0; i < missing->n; i++)
 		if (!has_consent(keys, config, missing->ids[i]))
 			ids[n++] = missing->ids[i];

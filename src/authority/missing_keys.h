@@ -29,6 +29,10 @@ enum missing_keys_record {
 enum code missing_keys_record(const struct missing_keys *missing, enum missing_keys_record record, const char *data_dir,
 			      struct err *err);
 
+/* At a start, before missing_keys_check: remembers whether the keys are volatile. After KeyManager "memory", the keys
+ * are gone whatever the next KeyManager is, so they are recorded as KEYS_UNCHECKED. */
+enum code missing_keys_note_store(const struct missing_keys *missing, const struct config *config, struct err *err);
+
 /* At a start: may the server replace these authorities? A wrong key store must not lock out agents, or cost the CA for
  * good. So the server replaces its last CA only below an upstream CA, or if `others_sign` until agents know the new
  * one, or with the consent of a restore or of abandon_authorities. Otherwise FAILED_PRECONDITION. */

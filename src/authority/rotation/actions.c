@@ -66,6 +66,7 @@ static enum code find_keys(struct rotation *r, const Pb__Journal *stored, struct
 		TRY(journal_claim_keys(stored, r->keys, r->server->node, err));
 	r->is_claimed = true;
 	missing = missing_keys_find(stored, r->keys, !config->disable_jwt_svids, rotate_now_s(r));
+	TRY(missing_keys_note_store(&missing, config, err));
 	rc = missing_keys_check(&missing, r->keys, config, sign_by_others(r->server, AUTHORITY_X509), err);
 	if (rc != CODE_OK && r->keys->ops->allow_missing == NULL && has_other_members(r))
 		return err_wrap(err, CODE_UNAVAILABLE, "waiting for a member that can sign");
