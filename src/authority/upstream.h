@@ -62,9 +62,9 @@ struct upstream {
 	const char *key_file;   /* NULL likewise */
 	bool is_server; /* of our trust domain: others have SVIDs of its CA, too, and an agent of its gives us ours */
 
-	/* Sets `self`, and may still change what it can do. Runs before anything is written; `validate` opens the plugins
-	 * that read files. The text of an error is SPIRE's: "failed to configure plugin ...". If `self` is set after an
-	 * error, the plugin keeps trying to reach its service, and the server may start. */
+	/* Sets `self`, and may still change what it can do. Runs before anything is written; `validate` opens the
+	 * plugins that read files. The text of an error is SPIRE's: "failed to configure plugin ...". If `self` is set
+	 * after an error, the plugin keeps trying to reach its service, and the server may start. */
 	enum code (*open)(struct upstream *upstream, const struct config *config, struct err *err);
 	/* Called after all loops that used the plugin have stopped. */
 	void (*close)(void *self);
