@@ -326,8 +326,8 @@ groups:
         annotations:
           summary: "The newest backup {{ $labels.name }} is unusable, or will be soon"
           remedy: >-
-            Run `trefoil snapshot backup` now, and fix what it and `trefoil status` report. See docs/operate/backup-
-            restore.md.
+            Run `trefoil snapshot backup` now, and fix what it and `trefoil status` report. See
+            docs/operate/backup-restore.md.
 
       # Fires when a node's attempts for a `backup` block have failed, been skipped or hung for 15 minutes.
       - alert: BackupIsFailing

@@ -22,6 +22,7 @@ static const struct {
 	{ FOREIGN_OLD_ERROR, REASON_UNREACHABLE, "*' is unreachable*" },
 	{ FOREIGN_OLD_REPORT, REASON_WAITS_TO_STOP, "it will stop when the quorum is safe" },
 	{ FOREIGN_OLD_REPORT, REASON_STOPPING, "it is stopping" },
+	{ FOREIGN_SERVICE, REASON_RESTART_DELAYED, "Restarting in * s: *" }, /* agent/restart_delay.c */
 	{ FOREIGN_SERVICE, REASON_NAME_TAKEN, "*a member named*" },
 	{ FOREIGN_SERVICE, REASON_ADDRESS_TAKEN, "*is already running at*" },
 	{ FOREIGN_SERVICE, REASON_PORT_TAKEN, "*address already in use*" },

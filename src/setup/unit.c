@@ -4,6 +4,8 @@
 #include "setup/unit.h"
 
 #include "base/clock.h"
+#include "base/foreign_text.h"
+#include "base/string_list.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "setup/waiter.h"
@@ -338,9 +340,9 @@ enum code unit_await_active(struct unit *unit, int64_t timeout_ms, struct err *e
 /* An agent that keeps failing delays its exit, with the error in its Status line (agent/restart_delay.c). */
 static const char *delayed_error(const struct unit_state *state)
 {
-	const char *error = strstr(state->status, ": ");
-
-	return error != NULL && strncmp(state->status, "Restarting in ", 14) == 0 ? error + 2 : NULL;
+	if (foreign_reason(FOREIGN_SERVICE, state->status) != REASON_RESTART_DELAYED)
+		return NULL;
+	return strchr(state->status, ':') + strlen(": ");
 }
 
 /* In a restart loop, systemd has the result and the Status line only between two processes, so this waits for the next
@@ -359,12 +361,8 @@ static bool read_outage(const struct unit *unit, struct unit_state *state)
 /* The server reads a temporary copy of its configuration, but the user has to edit the original. */
 static const char *with_original_path(const char *error, struct arena *arena)
 {
-	static const char copy[] = "/run/credentials/" NAME ".service/server.conf";
-	const char *at = strstr(error, copy);
-
-	if (at == NULL)
-		return error;
-	return arena_printf(arena, "%.*s/etc/" NAME "/server.conf%s", (int)(at - error), error, at + strlen(copy));
+	return string_replace(arena, error, "/run/credentials/" NAME ".service/server.conf",
+			      "/etc/" NAME "/server.conf");
 }
 
 /* On a full disk, the last error may only say "disk I/O error". Both units name their state directory after them. */

@@ -79,21 +79,20 @@ TEST(status_as_json)
 	status.members = members;
 	status.n_members = 1;
 	text = printed(print_json, &status);
-	CHECK_STR(
-		text,
-		"{\"cluster_id\":\"c\",\"trust_domain\":\"example.org\",\"epoch\":1,\"node\":\"n1\",\"leader\":\"\","
-		"\"term\":4,"
-		"\"quorum\":true,\"voters\":3,\"survives\":0,\"revision\":9007199254740993,\"signing_budget_s\":3600,"
-		"\"reattestable_agents\":2,\"reattestable_agents_end\":\"2001-09-09T01:46:40Z\","
-		"\"members\":[{\"id\":1,\"name\":\"n\\\"1\",\"role\":\"leader\",\"voter\":true,\"state\":\"up\","
-		"\"peer_address\":\"h:1\",\"api_address\":\"h:2\",\"applied\":7,\"lag\":0,\"last_contact_ms\":-1,"
-		"\"version\":\"0.1.0\",\"x509_authority\":\"ab\",\"x509_ca_expires_at\":\"2001-09-09T01:46:40Z\","
-		"\"disk_free_mb\":5000,\"peer_key\":\"5f\",\"former_peer_key\":\"\",\"clock_ahead_ms\":0,"
-		"\"healthy\":true,\"lag_ms\":20,\"disk_wait_ms\":0,\"apply_wait_ms\":0,\"sign_wait_ms\":0}],"
-		"\"health\":\"degraded\",\"problems\":[{\"code\":\"ca_expires\",\"members\":[\"n\\\"1\"],"
-		"\"text\":\"the CA of n\\\"1 has expired\","
-		"\"remedy\":\"Check the member's log to see why its CA was not rotated.\","
-		"\"degrades\":true,\"severity\":\"degraded\"}]}\n");
+	CHECK_STR(text,
+		  "{\"cluster_id\":\"c\",\"trust_domain\":\"example.org\",\"epoch\":1,\"node\":\"n1\",\"leader\":\"\","
+		  "\"term\":4,"
+		  "\"quorum\":true,\"voters\":3,\"survives\":0,\"revision\":9007199254740993,\"signing_budget_s\":3600,"
+		  "\"reattestable_agents\":2,\"reattestable_agents_end\":\"2001-09-09T01:46:40Z\","
+		  "\"members\":[{\"id\":1,\"name\":\"n\\\"1\",\"role\":\"leader\",\"voter\":true,\"state\":\"up\","
+		  "\"peer_address\":\"h:1\",\"api_address\":\"h:2\",\"applied\":7,\"lag\":0,\"last_contact_ms\":-1,"
+		  "\"version\":\"0.1.0\",\"x509_authority\":\"ab\",\"x509_ca_expires_at\":\"2001-09-09T01:46:40Z\","
+		  "\"disk_free_mb\":5000,\"peer_key\":\"5f\",\"former_peer_key\":\"\",\"clock_ahead_ms\":0,"
+		  "\"healthy\":true,\"lag_ms\":20,\"disk_wait_ms\":0,\"apply_wait_ms\":0,\"sign_wait_ms\":0}],"
+		  "\"health\":\"degraded\",\"problems\":[{\"code\":\"ca_expires\",\"members\":[\"n\\\"1\"],"
+		  "\"text\":\"the CA of n\\\"1 has expired\","
+		  "\"remedy\":\"Check the member's log to see why its CA was not rotated.\","
+		  "\"degrades\":true,\"severity\":\"degraded\"}]}\n");
 	free(text);
 }
 
@@ -117,9 +116,7 @@ TEST(status_warns)
 	text = printed(print_text, &status);
 	assert_null(strstr(text, "Warning"));
 	assert_ptr_equal(strstr(text, "Health           : healthy\n"), text);
-	assert_non_null(strstr(
-		text,
-		"Need a leader    : 0 agents (those that renew by re-attesting)\n"));
+	assert_non_null(strstr(text, "Need a leader    : 0 agents (those that renew by re-attesting)\n"));
 	free(text);
 
 	status.quorum = false;
