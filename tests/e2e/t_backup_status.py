@@ -148,6 +148,7 @@ def unusable(w):
     want = {("backup_failing", "once"), ("backup_old", "once"), ("backup_unusable", "once"),
             ("backup_failing", "never"), ("backup_old", "never")}
     until("all warnings", lambda: warnings(s) == want, 60)
+    until("the backup is unusable", lambda: "unusable since" in s.cli("status"), 30)
     text = s.cli("status", "-check")
     has("the status", text, " ago, unusable since ", 'the newest backup "once" was usable only until ',
         'backup "never" has not succeeded on any node yet')

@@ -7,7 +7,6 @@ import inspect
 import json
 import pathlib
 import re
-import signal
 import time
 
 import lib
@@ -196,11 +195,10 @@ def every_code(w):
 def strict_ignore(w):
     s = w.server(env=FAST).start()
     pathlib.Path(s.conf).write_text("broken {")
-    s.child.send_signal(signal.SIGHUP)
-    same("the severity", shows(s, "reload_failed", "")["severity"], "warning")
-    code, _, error = s.cli("status", "-strict", "-ignore", "next_start", code=None)
+    same("the severity", shows(s, "next_start", "")["severity"], "warning")
+    code, _, error = s.cli("status", "-strict", "-ignore", "reload_failed", code=None)
     same("another code", code, 5)
-    has("the error", error, "(reload_failed)")
+    has("the error", error, "(next_start)")
     s.cli("status", "-strict", "-ignore", "reload_failed,next_start")
     s.cli("status", "-strict", "-ignore", "next_start", "-ignore", "reload_failed")
     has("without -strict", s.cli("status", "-ignore", "next_start", code=None)[2], "-ignore requires -strict")
