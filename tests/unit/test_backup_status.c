@@ -175,8 +175,10 @@ TEST(the_shortest_interval_of_a_name_applies)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__BackupOverview *overview = new_overview(arena);
+	Pb__BackupState *daily = add_block(arena, overview, "b", "n1", 4 * HOUR);
 
-	add_block(arena, overview, "b", "n1", 4 * HOUR)->interval_s = 24 * HOUR;
+	daily->interval_s = 24 * HOUR;
+	daily->usable_until = NOW + 24 * HOUR;
 	CHECK_STR(codes(arena, overview), "");
 	add_block(arena, overview, "b", "n2", 5 * HOUR);
 	CHECK_STR(codes(arena, overview), "backup_old");
@@ -219,8 +221,10 @@ TEST(a_backup_past_its_usable_time_is_reported)
 	Pb__BackupOverview *overview = new_overview(arena);
 	Pb__BackupState *block = add_block(arena, overview, "b", "n1", 60);
 
-	block->usable_until = NOW + 1;
+	block->usable_until = NOW + 20;
 	CHECK_STR(codes(arena, overview), "");
+	block->usable_until = NOW + 10;
+	shows(arena, overview, "is usable only until 2001-09-09T01:46:50Z; after a later restore");
 	block->usable_until = NOW;
 	CHECK_STR(codes(arena, overview), "backup_unusable");
 	shows(arena, overview, "Backup           : 1m ago by n1, unusable since 2001-09-09T01:46:40Z\n");
@@ -238,7 +242,7 @@ TEST(a_backup_from_the_future_hides_nothing)
 	Pb__BackupOverview *overview = new_overview(arena);
 	Pb__BackupState *block = add_block(arena, overview, "b", "n1", 0);
 
-	add_block(arena, overview, "b", "n2", 4 * HOUR);
+	add_block(arena, overview, "b", "n2", 4 * HOUR)->usable_until = NOW + 24 * HOUR;
 	block->taken_at = NOW + 300;
 	shows(arena, overview, "Backup           : 0s ago by n1");
 	block->taken_at++;
