@@ -192,7 +192,7 @@ def write_fails(w):
 
     def reported(why):
         until("status reports it", lambda: ("log_failing", node.name) in problems(node), 20)
-        has("status", node.cli("status"), why)
+        has("status", node.cli("cluster", "status"), why)
         same("the metric", node.gauges("trefoil_log_failing"), [1])
 
     def recovered(name):

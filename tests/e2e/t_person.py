@@ -89,8 +89,7 @@ def mistypes(w):
     status = json.loads(s.cli("status", "-output", "json"))
     same("the CAs in the status", len(status.pop("cas")), 1)
     same("status", status, {"health": "healthy", "problems": [], "cluster_id": "", "trust_domain": TD, "entries": 0,
-                            "agents": 0, "agents_connected": 0,
-                            "entry_check": {"checked": 0, "broken": 0, "causes": []}})
+                            "agents": 0, "agents_connected": 0})
     same("healthcheck", json.loads(s.cli("healthcheck", "-output", "json")), {"healthy": True})
     for conf, valid in (s.conf, True), (w.dir + '/"none', False):
         code, out, _ = run([SERVER, "validate", "-config", conf, "-output", "json"])

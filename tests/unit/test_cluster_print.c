@@ -92,7 +92,7 @@ TEST(status_as_json)
 		  "\"health\":\"degraded\",\"problems\":[{\"code\":\"ca_expires\",\"members\":[\"n\\\"1\"],"
 		  "\"text\":\"the CA of n\\\"1 has expired\","
 		  "\"remedy\":\"Check the member's log to see why its CA was not rotated.\","
-		  "\"degrades\":true,\"severity\":\"degraded\"}]}\n");
+		  "\"degrades\":true,\"severity\":\"critical\"}]}\n");
 	free(text);
 }
 

@@ -4,7 +4,6 @@
 #include "cmd/cluster/backup_print.h"
 #include "cmd/cluster/cluster_print.h"
 #include "cmd/cluster/status_report.h"
-#include "store/codec.h"
 
 static const char *time_or_empty(int64_t unix_s, char text[GO_TIME_MAX])
 {
@@ -102,23 +101,6 @@ static void put_health(struct buf *out, const Pb__ClusterStatus *status)
 	json_write(out, J_STR("health", status->health), J_ARRAY("problems", J_FROM(&problems)));
 }
 
-static void put_survey(struct buf *out, const struct entry_survey *survey)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN_BUF causes = { 0 };
-
-	for (size_t i = 0; i < survey->n_causes; i++) {
-		const struct survey_cause *cause = &survey->causes[i];
-
-		json_write_object(&causes, J_STR("entry_id", cause->first->id),
-				  J_STR("spiffe_id", spiffe_id_text(cause->first->spiffe_id, arena)),
-				  J_NUM("count", cause->count), J_STR("label", cause->step.label),
-				  J_STR("finding", cause->step.finding), J_STR("remedy", cause->step.remedy ?: ""));
-	}
-	json_write(out, J_OBJECT("entry_check", J_NUM("checked", survey->n_checked), J_NUM("broken", survey->n_broken),
-				 J_OPT("incomplete", survey->incomplete ?: ""), J_ARRAY("causes", J_FROM(&causes))));
-}
-
 /* The `restart` script of release 0.2.0 expects "node" before the first nested object. */
 static void put_cluster(struct buf *out, const Pb__ClusterStatus *status)
 {
@@ -156,8 +138,6 @@ void status_report_put_json_members(struct buf *out, const struct status_report 
 	put_totals(out, report);
 	put_cas(out, report);
 	put_health(out, status);
-	if (report->survey != NULL)
-		put_survey(out, report->survey);
 }
 
 void status_report_put_json(struct buf *out, const struct status_report *report)
