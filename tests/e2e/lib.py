@@ -425,7 +425,7 @@ def allowing_faults(argv, env):
 
 
 ENTRY_WARNING = re.compile(r"^(Warning: (\S+ (cannot|may not) be issued:|\d+ more entr\w+ ha\w+ such a problem)"
-                           r"|Warning: \S+ (clashes:|replaces /|is in use by|may be in use on|was fetched)"
+                           r"|Warning: \S+ (clashes:|gets shorter SVIDs:|replaces /|is in use by|may be in use on|was fetched)"
                            r"|Warning: further workloads|Note: the (issued SVIDs|affected workloads)"
                            r"|Note: \d+ entr\w+ \w+ not checked for mistakes).*\n", re.M)
 
@@ -643,6 +643,8 @@ class World:
         for s in self.servers:
             at = re.search(r"^.*(ERROR: \w+Sanitizer|WARNING: ThreadSanitizer|runtime error:)", s.log() if s.child else "", re.M)
             check(not at, lambda: "%s: a sanitizer's report\n%s" % (s.name, s.log()[at.start():][:6000]))
+            broken = re.search(".*An invariant is violated.*", s.log() if s.child else "")
+            check(not broken, lambda: "%s: %s" % (s.name, broken[0]))
             blocked = loopguard.reports(s.log() if s.child else "")
             check(not blocked, "%s: an event loop made a blocking call\n%s" % (s.name, blocked))
 

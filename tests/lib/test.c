@@ -3,6 +3,8 @@
  * only the tests whose names contain it. If UNIT_TIER is set, only the tests of that tier run. */
 #include "lib/test.h"
 
+#include "base/invariant.h"
+
 #include <stdlib.h>
 
 enum { TESTS_MAX = 512 };
@@ -32,6 +34,7 @@ uint64_t test_seed(void)
 
 int main(int argc, char **argv)
 {
+	invariants_are_strict = true;
 	if (argc > 1) {
 		size_t kept = 0;
 

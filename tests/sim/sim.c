@@ -9,6 +9,7 @@
  * violation. */
 #include "sim.h"
 
+#include "base/invariant.h"
 #include "base/log.h"
 #include "base/rand.h"
 
@@ -284,6 +285,7 @@ int main(int argc, char **argv)
 	bool one_will_do = false;
 	int opt;
 
+	invariants_are_strict = true;
 	options.fault_ms = 60000;
 	options.heal_ms = 30000;
 	while ((opt = getopt(argc, argv, "s:n:t:f:w:m:xgkuv")) != -1) {
