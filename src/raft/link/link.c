@@ -320,6 +320,7 @@ static void work(struct links *links)
 		stall_tick(LIST_ITEM(item, struct peer, link), now);
 	links_dial(links);
 	clones_step(links);
+	links_check_invariants(links);
 }
 
 static void on_tick(uv_timer_t *tick)

@@ -198,6 +198,9 @@ void links_moved(struct peer *peer, const char *address); /* by its own words; t
 void links_dial(struct links *links);
 void links_refused(struct links *links, struct peer *peer, bool by_us, enum link_refusal reason, const char *text);
 
+/* link_invariants.c */
+void links_check_invariants(struct links *links);
+
 /* link_wire.c */
 struct wire *wire_new(struct links *links, enum link_kind kind, bool dialled);
 void wire_dial(struct wire *wire, const char *address, int64_t timeout_ms);

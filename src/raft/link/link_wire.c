@@ -99,6 +99,7 @@ static void flush(struct message *message)
 		list_remove(first);
 		wire_flush(LIST_ITEM(first, struct wire, flushing));
 	}
+	links_check_invariants(links);
 	free_graves(links);
 	links_unref(links);
 }
