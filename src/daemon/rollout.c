@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "daemon/rollout.h"
 
-#include <assert.h>
+#include "base/invariant.h"
 
 #define FOR_PEERS(peer, facts)                                                                                         \
 	for (const struct rollout_peer *peer = (facts)->peers; peer < (facts)->peers + (facts)->n_peers; peer++)
@@ -52,8 +52,6 @@ static struct rollout_step enter(struct rollout state, enum rollout_phase phase,
 	state.phase = phase;
 	if (phase != ROLLOUT_ANNOUNCED && phase != ROLLOUT_RESTARTING)
 		state.ticket = 0;
-	assert(state.ticket == 0 || state.record.awaited == 0);
-	assert(state.record.attempts <= ROLLOUT_ATTEMPTS);
 	return (struct rollout_step){ state, action };
 }
 
@@ -128,7 +126,7 @@ static struct rollout_step judge_trial(struct rollout state, const struct rollou
 	return enter(state, ROLLOUT_TRIAL, facts->trial_is_over ? ROLLOUT_FALL_BACK : ROLLOUT_NOTHING);
 }
 
-struct rollout_step rollout_step(struct rollout now, const struct rollout_facts *facts)
+static struct rollout_step decide(struct rollout now, const struct rollout_facts *facts)
 {
 	if (now.phase == ROLLOUT_RESTARTING)
 		return enter(now, ROLLOUT_RESTARTING, ROLLOUT_NOTHING);
@@ -144,4 +142,49 @@ struct rollout_step rollout_step(struct rollout now, const struct rollout_facts 
 	if (facts->check == ROLLOUT_UNCHECKED)
 		return enter(now, ROLLOUT_CHECKING, ROLLOUT_CHECK);
 	return take_turn(now, facts);
+}
+
+static bool is_blocked(const struct rollout_step *step, const struct rollout_facts *facts)
+{
+	const struct rollout_peer *awaited = find_peer(facts, step->member);
+
+	if (step->obstacle == OBSTACLE_TURN || step->obstacle == OBSTACLE_SILENCE)
+		return awaited != NULL && awaited->is_absent;
+	FOR_PEERS (peer, facts)
+		if (step->action == ROLLOUT_ASK_LEADER && facts->was_refused && peer->is_absent)
+			return true;
+	return step->obstacle != OBSTACLE_NONE;
+}
+
+static void check_invariants(const struct rollout *before, const struct rollout_step *step,
+			     const struct rollout_facts *facts)
+{
+	const struct rollout *after = &step->next;
+	const struct rollout_record *record = &after->record;
+	bool has_announced = after->phase == ROLLOUT_ANNOUNCED || after->phase == ROLLOUT_RESTARTING;
+	bool begins_restart = after->phase == ROLLOUT_RESTARTING && before->phase != ROLLOUT_RESTARTING;
+
+	/* A member takes part in one restart at a time: its own, or that of the member that it awaits. */
+	INVARIANT((after->ticket != 0) == has_announced);
+	INVARIANT(after->ticket == 0 || record->awaited == 0);
+	INVARIANT((record->awaited != 0) == (record->accepted != 0));
+	INVARIANT(record->attempts <= ROLLOUT_ATTEMPTS);
+
+	INVARIANT(begins_restart == (step->action == ROLLOUT_RESTART));
+	INVARIANT(!begins_restart || (facts->check == ROLLOUT_PASSED && facts->may_stop));
+	INVARIANT(!begins_restart || (record->tried == facts->change && record->attempts > 0));
+
+	/* Only a new process leaves RESTARTING, and begins a trial. Only saving the settings ends a trial. */
+	INVARIANT(before->phase != ROLLOUT_RESTARTING || after->phase == ROLLOUT_RESTARTING);
+	INVARIANT((after->phase == ROLLOUT_TRIAL) == (before->phase == ROLLOUT_TRIAL && step->action != ROLLOUT_SAVE));
+	INVARIANT(!step->is_blocked || after->phase == ROLLOUT_WAITING || after->phase == ROLLOUT_ANNOUNCED);
+}
+
+struct rollout_step rollout_step(struct rollout now, const struct rollout_facts *facts)
+{
+	struct rollout_step step = decide(now, facts);
+
+	step.is_blocked = is_blocked(&step, facts);
+	check_invariants(&now, &step, facts);
+	return step;
 }

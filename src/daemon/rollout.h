@@ -49,6 +49,7 @@ struct rollout_peer {
 	bool is_voter, is_up, serves;
 	bool is_current; /* it has seen the same stored settings */
 	bool is_old;     /* it knows no tickets, and restarts after the members with lower IDs */
+	bool is_absent;  /* it is down, and has had enough time for a restart */
 };
 
 enum rollout_check { ROLLOUT_UNCHECKED, ROLLOUT_PASSED, ROLLOUT_REFUSED };
@@ -61,6 +62,7 @@ struct rollout_facts {
 	bool is_voter, serves, is_stopping;
 	bool is_returning;  /* it could serve, but applies the settings first */
 	bool may_stop;      /* the leader's answer to the previous step */
+	bool was_refused;   /* the previous step has asked the leader in vain */
 	bool trial_is_over; /* by the clock */
 	bool must_retry;    /* an administrator has repeated the command */
 	const struct rollout_peer *peers;
@@ -90,6 +92,7 @@ struct rollout_step {
 	enum rollout_action action;
 	enum rollout_obstacle obstacle;
 	uint64_t member; /* that the obstacle is about */
+	bool is_blocked; /* waiting will not help, so the member serves with its old settings */
 };
 
 struct rollout_step rollout_step(struct rollout now, const struct rollout_facts *facts);

@@ -86,6 +86,7 @@ static struct rollout_peer peer_of(const struct settings_task *task, const struc
 	struct rollout_peer peer = { member->id, .is_voter = member->voter, .is_up = settings_member_is_up(member),
 				     .is_old = settings_member_is_old(member, report) };
 
+	peer.is_absent = settings_progress(member, report, task->sync.stored ?: "", arena)->absent;
 	if (report == NULL)
 		return peer;
 	peer.ticket = report->ticket;
@@ -134,6 +135,7 @@ static void collect(struct settings_task *task, struct survey *survey)
 	if (facts->serves)
 		task->hold_end_ms = 0;
 	facts->is_returning = !facts->serves && clock_mono_ms() < task->hold_end_ms;
+	facts->was_refused = task->was_refused;
 	facts->is_stopping = task->stop->done;
 	facts->trial_is_over = clock_mono_ms() >= task->trial_end_ms;
 	survey->n = replica_members(task->server->replica, survey->arena, &survey->members);
@@ -149,27 +151,13 @@ static void collect(struct settings_task *task, struct survey *survey)
 
 /* --- the reason, for `status` --- */
 
-/* `id` 0: any member. */
-static const struct replica_member *find_absent(const struct settings_task *task, const struct survey *survey,
-						uint64_t id)
-{
-	for (const struct replica_member *member = survey->members; member < survey->members + survey->n; member++)
-		if ((id == 0 || id == member->id) &&
-		    settings_progress(member, settings_report_of(task->server, member, survey->arena),
-				      task->sync.stored ?: "", survey->arena)
-			    ->absent)
-			return member;
-	return NULL;
-}
-
-static const char *describe_obstacle(struct settings_task *task, const struct survey *survey,
+static const char *describe_obstacle(const struct settings_task *task, const struct survey *survey,
 				     const struct rollout_step *step)
 {
 	const struct replica_member *member = replica_member(task->server->replica, step->member, survey->arena);
 	const char *name = member != NULL ? member->name : "a member";
 
-	task->is_blocked = step->obstacle > OBSTACLE_SILENCE || find_absent(task, survey, step->member) != NULL;
-	if (step->obstacle == OBSTACLE_TURN && task->is_blocked)
+	if (step->obstacle == OBSTACLE_TURN && step->is_blocked)
 		return arena_printf(survey->arena, "the rollout is halted until %s is back from its restart", name);
 	if (step->obstacle == OBSTACLE_TURN)
 		return arena_printf(survey->arena, "it restarts after %s", name);
@@ -183,11 +171,11 @@ static const char *describe_obstacle(struct settings_task *task, const struct su
 }
 
 /* NULL: an action gives the reason. */
-static const char *describe(struct settings_task *task, const struct survey *survey, const struct rollout_step *step)
+static const char *describe(const struct settings_task *task, const struct survey *survey,
+			    const struct rollout_step *step)
 {
 	if (step->obstacle != OBSTACLE_NONE)
 		return describe_obstacle(task, survey, step);
-	task->is_blocked &= step->action == ROLLOUT_ASK_LEADER;
 	if (step->next.phase == ROLLOUT_FAILED && step->next.record.attempts == ROLLOUT_ATTEMPTS)
 		return task->received->failure ?: "it has exited twice during its restart with them; see its log";
 	if (step->next.phase == ROLLOUT_CHECKING)
@@ -236,7 +224,7 @@ static void check(struct settings_task *task, const struct survey *survey)
 	err_shorten(task->reason, sizeof task->reason, why.text);
 }
 
-static bool ask_leader(struct settings_task *task, const struct survey *survey)
+static bool ask_leader(struct settings_task *task)
 {
 	struct err why = { 0 };
 
@@ -245,7 +233,6 @@ static bool ask_leader(struct settings_task *task, const struct survey *survey)
 		return true;
 	err_wrap(&why, CODE_UNAVAILABLE, "it cannot restart yet");
 	err_shorten(task->reason, sizeof task->reason, why.text);
-	task->is_blocked = find_absent(task, survey, 0) != NULL;
 	return false;
 }
 
@@ -274,6 +261,7 @@ static enum code take_step(struct settings_task *task, struct arena *arena, bool
 	if (step.action == ROLLOUT_SAVE)
 		TRY(end_trial(task, err));
 	task->rollout = step.next;
+	task->is_blocked = step.is_blocked;
 	if ((reason = describe(task, &survey, &step)) != NULL)
 		err_shorten(task->reason, sizeof task->reason, reason);
 	settings_publish(task);
@@ -281,7 +269,8 @@ static enum code take_step(struct settings_task *task, struct arena *arena, bool
 		task->must_retry = false;
 	if (step.action == ROLLOUT_CHECK)
 		check(task, &survey);
-	*may_stop = step.action == ROLLOUT_ASK_LEADER && ask_leader(task, &survey);
+	*may_stop = step.action == ROLLOUT_ASK_LEADER && ask_leader(task);
+	task->was_refused = step.action == ROLLOUT_ASK_LEADER && !*may_stop;
 	if (step.action == ROLLOUT_RESTART)
 		log_info("Restarting to apply the shared settings", SUBSYSTEM);
 	task->falls_back = step.action == ROLLOUT_FALL_BACK;

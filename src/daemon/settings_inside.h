@@ -31,7 +31,7 @@ struct settings_task {
 	enum rollout_check check;
 	int64_t check_again_ms;
 	char reason[REASON_MAX], next_roots[REASON_MAX], roots[REASON_MAX];
-	bool is_blocked, falls_back;
+	bool is_blocked, was_refused, falls_back;
 	int64_t roots_due_ms, trial_end_ms;
 	int64_t hold_end_ms; /* until then, a member that has not served yet restarts first; 0: not begun */
 
