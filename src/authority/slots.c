@@ -4,6 +4,7 @@
 #include "authority/slots.h"
 
 #include "base/arena.h"
+#include "base/invariant.h"
 #include "base/log.h"
 #include "base/own.h"
 #include "ca/chain.h"
@@ -256,6 +257,26 @@ struct journal_entry journal_find(const Pb__Journal *journal, enum authority_kin
 		if (strcmp(journal_entry(journal, kind, i).id, id) == 0)
 			return journal_entry(journal, kind, i);
 	return (struct journal_entry){ "" };
+}
+
+void slots_check_invariants(const struct slots *slots, const struct journal *journal)
+{
+	const struct slot *current = &slots->slots[slots->current], *next = &slots->slots[1 - slots->current];
+
+	INVARIANT(next->status != SLOT_ACTIVE);
+	INVARIANT(current->authority_id[0] == '\0' || strcmp(current->authority_id, next->authority_id) != 0);
+	INVARIANT(journal_count(journal->message, slots->kind) <= JOURNAL_MAX);
+	for (const struct slot *slot = slots->slots; slot < slots->slots + 2; slot++) {
+		bool may_sign = slot->status == SLOT_PREPARED || slot->status == SLOT_ACTIVE;
+		const struct journal_entry entry = journal_find(journal->message, slots->kind, slot->authority_id);
+
+		INVARIANT((slot->x509 != NULL) == (may_sign && slots->kind == AUTHORITY_X509));
+		INVARIANT((slot->jwt != NULL) == (may_sign && slots->kind == AUTHORITY_JWT));
+		INVARIANT(slot->jwt == NULL || strcmp(slot->jwt->kid, slot->authority_id) == 0);
+		/* A restart finds the same keys in the journal, and signs with the same one. */
+		INVARIANT(!may_sign || entry.status == slot->status || (slot->is_revived && entry.status == SLOT_OLD));
+		INVARIANT(may_sign || entry.status != SLOT_ACTIVE);
+	}
 }
 
 /* --- loading --- */

@@ -90,6 +90,9 @@ size_t journal_count(const Pb__Journal *journal, enum authority_kind kind);
 struct journal_entry journal_entry(const Pb__Journal *journal, enum authority_kind kind, size_t index);
 struct journal_entry journal_find(const Pb__Journal *journal, enum authority_kind kind, const char *id);
 
+/* Call it after each action on the slots or the journal. */
+void slots_check_invariants(const struct slots *slots, const struct journal *journal);
+
 /* Makes an OLD slot PREPARED again, or else spent, if the KeyManager has lost its key. */
 void slot_revive(const struct slots *slots, struct slot *slot, const struct journal *journal, struct key_manager *keys);
 

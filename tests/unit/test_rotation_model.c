@@ -321,12 +321,12 @@ static bool activate(struct world *w, int slot, struct step step)
 
 static bool perform(struct world *w, struct step step, struct rotation_facts *f, struct rotation_decision d)
 {
+	rotation_note_action(f, d.verb);
 	switch (d.verb) {
 	case DO_CONFIRM:
 		if (w->has_leader)
 			commit(w);
-		f->is_confirmed = w->has_leader;
-		return f->is_confirmed;
+		return w->has_leader;
 	case DO_RELOAD:
 		load(w);
 		return true;
@@ -342,10 +342,8 @@ static bool perform(struct world *w, struct step step, struct rotation_facts *f,
 		w->propagated |= 1 << w->slots[d.slot].id; /* it has signed before */
 		return true;
 	case DO_PREPARE:
-		f->may_prepare = false;
 		return prepare(w, d.slot, step.outcome);
 	case DO_ACTIVATE:
-		f->is_due = f->may_prepare = false;
 		return activate(w, d.slot, step);
 	case DO_RENEW_SVID:
 		w->svid_root = 0; /* by this node or by another member */
@@ -569,4 +567,36 @@ SLOW_TEST(planted_faults_are_found)
 	CHECK_STR(explore(SELF_SIGNED, IGNORES_OTHERS_ABSENCE, 1), "the last member that signs gives up its CA");
 	CHECK_STR(explore(SERVER, FORGETS_ORIGIN, 0), "an old authority never leaves");
 	CHECK_STR(explore(SERVER, FORGETS_REVOCATION, 0), "a revoked authority returns");
+}
+
+static void check_request(const struct request_facts *f)
+{
+	bool retires = f->op != AUTHORITY_STATE && f->op != AUTHORITY_PREPARE && f->op != AUTHORITY_ACTIVATE;
+
+	if (request_decide(f) != REQUEST_ALLOWED)
+		return;
+	CHECK(!retires || (f->has_id && !f->is_current && (!f->is_next || f->next == SLOT_OLD)));
+	CHECK(!retires || f->is_orphan || f->current == SLOT_ACTIVE);
+	CHECK(f->op != AUTHORITY_PREPARE || f->current == SLOT_ACTIVE);
+	CHECK(f->op != AUTHORITY_ACTIVATE || (f->is_current && f->current == SLOT_PREPARED) ||
+	      (f->is_next && f->next == SLOT_PREPARED));
+}
+
+TEST(no_request_retires_an_authority_that_may_sign)
+{
+	static const enum slot_status statuses[] = { SLOT_UNKNOWN, SLOT_PREPARED, SLOT_ACTIVE, SLOT_OLD };
+
+	for (enum authority_op op = AUTHORITY_STATE; op <= AUTHORITY_REVOKE_ABOVE; op++)
+		for (unsigned bits = 0; bits < 1 << 12; bits++)
+			check_request(&(struct request_facts){ .kind = bits & 1 ? AUTHORITY_JWT : AUTHORITY_X509,
+							       .op = op,
+							       .current = statuses[bits >> 1 & 3],
+							       .next = statuses[bits >> 3 & 3],
+							       .has_upstream = bits >> 5 & 1,
+							       .lacks_upstream = bits >> 6 & 1,
+							       .has_id = bits >> 7 & 1,
+							       .is_current = bits >> 8 & 1,
+							       .is_next = bits >> 9 & 1,
+							       .is_orphan = bits >> 10 & 1,
+							       .is_published = bits >> 11 & 1 });
 }

@@ -90,6 +90,8 @@ enum code rotate_load(struct rotation *r, bool is_first, struct err *err)
 		note_late_keys(r, &r->jwt, stored);
 	}
 	TRY(journal_load(r->journal, stored, bundle, r->keys, &r->x509, &r->jwt, rotate_now_s(r), err));
+	slots_check_invariants(&r->x509, r->journal);
+	slots_check_invariants(&r->jwt, r->journal);
 	TRY(rotate_refresh_trust(r, err));
 	if (r->running)
 		rotate_publish_keyring(r);

@@ -143,11 +143,82 @@ struct rotation_decision rotation_decide(const struct rotation_facts *facts)
 		if (d.verb == DO_PREPARE && rotation_needs_upstream(&facts->issuers))
 			d = let_others_sign(facts, d.answers_request);
 	}
+	if (d.can_wait && facts->is_starting)
+		return (struct rotation_decision){ DO_NOTHING };
 	assert(d.verb != DO_ACTIVATE || (has_key(&facts->slots[d.slot]) && facts->slots[d.slot].trust == TRUST_GOOD));
 	assert(d.verb != DO_PREPARE || d.slot != facts->current || !is_usable(&facts->slots[d.slot], facts->now_s));
 	writes = d.verb == DO_PREPARE || d.verb == DO_WITHDRAW || d.verb == DO_STORE ||
 		 (d.verb == DO_ACTIVATE && facts->has_leader);
 	return writes && !facts->is_confirmed ? (struct rotation_decision){ DO_CONFIRM, .can_wait = d.can_wait } : d;
+}
+
+void rotation_note_action(struct rotation_facts *facts, enum rotation_verb verb)
+{
+	if (verb == DO_CONFIRM)
+		facts->is_confirmed = true;
+	if (verb == DO_PREPARE || verb == DO_ACTIVATE) /* after an activation, the old slot stays for a taint */
+		facts->may_prepare = false;
+	/* After an outage or a restore, agents know only the current CA. It must sign the server's first SVID, so that
+	 * they can connect and fetch the next one. */
+	if (verb == DO_ACTIVATE || (verb == DO_PREPARE && facts->is_starting))
+		facts->is_due = false;
+}
+
+/* The first authority of a node that has joined is prepared in the current slot. */
+static enum request_verdict judge_activation(const struct request_facts *f)
+{
+	if (!f->has_id)
+		return REQUEST_NO_ID;
+	if (f->current == SLOT_PREPARED)
+		return f->is_current ? REQUEST_ALLOWED : REQUEST_UNKNOWN_ID;
+	if (!f->is_next)
+		return REQUEST_UNKNOWN_ID;
+	return f->next == SLOT_PREPARED ? REQUEST_ALLOWED : REQUEST_WRONG_STATUS;
+}
+
+/* Only an authority that no longer signs may be tainted or revoked. */
+static enum request_verdict judge_retirement(const struct request_facts *f)
+{
+	bool is_above = f->op == AUTHORITY_TAINT_ABOVE || f->op == AUTHORITY_REVOKE_ABOVE;
+
+	if (is_above ? !f->has_upstream : f->kind == AUTHORITY_X509 && f->has_upstream && !f->is_orphan)
+		return REQUEST_WRONG_LEVEL;
+	if (!f->has_id)
+		return REQUEST_NO_ID;
+	if (f->is_current)
+		return REQUEST_IS_CURRENT;
+	if (f->is_next)
+		return f->next == SLOT_OLD ? REQUEST_ALLOWED : REQUEST_WRONG_STATUS;
+	/* As in SPIRE, any JWT key may be revoked. The state refuses one that is not tainted. */
+	return f->is_orphan || (f->op == AUTHORITY_REVOKE && f->is_published) ? REQUEST_ALLOWED : REQUEST_UNKNOWN_ID;
+}
+
+enum request_verdict request_decide(const struct request_facts *f)
+{
+	bool retires_orphan = (f->op == AUTHORITY_TAINT || f->op == AUTHORITY_REVOKE) && f->is_orphan;
+	bool needs_active = f->op != AUTHORITY_STATE && f->op != AUTHORITY_ACTIVATE && !retires_orphan;
+	bool has_authority = f->current == SLOT_ACTIVE || f->current == SLOT_PREPARED ||
+			     (f->op == AUTHORITY_ACTIVATE && f->next == SLOT_PREPARED);
+
+	if (f->current == SLOT_PREPARED && needs_active)
+		return REQUEST_FIRST_IS_PREPARED;
+	if (!has_authority && !f->lacks_upstream)
+		return REQUEST_INITIALIZING;
+	if (!has_authority && needs_active)
+		return REQUEST_LACKS_UPSTREAM;
+	if (f->op == AUTHORITY_STATE || f->op == AUTHORITY_PREPARE)
+		return REQUEST_ALLOWED;
+	return f->op == AUTHORITY_ACTIVATE ? judge_activation(f) : judge_retirement(f);
+}
+
+/* SPIRE's rule: a tainted root is revoked when the UpstreamAuthority no longer names it. */
+enum mirror_verb root_decide(const struct root_facts *facts)
+{
+	if (facts->here == TRUST_ABSENT)
+		return facts->named == TRUST_GOOD && !facts->has_left ? MIRROR_ADD : MIRROR_NOTHING;
+	if (facts->here == TRUST_TAINTED && facts->named == TRUST_ABSENT)
+		return facts->is_needed ? MIRROR_WAIT : MIRROR_REVOKE;
+	return MIRROR_NOTHING;
 }
 
 /* A taint comes first even after a revocation upstream, because only a taint makes SPIRE's agents renew. It waits for

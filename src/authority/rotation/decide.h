@@ -2,6 +2,7 @@
 #ifndef AUTHORITY_ROTATION_DECIDE_H
 #define AUTHORITY_ROTATION_DECIDE_H
 
+#include "authority/rotate.h"
 #include "authority/slots.h"
 
 /* The rules of rotation (README.md). Pure: they see only the current facts, and remember no event. So a restart, a
@@ -59,7 +60,7 @@ struct rotation_facts {
 	int64_t now_s, steady_s, ttl_s; /* the second one ignores a recent jump */
 	bool clocks_are_split;
 
-	bool has_leader;
+	bool has_leader, is_starting;
 	bool is_confirmed; /* by the leader, during this reconciliation */
 	bool is_due;       /* the schedule is checked only every few seconds */
 	bool may_prepare;
@@ -91,6 +92,37 @@ struct rotation_decision {
 };
 
 struct rotation_decision rotation_decide(const struct rotation_facts *facts);
+/* Changes the facts that last for one reconciliation, so that no action repeats in it. */
+void rotation_note_action(struct rotation_facts *facts, enum rotation_verb verb);
+
+/* --- an operator's request --- */
+
+struct request_facts {
+	enum authority_kind kind;
+	enum authority_op op;
+	enum slot_status current, next;
+	bool has_upstream;
+	bool lacks_upstream; /* see rotation_needs_upstream */
+
+	/* The requested authority. For an upstream CA, the second and third field say which slots it has signed. */
+	bool has_id, is_current, is_next;
+	bool is_orphan;    /* no present member holds it; or an upstream root that has signed only earlier CAs */
+	bool is_published; /* only for a JWT key */
+};
+
+enum request_verdict {
+	REQUEST_ALLOWED,
+	REQUEST_FIRST_IS_PREPARED, /* the node's first authority is not active yet */
+	REQUEST_INITIALIZING,
+	REQUEST_LACKS_UPSTREAM,
+	REQUEST_WRONG_LEVEL, /* about a local CA below an upstream CA, or about an upstream CA without one */
+	REQUEST_NO_ID,
+	REQUEST_IS_CURRENT,
+	REQUEST_UNKNOWN_ID,
+	REQUEST_WRONG_STATUS, /* of the next slot */
+};
+
+enum request_verdict request_decide(const struct request_facts *facts);
 
 /* --- one authority of an upstream server --- */
 
@@ -104,5 +136,15 @@ struct mirror_facts {
 enum mirror_verb { MIRROR_NOTHING, MIRROR_ADD, MIRROR_WAIT, MIRROR_TAINT, MIRROR_REVOKE };
 
 enum mirror_verb mirror_decide(const struct mirror_facts *facts);
+
+/* --- one root, when an UpstreamAuthority has issued a CA --- */
+
+struct root_facts {
+	enum trust here, named; /* in the trust bundle, and among the roots that came with the CA */
+	bool has_left;          /* the trust bundle had it before */
+	bool is_needed;         /* by a member's active CA, or by an unfinished `ca rotate` */
+};
+
+enum mirror_verb root_decide(const struct root_facts *facts);
 
 #endif

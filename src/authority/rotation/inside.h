@@ -175,6 +175,14 @@ enum code rotate_mirror_additions(struct rotation *r, const Pb__Bundle *theirs, 
 void rotate_load_links(struct rotation *r);
 void rotate_link(struct rotation *r); /* signs a missing link, and drops outdated ones */
 
+/* --- admit.c --- */
+
+/* Refuses a request with SPIRE's text. Sets *orphan if the answer is about an authority that no slot holds. */
+enum code rotate_admit(struct rotation *r, struct slots *slots, enum authority_op op, const char *id,
+		       struct authority_state *orphan, struct err *err);
+/* Adds the root's ID to `err` if `id` is an intermediate CA. Returns err's code. */
+enum code rotate_explain_intermediate(struct rotation *r, const char *id, struct err *err);
+
 /* --- the others --- */
 
 void rotate_track_propagation(struct rotation *r); /* propagation.c, on the leader */

@@ -156,10 +156,13 @@ static enum code add_roots(struct rotation *r, const struct upstream_minted *min
 	TRY(rotate_read_bundle(r, arena, &ours, err));
 	for (size_t i = 0; i < minted->n_roots; i++) {
 		Pb__X509Certificate *root = minted->roots[i];
-		struct x509_facts facts = { 0 };
+		struct root_facts facts = { .here = publishes_cert(ours, &root->asn1) ? TRUST_GOOD : TRUST_ABSENT,
+					    .named = root->tainted ? TRUST_TAINTED : TRUST_GOOD };
+		struct x509_facts cert = { 0 };
 
-		x509_read(pb_span(root->asn1), arena, &facts, NULL);
-		if (!root->tainted && !publishes_cert(ours, &root->asn1) && !has_left(r, facts.subject_key_id, arena))
+		x509_read(pb_span(root->asn1), arena, &cert, NULL);
+		facts.has_left = has_left(r, cert.subject_key_id, arena);
+		if (root_decide(&facts) == MIRROR_ADD)
 			ARENA_PUSH(arena, append->x509_authorities, append->n_x509_authorities, root);
 	}
 	if (append->n_x509_authorities > 0 && fault_at("rotate.roots"))
@@ -169,15 +172,17 @@ static enum code add_roots(struct rotation *r, const struct upstream_minted *min
 	return rotate_refresh_trust(r, err);
 }
 
-/* SPIRE's rule: a tainted root is revoked when the UpstreamAuthority no longer names it. */
 static void revoke_unnamed(struct rotation *r, const struct anchors *named, struct arena *arena)
 {
 	for (size_t i = 0; i < r->anchors.n[AUTHORITY_X509]; i++) {
 		const struct anchor *root = &r->anchors.items[AUTHORITY_X509][i];
+		const struct anchor *given = anchors_find(named, AUTHORITY_X509, root->id);
+		struct root_facts facts = { .here = root->trust, .named = given != NULL ? given->trust : TRUST_ABSENT };
 
-		if (root->trust == TRUST_TAINTED && anchors_find(named, AUTHORITY_X509, root->id) == NULL &&
-		    !rotate_is_being_rotated(r, root->id) &&
-		    rotate_check_root_unused(r, root->id, false, NULL) == CODE_OK &&
+		if (root->trust == TRUST_TAINTED) /* this reads the journals of all members */
+			facts.is_needed = rotate_is_being_rotated(r, root->id) ||
+					  rotate_check_root_unused(r, root->id, false, NULL) != CODE_OK;
+		if (root_decide(&facts) == MIRROR_REVOKE &&
 		    rotate_propose(r,
 				   (Pb__Command *[]){ rotate_retire_command(r, AUTHORITY_X509, root->id, true, arena) },
 				   1, &(struct err){ 0 }) == CODE_OK)

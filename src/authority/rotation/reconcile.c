@@ -24,7 +24,7 @@ static void log_replacement(const struct rotation_facts *facts, struct slots *sl
 			 KV_TIME("begins", slot->begins_at_s), KV_TIME("expiration", slot->not_after_s));
 }
 
-static enum code perform(struct rotation *r, struct slots *slots, struct rotation_facts *facts,
+static enum code perform(struct rotation *r, struct slots *slots, const struct rotation_facts *facts,
 			 struct rotation_decision decision, struct err *err)
 {
 	struct slot *slot = &slots->slots[decision.slot];
@@ -33,7 +33,6 @@ static enum code perform(struct rotation *r, struct slots *slots, struct rotatio
 	case DO_NOTHING:
 		break;
 	case DO_CONFIRM:
-		facts->is_confirmed = true;
 		return replica_barrier(r->server->replica,
 				       clock_mono_ms() + (decision.can_wait ? QUICK_CONFIRM_MS : CONFIRM_MS), err);
 	case DO_RELOAD:
@@ -47,13 +46,8 @@ static enum code perform(struct rotation *r, struct slots *slots, struct rotatio
 		break;
 	case DO_PREPARE:
 		log_replacement(facts, slots);
-		facts->may_prepare = false;
-		/* After an outage or a restore, agents know only the current CA. It must sign the server's first SVID,
-		 * so that they can connect and fetch the next one. */
-		facts->is_due &= r->running;
 		return rotate_prepare(r, slots, slot, err);
 	case DO_ACTIVATE:
-		facts->is_due = facts->may_prepare = false; /* the old slot stays for a moment, for a taint */
 		r->server_retry_ms = 0;
 		return rotate_activate(r, slots, slot, err);
 	case DO_RETIRE:
@@ -81,6 +75,7 @@ enum code rotate_reconcile(struct rotation *r, struct slots *slots, struct recon
 		      (slots->kind == AUTHORITY_X509 || !r->server->config->disable_jwt_svids);
 	struct rotation_facts facts = {
 		.is_confirmed = has_no_cluster(r->server->availability),
+		.is_starting = !r->running,
 		.is_due = is_due,
 		.may_prepare = is_due && (rotate_has_leader(r) || !r->running), /* a start waits for a leader */
 		.request = how.request,
@@ -93,9 +88,11 @@ enum code rotate_reconcile(struct rotation *r, struct slots *slots, struct recon
 
 		TRY(rotate_collect(r, slots, &facts, err));
 		decision = rotation_decide(&facts);
-		if (decision.verb == DO_NOTHING || (decision.can_wait && !r->running))
+		if (decision.verb == DO_NOTHING)
 			return CODE_OK;
 		rc = perform(r, slots, &facts, decision, err);
+		rotation_note_action(&facts, decision.verb);
+		slots_check_invariants(slots, r->journal);
 		if (rc != CODE_OK && decision.can_wait)
 			log_debug("Cannot update the CA journal yet", CA_MANAGER, KV("error", err->text));
 		if (rc != CODE_OK || decision.answers_request)
