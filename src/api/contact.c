@@ -13,6 +13,7 @@
 
 #include "api/call/cached.h"
 #include "api/cluster/contact_table.h"
+#include "api/cluster/holder_query.h"
 #include "api/handlers/svc.h"
 #include "api/svc_sync.h"
 #include "base/clock.h"
@@ -21,7 +22,6 @@
 #include "bundle.pb-c.h"
 #include "grpc/metadata.h"
 #include "proto/pb_wire.h"
-#include "server/holder_table.h"
 #include "server/server.h"
 
 #include <string.h>
@@ -97,7 +97,7 @@ static bool has_current_svid(struct call *call)
 }
 
 /* A new connection removes the report, because the agent may have been replaced with a program that sends none. */
-static void note_report(struct contact *contact, const struct call *call, bool is_first_call)
+static void note_report(struct contact *contact, struct call *call, enum code rc, bool is_first_call)
 {
 	struct span rest = call->request, facts = { 0 }, refusals = { 0 }, problems = { 0 }, holdings = { 0 };
 	struct pb_wire_field field;
@@ -112,8 +112,8 @@ static void note_report(struct contact *contact, const struct call *call, bool i
 		else if (field.number == FIELD_HOLDINGS)
 			holdings = field.bytes;
 	}
-	if (holdings.len > 0)
-		holders_take_report(call->caller->id, holdings);
+	if (holdings.len > 0 && rc == CODE_OK) /* otherwise the agent sends them again */
+		holders_receive(call, holdings);
 	if (facts.len > 0 || is_first_call)
 		contact_set_report(contact, facts, refusals, problems);
 }
@@ -135,7 +135,7 @@ void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum c
 	}
 	if (call->route->unary == news_await)
 		contact_set_servers(conn->contact, call_metadata(call, METADATA_SERVERS), true);
-	note_report(conn->contact, call, is_first_call);
+	note_report(conn->contact, call, rc, is_first_call);
 	now_ms = clock_mono_ms();
 	atomic_store_explicit(&conn->contact->call_ms, now_ms, memory_order_relaxed);
 	if (sends_bundle)

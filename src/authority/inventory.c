@@ -5,11 +5,15 @@
 #include "authority/rotation_record.h"
 #include "authority/upstream_chain.h"
 #include "base/fault.h"
+#include "ca/serial.h"
 #include "proto/pb.h"
 
+#include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { FOREIGN_MAX = 1000 }; /* of each kind; an administrator can append many more to the bundle */
+enum { PREFIX_DIGITS = 4 };
 
 struct journal_owner {
 	const char *name;
@@ -30,6 +34,7 @@ struct inventory {
 	struct published *published;
 	size_t n_owners, n_published;
 	bool nested;
+	struct strings untrusted; /* the IDs of unexpired CAs */
 	Pb__Authorities *out;
 };
 
@@ -109,6 +114,14 @@ static const struct published *find_published(const struct inventory *inv, bool 
 	return NULL;
 }
 
+/* The authority of the trust bundle that makes `a` trusted, or NULL. An intermediate CA can be a trust anchor, too. */
+static const struct published *find_anchor(const struct inventory *inv, const Pb__Authority *a)
+{
+	if (a->upstream_id[0] == '\0')
+		return find_published(inv, a->jwt, a->id);
+	return find_published(inv, false, a->root_id) ?: find_published(inv, false, a->upstream_id);
+}
+
 /* --- the list --- */
 
 static bool is_listed(const struct inventory *inv, bool jwt, const char *id)
@@ -150,10 +163,10 @@ static void add_entry(struct inventory *inv, const struct journal_owner *owner, 
 {
 	const struct config_cluster *cluster = &inv->config->cluster;
 	bool is_below = a->upstream_id[0] != '\0';
-	const struct published *trusted = find_published(inv, a->jwt, is_below ? a->root_id : a->id);
+	const struct published *trusted = find_anchor(inv, a);
 
-	if (trusted == NULL && is_below) /* an intermediate CA can be a trust anchor, too */
-		trusted = find_published(inv, false, a->upstream_id);
+	if (trusted == NULL && !a->jwt && a->expires_at > inv->out->now)
+		ARENA_PUSH(inv->arena, inv->untrusted.items, inv->untrusted.n, a->id);
 	a->node = owner->name;
 	a->state = owner->present ? PB__AUTHORITY__STATE__OLD : PB__AUTHORITY__STATE__ORPHANED;
 	/* A single server leaves the status of a prepared authority as it is when it prepares another one. */
@@ -263,26 +276,67 @@ static void mark_rotation(Pb__Authorities *out, const Pb__RotationRecord *record
 	out->rotation_has_jwt = out->rotation_began_at != 0 && record->jwt;
 }
 
+static enum code read_all(struct inventory *inv, const struct server *server, struct view *view, struct err *err)
+{
+	inv->out->now = replica_now_ms(server->replica) / 1000;
+	TRY(read_owners(inv, server, view, err));
+	inv->nested = is_nested(inv);
+	TRY(read_bundle(inv, server, view, err));
+	for (size_t i = 0; i < inv->n_owners; i++)
+		add_cas(inv, &inv->owners[i]);
+	add_unowned(inv, false);
+	for (size_t i = 0; i < inv->n_owners; i++)
+		add_jwt_keys(inv, &inv->owners[i]);
+	add_unowned(inv, true);
+	return CODE_OK;
+}
+
 enum code inventory_read(const struct server *server, struct view *view, struct arena *arena, Pb__Authorities *out,
 			 struct err *err)
 {
 	struct inventory inv = { .config = server->config, .arena = arena, .out = out };
 	Pb__RotationRecord *record;
 
-	out->now = replica_now_ms(server->replica) / 1000;
 	out->node = server->config->cluster.enabled ? server->config->cluster.name : "";
-	TRY(read_owners(&inv, server, view, err));
-	inv.nested = is_nested(&inv);
-	TRY(read_bundle(&inv, server, view, err));
+	TRY(read_all(&inv, server, view, err));
 	TRY(rotation_record_read(view, arena, &record, err));
-	for (size_t i = 0; i < inv.n_owners; i++)
-		add_cas(&inv, &inv.owners[i]);
-	add_unowned(&inv, false);
-	for (size_t i = 0; i < inv.n_owners; i++)
-		add_jwt_keys(&inv, &inv.owners[i]);
-	add_unowned(&inv, true);
 	mark_rotation(out, record);
 	return CODE_OK;
+}
+
+enum code inventory_read_revoked(const struct server *server, struct view *view, struct arena *arena,
+				 struct revoked_svids *out, struct err *err)
+{
+	Pb__Authorities all = PB__AUTHORITIES__INIT;
+	struct inventory inv = { .config = server->config, .arena = arena, .out = &all };
+
+	TRY(read_all(&inv, server, view, err));
+	*out = (struct revoked_svids){ 0 };
+	for (size_t i = 0; i < inv.untrusted.n; i++) {
+		bool is_ambiguous = false; /* a serial number has only the first digits of its CA's ID */
+
+		for (size_t k = 0; k < all.n_authorities; k++)
+			is_ambiguous |= strncmp(all.authorities[k]->id, inv.untrusted.items[i], PREFIX_DIGITS) == 0;
+		if (!is_ambiguous)
+			ARENA_PUSH(arena, out->ca_ids.items, out->ca_ids.n, inv.untrusted.items[i]);
+	}
+	for (size_t i = 0; i < all.n_authorities; i++)
+		if (all.authorities[i]->jwt && all.authorities[i]->issued_at != 0)
+			out->first_jwt_key_s = MIN(out->first_jwt_key_s ?: INT64_MAX, all.authorities[i]->issued_at);
+	return CODE_OK;
+}
+
+bool revoked_svids_have(const struct revoked_svids *revoked, struct span serial, int64_t signed_s)
+{
+	char prefix[PREFIX_DIGITS + 1];
+
+	if (serial.len != SERIAL_LEN)
+		return signed_s != 0 && signed_s < revoked->first_jwt_key_s;
+	snprintf(prefix, sizeof prefix, "%02x%02x", serial.data[0], serial.data[1]);
+	for (size_t i = 0; i < revoked->ca_ids.n; i++)
+		if (strncmp(revoked->ca_ids.items[i], prefix, PREFIX_DIGITS) == 0)
+			return true;
+	return false;
 }
 
 bool inventory_has_upstream_keys(const Pb__Authorities *all)

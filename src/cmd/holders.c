@@ -45,7 +45,8 @@ const char *holders_gaps(const Pb__Coverage *coverage, const Pb__Holders *holder
 		buf_printf(&text, " These members did not answer: %s.",
 			   strings_join(arena, coverage->silent, coverage->n_silent, ", "));
 	if (coverage->overflowed)
-		buf_puts(&text, " A member's table has been full in the last day, so holders are missing.");
+		buf_puts(&text,
+			 " A member's table, or one holder's share of it, has been full, so holders are missing.");
 	if (holders != NULL && holders->n_absent_agents > 0)
 		buf_printf(&text, " Agents that report no workloads, because they are offline, SPIRE's or older: %s.",
 			   strings_join(arena, holders->absent_agents, holders->n_absent_agents, ", "));

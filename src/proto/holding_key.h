@@ -10,6 +10,7 @@
 
 enum { HOLDINGS_REPORTED_MAX = 10000 };
 #define USAGE_IN_USE "in use" /* a value of EntryUsage.state */
+#define HOLDER_REVOKED "revoked" /* a value of Holder.state */
 #define HOLDING_ID_BITS (~UINT64_C(0) << 20)
 
 static inline uint64_t holding_hash(const char *text)

@@ -1,19 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A hash table of holders, each with an array of rows. A million entries have two million valid SVIDs, so a row has no
- * texts and no index, and a search reads all rows. Every valid X509-SVID has a row. After its expiry, only the last use
- * of its entry is kept. */
+/* A hash table of holders. It follows three rules (docs/design/holders.md):
+ *
+ * 1. A report counts only for the agent's own entries, and replaces its previous report.
+ * 2. What this member has signed is kept apart from reports, with a limit for each holder.
+ * 3. A row lasts as long as its SVID. Only the last use of each entry lasts longer.
+ *
+ * A million entries have two million valid SVIDs, so a row has no texts and no index, and a search reads all rows. */
 #include "server/holder_table.h"
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/invariant.h"
 #include "base/owner.h"
+#include "base/rand.h"
 #include "ca/serial.h"
 #include "proto/holding_key.h"
 #include "proto/pb.h"
 
 #include <pthread.h>
-#include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -21,47 +25,57 @@ enum {
 	BUCKET_BITS = 15,
 	BUCKETS = 1 << BUCKET_BITS,
 	LOCKS = 64,
-	TABLE_BYTES = 92 << 20,
-	ROWS_MAX = 25000, /* of one holder, so that an answer fits into a peer message */
+	SIGNED_MAX = 25000, /* rows of one holder, so that an answer fits into a peer message */
 	REPORT_BYTES = 512 << 10,
-	PROBLEMS_MAX = 16, /* of one holder */
 	TEXT_MAX = 400,
+	PROBLEM_BYTES = 16 * TEXT_MAX, /* of one holder */
 	PAGE_BYTES = 256 << 10,
 	ENCODED_ROW_BYTES = 160,
-	KEEP_S = 90 * 86400,
+	LAST_USE_S = 90 * 86400,
+	USES_IN_A_BUCKET = 64,
 	OVERFLOW_S = 86400,
 	PRUNED_BUCKETS = 512,
 	FILTER_BITS = 18,
+	FEW_ROWS = 32,
 };
 
 struct __attribute__((packed, aligned(4))) row {
 	uint64_t key;
-	uint8_t serial[SERIAL_LEN]; /* zeros: no X509-SVID */
-	uint32_t expires_s, fetched_s;
-	uint32_t lifetime_s : 21; /* saturates; 0: this member has not signed it */
-	uint32_t workloads : 10;  /* saturates */
-	uint32_t is_reported : 1; /* in the latest report */
+	uint8_t serial[SERIAL_LEN]; /* zeros: a JWT-SVID, or no SVID */
+	uint32_t expires_s;
+	uint32_t at_s;      /* in signed_rows, when it was signed; otherwise, when a workload last fetched it */
+	uint16_t workloads; /* only in a report */
+	uint16_t problem;   /* only in a report: an offset in the holder's problems; 0: none */
 };
-enum { LIFETIME_MAX_S = (1 << 21) - 1, WORKLOADS_MAX = (1 << 10) - 1 };
 
-struct problem {
-	struct problem *next;
-	uint64_t key;
-	char text[TEXT_MAX];
+struct rows {
+	struct row *items;
+	uint32_t n;
+	uint32_t first_expiry_s; /* no row expires earlier */
 };
 
 struct holder {
 	struct holder *next;
-	struct row *rows; /* after the ID; separate blocks would leave holes in the heap when they grow */
-	struct problem *problems;
-	uint16_t n, capacity;
+	struct rows signed_rows; /* sorted by compare_rows */
+	struct rows report;      /* at most one row for each entry */
+	char *problems;          /* texts, each with its terminator; the first one is empty */
+	uint32_t problem_bytes;
+	uint32_t full_until_s; /* when the last SVID expires that had no room in signed_rows */
 	bool has_reported, is_reporting;
 	char id[];
 };
 
+/* Reports cannot take the memory of signed rows. */
+static struct budget {
+	int64_t limit;
+	_Atomic int64_t used;
+} for_signed = { 96 << 20 }, for_reports = { 48 << 20 }, for_uses = { 80 << 20 };
+static _Atomic int64_t complete_since_s; /* something from before this time was dropped for lack of memory */
+
 static pthread_mutex_t locks[LOCKS] = { [0 ... LOCKS - 1] = PTHREAD_MUTEX_INITIALIZER };
 static struct holder *buckets[BUCKETS];
-static _Atomic int64_t table_bytes, overflowed_s;
+static pthread_mutex_t uses_lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is taken after it */
+static struct rows last_uses[BUCKETS];                        /* each is sorted like signed_rows */
 static const uint8_t no_serial[SERIAL_LEN];
 
 static size_t bucket_of(const char *id)
@@ -69,9 +83,8 @@ static size_t bucket_of(const char *id)
 	return holding_hash(id) >> (64 - BUCKET_BITS);
 }
 
-static pthread_mutex_t *lock_bucket(size_t bucket)
+static pthread_mutex_t *lock_of(size_t bucket)
 {
-	pthread_mutex_lock(&locks[bucket % LOCKS]);
 	return &locks[bucket % LOCKS];
 }
 
@@ -79,194 +92,252 @@ static void unlock(pthread_mutex_t **lock)
 {
 	pthread_mutex_unlock(*lock);
 }
-#define LOCKED(bucket) __attribute__((cleanup(unlock), unused)) pthread_mutex_t *held = lock_bucket(bucket)
+#define LOCKED(lock)                                                                                                   \
+	__attribute__((cleanup(unlock))) pthread_mutex_t *held = (lock);                                               \
+	pthread_mutex_lock(held)
 
-static bool charge(int64_t bytes)
+static bool reserve(struct budget *budget, size_t bytes)
 {
-	if (bytes > 0 && table_bytes + bytes > fault_number("holders.table_bytes", TABLE_BYTES)) {
-		overflowed_s = clock_wall_s();
+	if (budget->used + (int64_t)bytes > fault_number("holders.table_bytes", budget->limit)) {
+		complete_since_s = clock_wall_s();
 		return false;
 	}
-	table_bytes += bytes;
+	budget->used += (int64_t)bytes;
 	return true;
 }
 
-static int64_t holder_size(const char *id)
+static size_t holder_size(const char *id)
 {
-	return (int64_t)(sizeof(struct holder) + roundup(strlen(id) + 1, _Alignof(struct row)));
+	return sizeof(struct holder) + strlen(id) + 1;
 }
 
-/* Returns the link to the holder. The link is NULL if there is none, or if the table is full. */
-static struct holder **find(size_t bucket, const char *id, bool adds)
+/* NULL if there is no such holder, and none is added. The caller has locked the bucket. */
+static struct holder *find(const char *id, bool adds)
 {
-	struct holder **at = &buckets[bucket];
+	struct holder **at = &buckets[bucket_of(id)];
 
 	while (*at != NULL && strcmp((*at)->id, id) != 0)
 		at = &(*at)->next;
-	if (*at == NULL && adds && charge(holder_size(id))) {
-		*at = xcalloc(1, (size_t)holder_size(id));
+	if (*at == NULL && adds && reserve(&for_signed, holder_size(id))) {
+		*at = xcalloc(1, holder_size(id));
 		strcpy((*at)->id, id);
-	}
-	return at;
-}
-
-/* Returns the holder, which may have moved. Its capacity stays the same if the table is full. */
-static struct holder *resize(struct holder **at, size_t capacity)
-{
-	size_t head = (size_t)holder_size((*at)->id);
-
-	if (charge(((int64_t)capacity - (*at)->capacity) * (int64_t)sizeof(struct row))) {
-		*at = xrealloc(*at, head + capacity * sizeof(struct row));
-		(*at)->rows = (void *)((char *)*at + head);
-		(*at)->capacity = (uint16_t)capacity;
 	}
 	return *at;
 }
 
+static int compare_rows(const struct row *a, const struct row *b)
+{
+	return a->key != b->key ? (a->key < b->key ? -1 : 1) : memcmp(a->serial, b->serial, SERIAL_LEN);
+}
+
+/* Runs after each change of a holder. */
+static void check_invariants(const struct holder *holder)
+{
+	const struct rows *own = &holder->signed_rows, *report = &holder->report;
+
+	INVARIANT(own->n <= SIGNED_MAX && report->n <= HOLDINGS_REPORTED_MAX);
+	INVARIANT(holder->has_reported ? holder_is_agent(holder->id) : report->n == 0 && !holder->is_reporting);
+	INVARIANT(holder->is_reporting || holder->problems == NULL);
+	INVARIANT(for_signed.used >= (int64_t)(own->n * sizeof(struct row)));
+	INVARIANT(for_reports.used >= (int64_t)(report->n * sizeof(struct row) + holder->problem_bytes));
+	if (own->n + report->n > FEW_ROWS && !invariants_are_strict)
+		return;
+	for (const struct row *row = own->items; row != NULL && row < own->items + own->n; row++) {
+		INVARIANT(row == own->items || compare_rows(row - 1, row) < 0);
+		INVARIANT(row->expires_s >= own->first_expiry_s && row->workloads == 0 && row->problem == 0);
+	}
+	for (const struct row *row = report->items; row != NULL && row < report->items + report->n; row++) {
+		INVARIANT(holder->is_reporting || row->workloads == 0);
+		INVARIANT(row->problem == 0 || row->problem < holder->problem_bytes);
+	}
+}
+
 /* --- writing --- */
 
-static int by_key_and_expiry(const void *left, const void *right)
+static void drop_expired(struct rows *rows, struct budget *budget, int64_t now_s)
 {
-	const struct row *a = left, *b = right;
+	uint32_t kept = 0;
 
-	if (a->key != b->key)
-		return a->key < b->key ? -1 : 1;
-	return (a->expires_s > b->expires_s) - (a->expires_s < b->expires_s)
-		       ?: memcmp(a->serial, b->serial, SERIAL_LEN);
-}
-
-/* Merges the rows of one SVID, and drops those that have expired. Returns the new number of rows. */
-static size_t compact(struct row *rows, size_t n, int64_t keep_s)
-{
-	int64_t now_s = clock_wall_s();
-	size_t kept = 0;
-
-	if (n > 1)
-		qsort(rows, n, sizeof *rows, by_key_and_expiry);
-	for (size_t i = 0; i < n; i++) {
-		struct row *row = &rows[i], *next = i + 1 < n && rows[i + 1].key == row->key ? row + 1 : NULL;
-		bool is_same = next != NULL && memcmp(row->serial, next->serial, SERIAL_LEN) == 0;
-
-		if (next != NULL && (is_same || row->expires_s <= now_s)) {
-			next->fetched_s = MAX(next->fetched_s, row->fetched_s);
-			next->workloads |= row->workloads;
-			next->is_reported |= row->is_reported;
-			next->lifetime_s = next->lifetime_s == 0 && is_same ? row->lifetime_s : next->lifetime_s;
-		} else if (row->expires_s > now_s || row->is_reported || row->fetched_s + keep_s > now_s) {
-			rows[kept++] = *row;
+	if (now_s < rows->first_expiry_s)
+		return;
+	rows->first_expiry_s = UINT32_MAX;
+	for (uint32_t i = 0; i < rows->n; i++)
+		if (rows->items[i].expires_s > now_s) {
+			rows->first_expiry_s = MIN(rows->first_expiry_s, rows->items[i].expires_s);
+			rows->items[kept++] = rows->items[i];
 		}
-	}
-	return kept;
+	budget->used -= (int64_t)((rows->n - kept) * sizeof(struct row));
+	rows->n = kept;
+	if (kept == 0)
+		free(TAKE(rows->items));
 }
 
-static void add_row(struct holder **at, const struct row *row)
+/* The place in sorted rows at which `row` is, or belongs. */
+static uint32_t place_of(const struct rows *rows, const struct row *row)
 {
-	struct holder *holder = *at;
+	uint32_t at = 0;
 
-	if (holder->n == holder->capacity) {
-		holder->n = (uint16_t)compact(holder->rows, holder->n, KEEP_S);
-		if (holder->n > ROWS_MAX) { /* the agent requests far more SVIDs than it can use */
-			overflowed_s = clock_wall_s();
-			holder->n = ROWS_MAX / 2;
-		}
-		/* The spare rows limit how often the array is sorted. */
-		if (holder->capacity <= holder->n + holder->n / 16)
-			holder = resize(at, holder->n + 2u + (holder->n < 32 ? 0 : holder->n / 8u));
+	for (uint32_t end = rows->n; at < end;) {
+		uint32_t middle = (at + end) / 2;
+
+		if (compare_rows(&rows->items[middle], row) < 0)
+			at = middle + 1;
+		else
+			end = middle;
 	}
-	if (holder->n < holder->capacity)
-		holder->rows[holder->n++] = *row;
+	return at;
 }
 
-static void make_printable(char *text)
+/* Rows without a serial number, such as the JWT-SVIDs of an entry, share one row: the one that expires last. */
+static void put_row(struct rows *rows, struct budget *budget, struct row row)
 {
-	for (; *text != '\0'; text++)
-		if (*text < ' ' || *text > '~' || *text == '`')
-			*text = '?';
+	uint32_t at = place_of(rows, &row);
+
+	if (at < rows->n && compare_rows(&rows->items[at], &row) == 0) {
+		if (row.expires_s >= rows->items[at].expires_s)
+			rows->items[at] = row;
+	} else if (reserve(budget, sizeof row)) {
+		rows->items = xrealloc(rows->items, (rows->n + 1) * sizeof row);
+		memmove(&rows->items[at + 1], &rows->items[at], (rows->n++ - at) * sizeof row);
+		rows->items[at] = row;
+		rows->first_expiry_s = MIN(rows->first_expiry_s, row.expires_s);
+	}
+}
+
+/* Under uses_lock. The hash is random, so that nobody can choose entries that displace the uses of others. */
+static struct rows *uses_of(uint64_t key)
+{
+	static uint64_t factor;
+
+	factor = factor ?: rand_u64() | 1;
+	return &last_uses[key * factor >> (64 - BUCKET_BITS)];
+}
+
+static void note_use(uint64_t key, uint32_t at_s)
+{
+	LOCKED(&uses_lock);
+	struct rows *rows = uses_of(key);
+
+	put_row(rows, &for_uses, (struct row){ .key = key, .expires_s = at_s + LAST_USE_S, .at_s = at_s });
+	while (rows->n > USES_IN_A_BUCKET) { /* the oldest use probably belongs to a deleted entry */
+		complete_since_s = MAX(complete_since_s, (int64_t)rows->first_expiry_s - LAST_USE_S);
+		drop_expired(rows, &for_uses, rows->first_expiry_s);
+	}
+}
+
+/* Agents request X509-SVIDs in advance. Every other SVID is signed for a workload that has asked for it. */
+static bool is_signed_on_demand(const char *holder_id, const struct row *row)
+{
+	return !holder_is_agent(holder_id) || memcmp(row->serial, no_serial, SERIAL_LEN) == 0;
+}
+
+static void put_printable(struct buf *out, const char *text)
+{
+	for (size_t i = 0; text[i] != '\0' && i < TEXT_MAX; i++)
+		buf_put(out, text[i] < ' ' || text[i] > '~' || text[i] == '`' ? '?' : text[i]);
 }
 
 void holders_note_signed(const struct issuance_note *note)
 {
-	int64_t now_s = clock_wall_s();
-	struct row row = { holding_key(note->spiffe_id, note->entry_id ?: ""), .expires_s = (uint32_t)note->expires_s };
+	struct row row = { .key = holding_key(note->spiffe_id, note->entry_id ?: ""),
+			   .expires_s = (uint32_t)note->expires_s,
+			   .at_s = (uint32_t)clock_wall_s() };
 	const char *id = note->holder;
 	OWN_BUF text = { 0 };
 
-	row.lifetime_s = (uint32_t)MAX(MIN(note->expires_s - now_s, LIFETIME_MAX_S), 1) & LIFETIME_MAX_S;
 	if (note->certificate.len > 0)
 		serial_of_certificate(note->certificate, row.serial);
-	if (note->via != NULL || note->certificate.len == 0) /* agents request only X509-SVIDs in advance */
-		row.fetched_s = (uint32_t)now_s;
 	if (note->via != NULL) {
-		buf_printf(&text, "%s %s %.*s", note->via, note->spiffe_id, TEXT_MAX, note->holder);
+		buf_printf(&text, "%s %s ", note->via, note->spiffe_id);
+		put_printable(&text, note->holder);
 		id = buf_text(&text);
-		make_printable((char *)text.data);
 	}
+	if (note->entry_id != NULL && is_signed_on_demand(id, &row))
+		note_use(row.key, row.at_s);
 
-	size_t bucket = bucket_of(id);
-	LOCKED(bucket);
-	struct holder **at = find(bucket, id, true);
+	LOCKED(lock_of(bucket_of(id)));
+	struct holder *holder = find(id, true);
 
-	if (*at != NULL)
-		add_row(at, &row);
-}
-
-static void clear_report(struct holder *holder)
-{
-	for (size_t i = 0; i < holder->n; i++)
-		holder->rows[i].workloads = holder->rows[i].is_reported = 0;
-	for (struct problem *problem; (problem = holder->problems) != NULL; free(problem)) {
-		holder->problems = problem->next;
-		charge(-(int64_t)sizeof *problem);
-	}
-}
-
-static void add_problem(struct holder *holder, const Pb__Holding *holding)
-{
-	struct problem problem = { holder->problems, holding->key };
-
-	snprintf(problem.text, sizeof problem.text, "%s", holding->problem);
-	make_printable(problem.text);
-	if (charge(sizeof problem))
-		holder->problems = xmemdup(&problem, sizeof problem);
-}
-
-static void merge_report(struct holder **at, const Pb__AgentHoldings *report, struct arena *arena)
-{
-	struct holder *holder = *at;
-	struct row *rows = arena_zalloc(arena, (holder->n + report->n_holdings) * sizeof *rows);
-	int64_t now_s = clock_wall_s();
-	size_t n = 0, problems = 0;
-
-	clear_report(holder);
-	for (; n < holder->n; n++)
-		rows[n] = holder->rows[n];
-	for (size_t i = 0; i < report->n_holdings; i++, n++) {
-		const Pb__Holding *in = report->holdings[i];
-
-		rows[n] = (struct row){ in->key, .expires_s = in->expires_at, .is_reported = true };
-		rows[n].workloads = MIN(in->workloads, WORKLOADS_MAX) & WORKLOADS_MAX;
-		if (in->fetched_at != 0)
-			rows[n].fetched_s = (uint32_t)(now_s - MIN(MAX(report->now - in->fetched_at, 0), KEEP_S));
-		if (in->serial.len == SERIAL_LEN)
-			memcpy(rows[n].serial, in->serial.data, SERIAL_LEN);
-		if (in->problem[0] != '\0' && problems++ < PROBLEMS_MAX)
-			add_problem(holder, in);
-	}
-	n = compact(rows, n, KEEP_S);
-	if (n <= ROWS_MAX && n > holder->capacity)
-		holder = resize(at, n);
-	holder->is_reporting = n <= holder->capacity;
-	holder->has_reported = holder->is_reporting;
-	if (!holder->is_reporting)
+	if (holder == NULL)
 		return;
-	for (holder->n = 0; holder->n < n; holder->n++)
-		holder->rows[holder->n] = rows[holder->n];
+	drop_expired(&holder->signed_rows, &for_signed, row.at_s);
+	if (holder->signed_rows.n < fault_number("holders.signed_max", SIGNED_MAX))
+		put_row(&holder->signed_rows, &for_signed, row);
+	else
+		holder->full_until_s = MAX(holder->full_until_s, row.expires_s);
+	check_invariants(holder);
 }
 
-void holders_take_report(const char *agent_id, struct span holdings)
+/* Appends the rows of the agent's own entries. The agent's clock may be wrong, so only the age of a fetch counts. */
+static void read_report(const Pb__AgentHoldings *report, const struct agent_rights *rights, struct arena *arena,
+			struct buf *rows, struct buf *problems)
+{
+	bool *is_taken = arena_zalloc(arena, rights->n_keys + 1);
+	int64_t now_s = clock_wall_s();
+
+	for (size_t i = 0; i < report->n_holdings && rights->n_keys > 0; i++) {
+		const Pb__Holding *in = report->holdings[i];
+		const uint64_t *key = bsearch(&in->key, rights->keys, rights->n_keys, sizeof *key, holding_key_compare);
+		struct row row = { .key = in->key,
+				   .expires_s = (uint32_t)MIN(in->expires_at, now_s + rights->lifetime_s),
+				   .workloads = (uint16_t)MIN(in->workloads, UINT16_MAX) };
+
+		if (key == NULL || is_taken[key - rights->keys])
+			continue;
+		is_taken[key - rights->keys] = true;
+		if (in->serial.len == SERIAL_LEN)
+			memcpy(row.serial, in->serial.data, SERIAL_LEN);
+		if (in->fetched_at != 0) {
+			row.at_s = (uint32_t)(now_s - MIN(MAX(report->now - in->fetched_at, 0), LAST_USE_S));
+			note_use(row.key, row.at_s);
+		}
+		if (in->problem[0] != '\0' && problems->len < PROBLEM_BYTES) {
+			buf_put(problems, '\0');
+			row.problem = (uint16_t)problems->len;
+			put_printable(problems, in->problem);
+		}
+		buf_append(rows, &row, sizeof row);
+	}
+}
+
+static void stop_reporting(struct holder *holder)
+{
+	for (uint32_t i = 0; i < holder->report.n; i++) {
+		struct row *row = &holder->report.items[i];
+
+		if (row->workloads > 0) { /* they have received renewals since the report */
+			row->at_s = (uint32_t)clock_wall_s();
+			note_use(row->key, row->at_s);
+		}
+		row->workloads = row->problem = 0;
+	}
+	free(TAKE(holder->problems));
+	for_reports.used -= holder->problem_bytes;
+	holder->problem_bytes = 0;
+	holder->is_reporting = false;
+}
+
+static void replace_report(struct holder *holder, const struct buf *rows, struct buf *problems)
+{
+	uint32_t problem_bytes = problems->len > 0 ? (uint32_t)problems->len + 1 : 0;
+
+	stop_reporting(holder);
+	drop_expired(&holder->report, &for_reports, UINT32_MAX);
+	holder->has_reported = holder->is_reporting = reserve(&for_reports, rows->len + problem_bytes);
+	if (holder->is_reporting && rows->len > 0)
+		holder->report = (struct rows){ xmemdup(rows->data, rows->len), rows->len / sizeof(struct row) };
+	if (holder->is_reporting && problem_bytes > 0) {
+		holder->problems = xmemdup(buf_text(problems), problem_bytes);
+		holder->problem_bytes = problem_bytes;
+	}
+	check_invariants(holder);
+}
+
+void holders_take_report(const char *agent_id, struct span holdings, const struct agent_rights *rights)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	size_t bucket = bucket_of(agent_id);
+	OWN_BUF rows = { 0 };
+	OWN_BUF problems = { 0 };
 	Pb__AgentHoldings *report;
 
 	if (holdings.len > REPORT_BYTES ||
@@ -274,32 +345,44 @@ void holders_take_report(const char *agent_id, struct span holdings)
 			    (void **)&report, &(struct err){ 0 }) != CODE_OK ||
 	    report->n_holdings > HOLDINGS_REPORTED_MAX || report->now < 0)
 		return;
+	read_report(report, rights, arena, &rows, &problems);
 
-	LOCKED(bucket);
-	struct holder **at = find(bucket, agent_id, true);
+	LOCKED(lock_of(bucket_of(agent_id)));
+	struct holder *holder = find(agent_id, true);
 
-	if (*at != NULL)
-		merge_report(at, report, arena);
+	if (holder != NULL)
+		replace_report(holder, &rows, &problems);
 }
 
 void holders_note_disconnect(const char *agent_id)
 {
-	size_t bucket = bucket_of(agent_id);
-	LOCKED(bucket);
-	struct holder *holder = *find(bucket, agent_id, false);
+	LOCKED(lock_of(bucket_of(agent_id)));
+	struct holder *holder = find(agent_id, false);
 
 	if (holder == NULL)
 		return;
-	holder->is_reporting = false;
-	for (size_t i = 0; i < holder->n; i++) /* the agent has not reported the renewals that it has delivered */
-		if (holder->rows[i].workloads > 0)
-			holder->rows[i].fetched_s = (uint32_t)clock_wall_s();
-	clear_report(holder);
+	stop_reporting(holder);
+	check_invariants(holder);
 }
 
-static bool has_overflowed(void)
+/* A connected agent does not report its renewals, so its report stays although the SVIDs in it expire. */
+static void prune_bucket(size_t bucket, int64_t now_s)
 {
-	return clock_wall_s() - overflowed_s < OVERFLOW_S;
+	LOCKED(lock_of(bucket));
+
+	for (struct holder **at = &buckets[bucket], *holder; (holder = *at) != NULL;) {
+		drop_expired(&holder->signed_rows, &for_signed, now_s);
+		if (!holder->is_reporting)
+			drop_expired(&holder->report, &for_reports, now_s);
+		check_invariants(holder);
+		if (holder->signed_rows.n + holder->report.n > 0 || holder->is_reporting) {
+			at = &holder->next;
+			continue;
+		}
+		*at = holder->next;
+		for_signed.used -= (int64_t)holder_size(holder->id);
+		free(holder);
+	}
 }
 
 void holders_prune(void)
@@ -308,21 +391,10 @@ void holders_prune(void)
 
 	for (int i = 0; i < PRUNED_BUCKETS; i++) {
 		size_t bucket = next++ % BUCKETS;
-		LOCKED(bucket);
 
-		for (struct holder **at = &buckets[bucket], *holder; (holder = *at) != NULL;) {
-			holder->n = (uint16_t)compact(holder->rows, holder->n, has_overflowed() ? 0 : KEEP_S);
-			if (holder->n == 0 || holder->capacity > 2 * holder->n + 2)
-				holder = resize(at, holder->n);
-			if (holder->n > 0 || holder->is_reporting) {
-				at = &holder->next;
-				continue;
-			}
-			*at = holder->next;
-			clear_report(holder);
-			charge(-holder_size(holder->id));
-			free(holder);
-		}
+		prune_bucket(bucket, clock_wall_s());
+		LOCKED(&uses_lock);
+		drop_expired(&last_uses[bucket], &for_uses, clock_wall_s());
 	}
 }
 
@@ -348,85 +420,101 @@ static const uint64_t *find_key(const struct search *s, uint64_t key)
 	return bsearch(&key, s->request->keys, s->request->n_keys, sizeof key, holding_key_compare);
 }
 
-static const char *problem_of(struct search *s, const struct holder *holder, uint64_t key)
+static const char *problem_of(struct search *s, const struct holder *holder, const struct row *row)
 {
-	for (const struct problem *problem = holder->problems; problem != NULL; problem = problem->next)
-		if (problem->key == key) {
-			s->bytes += TEXT_MAX + strlen(holder->id);
-			return s->bytes < (size_t)2 * PAGE_BYTES ? arena_strdup(s->arena, problem->text) : "?";
-		}
-	return "";
+	if (row->problem == 0)
+		return "";
+	s->bytes += TEXT_MAX + strlen(holder->id);
+	return s->bytes < (size_t)2 * PAGE_BYTES ? arena_strdup(s->arena, holder->problems + row->problem) : "?";
 }
 
 static void add_to_sum(struct search *s, const struct holder *holder, const struct row *row, Pb__KeySum *sum)
 {
 	sum->workloads += row->workloads;
-	sum->fetched_at = MAX(sum->fetched_at, row->fetched_s);
 	sum->is_watched |= holder->is_reporting;
-	sum->is_opaque |= !holder->has_reported && holder_is_agent(holder->id) && row->expires_s > s->now_s;
-	if (sum->problem[0] == '\0' && (sum->problem = problem_of(s, holder, row->key))[0] != '\0')
+	sum->is_opaque |= !holder->has_reported && holder_is_agent(holder->id);
+	if (sum->problem[0] == '\0' && row->problem != 0) {
+		sum->problem = problem_of(s, holder, row);
 		sum->problem_agent = arena_strdup(s->arena, holder->id);
+	}
 }
 
-static Pb__Holding *describe_row(struct search *s, const struct holder *holder, const struct row *row)
+static Pb__Holding *describe_row(struct search *s, const struct holder *holder, const struct row *row, bool is_signed)
 {
 	Pb__Holding *out = pb_new(&pb__holding__descriptor, s->arena);
 
 	out->key = row->key;
-	if (memcmp(row->serial, no_serial, SERIAL_LEN) != 0)
+	if (row->expires_s > s->now_s && memcmp(row->serial, no_serial, SERIAL_LEN) != 0)
 		out->serial = (ProtobufCBinaryData){ SERIAL_LEN, arena_memdup(s->arena, row->serial, SERIAL_LEN) };
-	out->expires_at = row->expires_s;
-	out->fetched_at = row->fetched_s;
-	out->signed_at = row->lifetime_s != 0 ? (uint32_t)MIN(row->expires_s - row->lifetime_s, s->now_s) : 0;
+	out->expires_at = row->expires_s > s->now_s ? row->expires_s : 0;
+	out->signed_at = is_signed ? row->at_s : 0;
+	out->fetched_at = !is_signed || is_signed_on_demand(holder->id, row) ? row->at_s : 0;
 	out->workloads = row->workloads;
-	out->problem = problem_of(s, holder, row->key);
+	out->problem = problem_of(s, holder, row);
 	s->bytes += ENCODED_ROW_BYTES + strlen(holder->id);
 	return out;
 }
 
-static void search_holder(struct search *s, const struct holder *holder, size_t bucket)
+static void search_rows(struct search *s, const struct holder *holder, const struct rows *rows, Pb__MemberHolder *out)
 {
 	const Pb__MemberHoldersRequest *request = s->request;
-	Pb__MemberHolder out = PB__MEMBER_HOLDER__INIT;
+	bool is_signed = rows == &holder->signed_rows;
 
-	for (size_t i = 0; i < holder->n; i++) {
-		const struct row *row = &holder->rows[i];
+	for (uint32_t i = 0; i < rows->n; i++) {
+		const struct row *row = &rows->items[i];
 		const uint64_t *key = find_key(s, row->key);
 
+		if (row->expires_s <= s->now_s && (is_signed || !holder->is_reporting))
+			continue; /* it is not pruned yet */
 		if (request->sums && key != NULL)
 			add_to_sum(s, holder, row, s->out->sums[key - request->keys]);
 		if (!request->sums && (key != NULL || request->n_keys == 0) &&
-		    (row->expires_s > s->now_s || row->is_reported) &&
 		    (request->serial.len != SERIAL_LEN || memcmp(request->serial.data, row->serial, SERIAL_LEN) == 0))
-			ARENA_PUSH(s->arena, out.holdings, out.n_holdings, describe_row(s, holder, row));
+			ARENA_PUSH(s->arena, out->holdings, out->n_holdings, describe_row(s, holder, row, is_signed));
 	}
-	if (out.n_holdings == 0)
-		return;
-	out.id = arena_strdup(s->arena, holder->id);
-	out.bucket = (uint32_t)bucket;
-	out.is_reporting = holder->is_reporting;
-	ARENA_PUSH(s->arena, s->out->holders, s->out->n_holders, arena_memdup(s->arena, &out, sizeof out));
 }
 
 static void search_bucket(struct search *s, size_t bucket)
 {
-	LOCKED(bucket);
+	LOCKED(lock_of(bucket));
 
-	for (const struct holder *holder = buckets[bucket]; holder != NULL; holder = holder->next)
-		if (s->request->id[0] == '\0' || strcmp(s->request->id, holder->id) == 0)
-			search_holder(s, holder, bucket);
+	for (const struct holder *holder = buckets[bucket]; holder != NULL; holder = holder->next) {
+		Pb__MemberHolder out = PB__MEMBER_HOLDER__INIT;
+
+		if (s->request->id[0] != '\0' && strcmp(s->request->id, holder->id) != 0)
+			continue;
+		search_rows(s, holder, &holder->signed_rows, &out);
+		search_rows(s, holder, &holder->report, &out);
+		/* A holder's limit concerns only the answers that could lack its SVIDs. */
+		if (holder->full_until_s > s->now_s && (out.n_holdings > 0 || s->request->serial.len > 0))
+			s->out->overflowed = true;
+		if (out.n_holdings == 0)
+			continue;
+		out.id = arena_strdup(s->arena, holder->id);
+		out.bucket = (uint32_t)bucket;
+		out.is_reporting = holder->is_reporting;
+		ARENA_PUSH(s->arena, s->out->holders, s->out->n_holders, arena_memdup(s->arena, &out, sizeof out));
+	}
+}
+
+static uint32_t last_use_of(uint64_t key)
+{
+	LOCKED(&uses_lock);
+	const struct rows *rows = uses_of(key);
+	uint32_t at = place_of(rows, &(struct row){ .key = key });
+
+	return at < rows->n && rows->items[at].key == key ? rows->items[at].at_s : 0;
 }
 
 static bool is_reporting(const char *id)
 {
-	size_t bucket = bucket_of(id);
-	LOCKED(bucket);
-	const struct holder *holder = *find(bucket, id, false);
+	LOCKED(lock_of(bucket_of(id)));
+	const struct holder *holder = find(id, false);
 
 	return holder != NULL && holder->is_reporting;
 }
 
-Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, struct arena *arena)
+Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, int64_t uptime_s, struct arena *arena)
 {
 	Pb__MemberHolders *out = pb_new(&pb__member_holders__descriptor, arena);
 	struct search s = { request, arena_zalloc(arena, 1 << (FILTER_BITS - 3)), out, 0, clock_wall_s(), arena };
@@ -438,8 +526,10 @@ Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, struc
 		size_t bit = request->keys[i] >> (64 - FILTER_BITS);
 
 		s.filter[bit / 8] |= (uint8_t)(1u << bit % 8);
-		if (request->sums)
+		if (request->sums) {
 			ARENA_PUSH(arena, out->sums, out->n_sums, pb_new(&pb__key_sum__descriptor, arena));
+			out->sums[i]->fetched_at = last_use_of(request->keys[i]);
+		}
 	}
 	for (size_t i = 0; i < request->n_agents; i++)
 		ARENA_PUSH(arena, out->reporting, out->n_reporting, is_reporting(request->agents[i]));
@@ -450,6 +540,7 @@ Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, struc
 		if (bucket % 256 == 0 && task_slice_is_over())
 			task_yield_slice();
 	}
-	out->overflowed = has_overflowed();
+	out->overflowed |= s.now_s - complete_since_s < OVERFLOW_S;
+	out->uptime_s = (uint32_t)MAX(MIN(MIN(uptime_s, LAST_USE_S), s.now_s - complete_since_s), 0);
 	return out;
 }

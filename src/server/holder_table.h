@@ -21,7 +21,14 @@ struct issuance_note {
 };
 void holders_note_signed(const struct issuance_note *note);
 
-void holders_take_report(const char *agent_id, struct span holdings); /* an encoded AgentHoldings, which is untrusted */
+/* What an agent can truthfully report. */
+struct agent_rights {
+	const uint64_t *keys; /* of its entries, sorted */
+	size_t n_keys;
+	int64_t lifetime_s; /* none of its SVIDs lasts longer */
+};
+/* `holdings` is an encoded AgentHoldings, which is untrusted. */
+void holders_take_report(const char *agent_id, struct span holdings, const struct agent_rights *rights);
 void holders_note_disconnect(const char *agent_id);
 
 /* A MemberHolder's ID is an agent's SPIFFE ID, or else "VIA SPIFFE_ID HOLDER". */
@@ -30,8 +37,8 @@ static inline bool holder_is_agent(const char *id)
 	return strncmp(id, "spiffe:", strlen("spiffe:")) == 0;
 }
 
-/* In a task, which yields. No view may be open. */
-Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, struct arena *arena);
+/* In a task, which yields. No view may be open. The answer's uptime is shorter if the table has forgotten a use. */
+Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, int64_t uptime_s, struct arena *arena);
 
 void holders_prune(void); /* removes old rows from the next part of the table */
 

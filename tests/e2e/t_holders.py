@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import socket
+import time
 
 from browser import Browser
 from cluster import Cluster
@@ -15,10 +16,13 @@ from lib import OUR_AGENT, OWN_UID, PATIENCE, STOCK_AGENT, Process, check, has, 
 from problems import FAST, clears, problems, shows
 from roles import role_caller
 from t_exchange import ready
+from t_key_process import upstream
 from t_mistakes import ID, named_agent
 from t_plugins import Plugin
+from t_settings import make_pki
 from t_svid_files import CREDENTIALS
-from workloads import Caller, ask, field, served
+from t_sync import Holder, b64
+from workloads import API, Caller, ask, field, served
 
 REPORT = "/trefoil.agent.v1.Agent/ReportFiles"
 
@@ -208,6 +212,16 @@ def clashes(w):
     has("a role", team.cli("explain", "/team/e", code=None)[1], "an entry outside your paths has the same first DNS")
 
 
+@test("entry-lifetime-warning")
+def lifetime_warning(w):
+    s = w.server().start()
+    named_agent(w, s, "web1")
+    same("a lifetime that fits", create(s, "a", "-x509SVIDTTL", "4h"), "")
+    has("a longer one", create(s, "b", "-x509SVIDTTL", "259200", selector="unix:uid:4242"),
+        "/b gets shorter SVIDs: its -x509SVIDTTL is 3d, but some SVIDs get only 4h")
+    has("explain", s.cli("explain", "/b"), "gets shorter SVIDs")
+
+
 @test("holders-files-problems", slow=True)
 def files_problems(w):
     s = w.server().start()
@@ -294,6 +308,104 @@ def untrusted_reports(w):
     shows(s, "files_failing", "/own")
     for shown in report(s, "-failing")["entries"][0]["problem"], *(p["text"] for p in problems(s, "files_failing")):
         check(shown.isprintable() and "`" not in shown and len(shown) < 500, shown)
+
+
+def holding_key(spiffe_id, entry_id):
+    """As in src/proto/holding_key.h."""
+    def digest(text):
+        value = 0xcbf29ce484222325
+        for byte in text.encode():
+            value = (value ^ byte) * 0x100000001b3 % 2**64
+        return (value ^ value >> 32) * 0x9e3779b97f4a7c15 % 2**64
+    return digest(spiffe_id) >> 20 << 20 | digest(entry_id) >> 44
+
+
+def claim(name, serial):
+    """A row of a report, with a workload and an expiry in 2106."""
+    key = b"\x09" + holding_key(ID + "/" + name, name).to_bytes(8, "little")
+    return field(2, key + field(2, serial.to_bytes(16, "big")) + field(3, 2**32 - 1) + field(5, 1))
+
+
+@test("holders-false-claims")
+def false_claims(w):
+    """An agent reports another agent's entry and serial number, after a restart has emptied the table."""
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    who, liar_id = w.attest(s, "liar")
+    create(s, "web")
+    s.cli("entry", "create", "-entryID", "own", "-spiffeID", ID + "/own", "-parentID", liar_id, "-selector", "t:a")
+    files(w, agent, "web")
+    serial = serial_in(w, "web")
+    agent.freeze()
+    s.kill()
+    s.start()
+    liar = Holder(s, who)
+    liar.call(holdings=b64(claim("web", 1) + claim("own", int(serial.split("=")[1], 16))
+                           + b"".join(claim("own", n) for n in range(2, 100))))
+    becomes(lambda: states(s), {"own": "in use", "web": "unknown"})
+    same("the holders of the other entry", holders(s, "/web"), [])
+    own, = report(s, "/own")["holders"]
+    check(own["expires_at"] < time.time() + 2 * 86400, own)
+    agent.resume()
+    becomes(lambda: sorted(name for name, *_ in holders(s, "-serial", serial)), [liar_id, "web1"])
+
+
+@test("holders-one-holders-limit")
+def one_holders_limit(w):
+    s = w.server(env={"TREFOIL_SET": "holders.signed_max=3"}).start()
+    agent = named_agent(w, s, "web1")
+    create(s, "idle", selector="unix:uid:4242")
+    create(s, "web")
+    served(agent, "web")
+    for n in range(5):
+        w.mint(s, "minted%d" % n, ID + "/minted")
+    becomes(lambda: states(s), {"idle": "unused", "web": "in use"})
+    same("incomplete answers", [report(s, path)["overflowed"] for path in ("/web", "/minted")], [False, True])
+
+
+@test("holders-verifiers")
+def verifiers(w):
+    """A workload that takes only bundles depends on its entry too. A process counts once."""
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    create(s, "web")
+    becomes(lambda: states(s), {"web": "unused"})
+    for calls in ["FetchJWTBundles"], ["FetchX509Bundles"], ["FetchX509SVID", "FetchJWTBundles"]:
+        with Caller(agent) as caller:
+            for call in calls:
+                caller.begin(API + call).message()
+            becomes(lambda: holders(s, "/web"), [("web1", "in use", 1)])
+        becomes(lambda: holders(s, "/web"), [("web1", "in use", 0)])
+
+
+@test("holders-revoked", slow=True)
+def revoked(w):
+    """The manual's steps for a stolen key."""
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    create(s, "web")
+    files(w, agent, "web")
+    serial = serial_in(w, "web")
+    s.cli("jwt", "mint", "-spiffeID", ID + "/job", "-audience", "a")
+    minted_s = int(time.time())
+    s.cli("agent", "ban", "-name", "web1")
+    check("revoked" not in s.cli("holders", "-serial", serial), "a ban revokes no SVID")
+    until("the next second", lambda: int(time.time()) > minted_s, 5)
+    s.cli("ca", "rotate", "-emergency", "-yes")
+    same("the stolen SVID", [state for _, state, _ in holders(s, "-serial", serial)], ["revoked"])
+    same("the token", [state for _, state, _ in holders(s, "/job")], ["revoked"])
+    check("stay valid" not in warnings(s, "entry", "delete", "/web"), "a revoked SVID is called valid")
+    w.mint(s, "new", ID + "/new")
+    same("a new SVID", [state for _, state, _ in holders(s, "/new")], ["in use"])
+
+
+@test("holders-revoked-below-upstream", slow=True)
+def revoked_below_upstream(w):
+    """The SVID's chain still leads to the trusted root."""
+    s = w.server(plugins=upstream(make_pki(w))).start()
+    w.mint(s, "stolen", ID + "/web")
+    s.cli("ca", "rotate", "-emergency", "-yes")
+    same("the SVID", [state for _, state, _ in holders(s, "/web")], ["in use"])
 
 
 @test("holders-five-mistakes", limit=240, needs="chromium")

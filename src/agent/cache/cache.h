@@ -33,7 +33,8 @@ struct record { /* an entry */
 	uint32_t seen;      /* the last sync that had it */
 	uint32_t unsettled_since_s; /* see agent/sync/entries.c; 0 in a new record */
 	uint32_t fetched_s;         /* when a workload last received one of its SVIDs; 0: none has */
-	uint16_t workloads;         /* that watch its X509-SVID, as of the last count (agent/serve/usage.c) */
+	int32_t last_counted;       /* the process that `workloads` has counted last */
+	uint16_t workloads; /* that watch its X509-SVID or bundles, as of the last count (agent/serve/usage.c) */
 	bool has_had_svid;          /* so the cache file may hold a private key of this entry */
 	bool is_privileged; /* admin or downstream */
 	bool is_stored;     /* its SVID goes to an SVIDStore, and to no caller */

@@ -111,6 +111,12 @@ static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, str
 	return rpc_send(call, &out, err);
 }
 
+/* The delegate's own entries allow it to call. */
+static void list_own(const struct rpc_call *call, struct arena *arena, struct identities *out)
+{
+	identities_of(call->agent, call->attestation->selectors, 0, arena, out);
+}
+
 static void list_used(const struct rpc_call *call, struct arena *arena, struct identities *out)
 {
 	identities_of(call->agent, call->subject->selectors, NOT_PRIVILEGED, arena, out);
@@ -156,9 +162,11 @@ static enum code push_jwt_bundles(struct rpc_call *call, struct arena *arena, st
 static const struct rpc_method methods[] = {
 	{ "SubscribeToX509SVIDs", GRPC_SERVER_STREAM, &pb__delegated_x509_request__descriptor, begin_x509_svids,
 	  push_x509_svids, .uses = list_used },
-	{ "SubscribeToX509Bundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_x509_bundles },
+	{ "SubscribeToX509Bundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_x509_bundles,
+	  .uses = list_own },
 	{ "FetchJWTSVIDs", GRPC_UNARY, &pb__delegated_jwt_request__descriptor, fetch_jwts },
-	{ "SubscribeToJWTBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_jwt_bundles },
+	{ "SubscribeToJWTBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_jwt_bundles,
+	  .uses = list_own },
 	{ 0 },
 };
 const struct rpc_service delegated_service = {

@@ -27,7 +27,7 @@ struct rpc_method {
 	enum code (*push)(struct rpc_call *call, struct arena *arena, struct err *err);
 	/* Handles a later request of a bidirectional stream; `push` follows. Must not wait. */
 	void (*receive)(struct rpc_call *call, const void *request);
-	/* The entries whose X509-SVIDs a watcher uses (usage.h); may be NULL. */
+	/* The entries whose X509-SVIDs or bundles a watcher uses (usage.h); may be NULL. */
 	void (*uses)(const struct rpc_call *call, struct arena *arena, struct identities *out);
 };
 

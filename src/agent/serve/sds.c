@@ -325,7 +325,8 @@ static void list_used(const struct rpc_call *call, struct arena *arena, struct i
 		if (names[0] == '\0' || texts_have(names, out->records[i]->spiffe_id) ||
 		    (i == 0 && texts_have(names, call->agent->config->agent->sds.svid)))
 			out->records[n++] = out->records[i];
-	out->n = n;
+	if (n > 0) /* a proxy that takes only bundles depends on all its entries */
+		out->n = n;
 }
 
 static const struct rpc_method methods[] = {

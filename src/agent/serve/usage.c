@@ -12,6 +12,7 @@
 #include "proto/holding_key.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <sys/param.h>
 
 enum {
@@ -25,7 +26,7 @@ enum {
 
 /* --- workloads --- */
 
-static bool has_svids(const struct rpc_call *call)
+static bool uses_entries(const struct rpc_call *call)
 {
 	return call->method->uses != NULL && call->grpc.has_responded;
 }
@@ -40,10 +41,14 @@ static size_t note_use(const struct rpc_call *call, bool is_open)
 	call->method->uses(call, arena, &ids);
 	for (size_t i = 0; i < ids.n; i++) {
 		struct record *record = ids.records[i];
-		int64_t fetched_s = record->svid != NULL ? MAX(began_s, record->svid->valid_from_s) : 0;
+		int64_t fetched_s = MAX(began_s, record->svid != NULL ? record->svid->valid_from_s : 0);
 
 		record->fetched_s = (uint32_t)MAX(record->fetched_s, fetched_s);
-		record->workloads += is_open && record->workloads < UINT16_MAX;
+		/* A process counts once, but each call of a delegate stands for another workload. */
+		if (is_open && (call->subject != NULL || record->last_counted != call->pid)) {
+			record->workloads += record->workloads < UINT16_MAX;
+			record->last_counted = call->pid;
+		}
 	}
 	return ids.n;
 }
@@ -69,13 +74,25 @@ void usage_changed(struct agent *agent)
 		wait_done(&agent->sockets->usage_is_due);
 }
 
+/* Any caller can validate the tokens of its own trust domain. Only an entry gives it the keys of a partner. */
+void usage_note_validation(struct agent *agent, const struct identities *ids)
+{
+	for (size_t i = 0; i < ids->n; i++)
+		if (ids->records[i]->federates_with[0] != '\0') {
+			ids->records[i]->fetched_s = (uint32_t)clock_wall_s();
+			usage_changed(agent);
+		}
+}
+
 void usage_note_end(struct rpc_call *call)
 {
 	struct sockets *sockets = call->agent->sockets;
-	bool is_files = call->wants_empty_bundles; /* no other client asks for them */
+	bool is_files;
 
-	if (!has_svids(call))
+	if (!uses_entries(call))
 		return;
+	/* No other client asks for empty bundles. Only a caller with an entry gets a response from this method. */
+	is_files = call->wants_empty_bundles && strcmp(call->method->name, "FetchX509SVID") == 0;
 	if (note_use(call, false) == 0 && is_files && !was_withdrawn(call))
 		sockets->withdrawn.users[sockets->withdrawn.n++ % WITHDRAWN_MAX] = user_of(call);
 	usage_changed(call->agent);
@@ -98,7 +115,7 @@ static void count_watchers(const struct rpc_socket *socket)
 	if (socket->listener == NULL)
 		return;
 	LIST_FOR (item, &socket->watchers)
-		if (has_svids(LIST_ITEM(item, struct rpc_call, link)))
+		if (uses_entries(LIST_ITEM(item, struct rpc_call, link)))
 			ARENA_PUSH(arena, calls, n, LIST_ITEM(item, struct rpc_call, link));
 	if (n > 1)
 		qsort(calls, n, sizeof *calls, by_process);
@@ -218,8 +235,10 @@ static void count(struct agent *agent)
 {
 	size_t bucket;
 
-	CACHE_FOR (record, bucket, agent->cache)
+	CACHE_FOR (record, bucket, agent->cache) {
 		record->workloads = record->is_stored;
+		record->last_counted = -1;
+	}
 	count_watchers(&agent->sockets->public);
 	count_watchers(&agent->sockets->admin);
 	report_job(agent, JOB_FILES_WAITING);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The SPIFFE Workload API. Each message of a stream is all there is for its caller; one comes when that has changed. */
+#include "agent/serve/usage.h"
 #include "agent/serve/validate_jwt.h"
 
 #include "base/id.h"
@@ -148,8 +149,10 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 		return err_set(err, CODE_INVALID_ARGUMENT, "the token is longer than %d KiB", TOKEN_MAX >> 10);
 	TRY(rpc_attest(call, false, arena, err));
 	identities_of(call->agent, call->attestation->selectors, FOR_JWT, arena, &ids);
-	if (validate_jwt(call->agent->config, &ids, request, arena, &out, err) == CODE_OK)
+	if (validate_jwt(call->agent->config, &ids, request, arena, &out, err) == CODE_OK) {
+		usage_note_validation(call->agent, &ids);
 		return rpc_send(call, &out, err);
+	}
 	if (err->reason == REASON_NO_BUNDLE) /* a missing entry may federate with that trust domain */
 		TRY(attestation_check_complete(call->attestation, err));
 	RPC_LOG(LOG_WARN, call, "Failed to validate JWT", KV("error", err->text));
@@ -158,9 +161,11 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 
 static const struct rpc_method methods[] = {
 	{ "FetchX509SVID", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_x509_svids, .uses = list_used },
-	{ "FetchX509Bundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_x509_bundles },
+	{ "FetchX509Bundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_x509_bundles,
+	  .uses = list_used },
 	{ "FetchJWTSVID", GRPC_UNARY, &pb__workload_jwt_request__descriptor, fetch_jwts },
-	{ "FetchJWTBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_jwt_bundles },
+	{ "FetchJWTBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_jwt_bundles,
+	  .uses = list_used },
 	{ "ValidateJWTSVID", GRPC_UNARY, &pb__workload_validate_request__descriptor, validate },
 	{ 0 },
 };

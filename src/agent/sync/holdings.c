@@ -42,7 +42,7 @@ uint64_t holdings_sum(const struct agent *agent)
 		uint32_t use = record->workloads ?: record->fetched_s / FETCH_STEP_S;
 
 		if (use != 0)
-			sum += 2 * sum_add(use, record->id, strlen(record->id));
+			sum += 2 * sum_add(use + holding_hash(record->spiffe_id), record->id, strlen(record->id));
 	}
 	for (const struct delivery_problem *at = agent->delivery_problems; at != NULL; at = at->next)
 		sum += 2 * sum_add(at->source + at->kind, at->keys, sizeof at->keys);

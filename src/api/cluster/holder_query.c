@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/cluster/holder_query.h"
 
+#include "api/call/cached.h"
 #include "api/cluster/ask_members.h"
 #include "api/cluster/member_calls.h"
 #include "base/clock.h"
 #include "base/cond.h"
 #include "proto/holding_key.h"
+#include "proto/pb.h"
 #include "server/holder_table.h"
 #include "server/server.h"
 #include "store/codec.h"
@@ -25,6 +27,20 @@ enum code keyed_entries_add(const struct entry_row *row, void *ctx, struct err *
 
 	ARENA_PUSH(all->arena, all->items, all->n, entry);
 	return CODE_OK;
+}
+
+enum code keyed_entries_add_blob(struct span blob, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct keyed_entries *all = ctx;
+	Pb__Entry *entry;
+
+	TRY(pb_parse(&pb__entry__descriptor, blob, arena, (void **)&entry, err));
+	all->longest_ttl_s = MAX(all->longest_ttl_s, entry->x509_svid_ttl);
+	return keyed_entries_add(&(struct entry_row){ .id = entry->id,
+						      .spiffe_id = spiffe_id_text(entry->spiffe_id, arena),
+						      .parent_id = "" },
+				 all, err);
 }
 
 enum code keyed_entries_read(struct call *call, struct view *view, const char *const *ids, size_t n,
@@ -54,17 +70,32 @@ void keyed_entries_request(struct keyed_entries *entries, Pb__MemberHoldersReque
 	if (entries->n > 1)
 		qsort(entries->items, entries->n, sizeof *entries->items, holding_key_compare);
 	request->key_mask = UINT64_MAX;
+	request->keys = NULL;
+	request->n_keys = 0;
 	for (size_t i = 0; i < entries->n; i++)
 		if (i == 0 || entries->items[i].key != entries->items[i - 1].key)
 			ARENA_PUSH(entries->arena, request->keys, request->n_keys, entries->items[i].key);
 }
 
+void holders_receive(struct call *call, struct span holdings)
+{
+	const struct config *config = call->server->config;
+	Pb__MemberHoldersRequest sorted = PB__MEMBER_HOLDERS_REQUEST__INIT;
+	struct keyed_entries own = { call->arena,
+				     .longest_ttl_s = MAX(config->ca_ttl_s, config->default_x509_svid_ttl_s) };
+	OWN_STRUCT(view) view = NULL;
+
+	if (call_view(call, &view) != CODE_OK ||
+	    call_authorized_blobs(call, view, keyed_entries_add_blob, &own) != CODE_OK)
+		return;
+	keyed_entries_request(&own, &sorted);
+	holders_take_report(call->caller->id, holdings,
+			    &(struct agent_rights){ sorted.keys, sorted.n_keys, own.longest_ttl_s });
+}
+
 static Pb__MemberHolders *search(struct call *call, const Pb__MemberHoldersRequest *request)
 {
-	Pb__MemberHolders *found = holders_search(request, call->arena);
-
-	found->uptime_s = (uint32_t)((clock_mono_ms() - call->server->started_ms) / 1000);
-	return found;
+	return holders_search(request, (clock_mono_ms() - call->server->started_ms) / 1000, call->arena);
 }
 
 enum code holders_answer(struct call *call, const void *request, struct buf *out)

@@ -19,14 +19,19 @@ struct keyed_entries {
 	struct arena *arena;
 	struct keyed_entry *items;
 	size_t n;
+	int64_t longest_ttl_s; /* of the X509-SVIDs of the entries from keyed_entries_add_blob */
 };
 
 entry_fn keyed_entries_add; /* `ctx` is a struct keyed_entries */
+blob_fn keyed_entries_add_blob;
 /* Leaves out the entries that do not exist, or that the caller may not read. */
 enum code keyed_entries_read(struct call *call, struct view *view, const char *const *ids, size_t n,
 			     struct keyed_entries *out);
 /* Sorts the entries, and makes their keys those of the request. */
 void keyed_entries_request(struct keyed_entries *entries, Pb__MemberHoldersRequest *request);
+
+/* Passes the calling agent's report to the table, with the agent's entries. */
+void holders_receive(struct call *call, struct span holdings);
 
 struct holder_answers {
 	const Pb__MemberHolders **items; /* of the members that have answered */

@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster.Holders: merges the members' rows, and turns their keys back into entries. An agent could report any key, so
- * its workloads and problems count only if it is authorized for the entry. */
+/* Cluster.Holders: merges the members' rows, and turns their keys back into entries. */
 #include "api/cluster/holder_query.h"
 #include "api/handlers/svc.h"
+#include "authority/inventory.h"
 #include "base/string_list.h"
 #include "base/task.h"
 #include "ca/serial.h"
 #include "proto/holding_key.h"
+#include "proto/pb.h"
 #include "server/holder_table.h"
 #include "server/server.h"
 #include "store/agent_name.h"
-#include "store/codec.h"
 #include "store/role.h"
 
 #include <stdlib.h>
@@ -23,6 +23,7 @@ struct query {
 	const Pb__HoldersRequest *in;
 	Pb__MemberHoldersRequest question;
 	struct keyed_entries entries; /* that the request names, sorted */
+	struct revoked_svids revoked;
 	Pb__Holders *out;
 };
 
@@ -90,6 +91,7 @@ static enum code prepare(struct query *q)
 	OWN_STRUCT(view) view = NULL;
 
 	TRY(call_view(call, &view));
+	TRY(inventory_read_revoked(call->server, view, call->arena, &q->revoked, call->err));
 	TRY(keyed_entries_read(call, view, in->entry_ids, in->n_entry_ids, &q->entries));
 	for (size_t i = 0; i < q->entries.n && in->page == 0; i++)
 		ARENA_PUSH(call->arena, q->out->paths, q->out->n_paths,
@@ -109,10 +111,13 @@ static enum code prepare(struct query *q)
 	return in->page == 0 ? add_expected_agents(q, view) : CODE_OK;
 }
 
-/* The state of an SVID also depends on its successors, so the serial number only finds the holder and the entry. */
+/* The state of an SVID also depends on its successors, so the serial number only finds the entries to ask for. Any
+ * agent can claim a serial number, so there may be several. */
 static enum code narrow_to_serial(struct query *q)
 {
+	struct keyed_entries claimed = { q->call->arena };
 	struct holder_answers answers;
+	const char *only_id = NULL;
 
 	q->question.serial = q->in->serial;
 	TRY(holders_ask(q->call, &q->question, &answers));
@@ -120,13 +125,16 @@ static enum code narrow_to_serial(struct query *q)
 		for (size_t k = 0; k < answers.items[i]->n_holders; k++) {
 			const Pb__MemberHolder *holder = answers.items[i]->holders[k];
 
-			if (holder->n_holdings == 0 ||
-			    (q->question.serial.len == 0 && holder->holdings[0]->signed_at == 0))
-				continue;
-			q->question.id = holder->id;
-			q->question.serial.len = 0;
-			ask_for_key(q, holder->holdings[0]->key, UINT64_MAX);
+			only_id = only_id == NULL || strcmp(only_id, holder->id) == 0 ? holder->id : "";
+			for (size_t row = 0; row < holder->n_holdings; row++)
+				ARENA_PUSH(claimed.arena, claimed.items, claimed.n,
+					   (struct keyed_entry){ holder->holdings[row]->key });
 		}
+	if (only_id != NULL) {
+		q->question.id = only_id;
+		q->question.serial.len = 0;
+		keyed_entries_request(&claimed, &q->question);
+	}
 	return CODE_OK;
 }
 
@@ -137,28 +145,20 @@ struct found {
 	Pb__Holding *holding;
 };
 
-/* By holder and entry, and then the newest X509-SVID first. */
+static int compare_serials(ProtobufCBinaryData a, ProtobufCBinaryData b)
+{
+	return a.len != b.len || a.len == 0 ? (a.len > b.len) - (a.len < b.len) : memcmp(a.data, b.data, a.len);
+}
+
+/* By holder, entry and SVID. What a member has signed comes before what an agent says about the same SVID. */
 static int by_holder(const void *left, const void *right)
 {
 	const Pb__Holding *a = ((const struct found *)left)->holding, *b = ((const struct found *)right)->holding;
 
 	return strcmp(((const struct found *)left)->holder->id, ((const struct found *)right)->holder->id)
 	       ?: holding_key_compare(&a->key, &b->key)
-	       ?: (a->serial.len < b->serial.len) - (a->serial.len > b->serial.len)
-	       ?: (a->expires_at < b->expires_at) - (a->expires_at > b->expires_at)
-	       ?: a->serial.len > 0 ? memcmp(b->serial.data, a->serial.data, a->serial.len) : 0;
-}
-
-static enum code add_authorized(struct span blob, void *ctx, struct err *err)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Entry *entry;
-
-	TRY(pb_parse(&pb__entry__descriptor, blob, arena, (void **)&entry, err));
-	return keyed_entries_add(&(struct entry_row){ .id = entry->id,
-						      .spiffe_id = spiffe_id_text(entry->spiffe_id, arena),
-						      .parent_id = "" },
-				 ctx, err);
+	       ?: compare_serials(b->serial, a->serial)
+	       ?: (a->signed_at < b->signed_at) - (a->signed_at > b->signed_at);
 }
 
 static const struct keyed_entry *find_entry(const struct keyed_entries *all, uint64_t key)
@@ -197,8 +197,8 @@ static enum code resolve(struct query *q, struct view *view, struct subject *s, 
 						&(Pb__Entry *){ 0 }, NULL) == CODE_OK))
 		return CODE_OK;
 	if (!s->has_entries) {
-		TRY(is_agent ? view_authorized_blobs(view, s->common.id, call_now_s(call), add_authorized, &s->entries,
-						     call->err)
+		TRY(is_agent ? view_authorized_blobs(view, s->common.id, call_now_s(call), keyed_entries_add_blob,
+						     &s->entries, call->err)
 			     : view_entries(view, &same_id, 0, HOLDER_ENTRIES_MAX, keyed_entries_add, &s->entries,
 					    call->err));
 		keyed_entries_request(&s->entries, &(Pb__MemberHoldersRequest){ 0 });
@@ -208,76 +208,73 @@ static enum code resolve(struct query *q, struct view *view, struct subject *s, 
 	return CODE_OK;
 }
 
-static bool same_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
-{
-	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
-}
-
 /* After a lifetime has been shortened, the newest X509-SVID is not the last to expire. */
-static bool is_signed_later(const Pb__Holding *a, const Pb__Holding *b)
+static bool is_newer(const Pb__Holding *a, const Pb__Holding *b)
 {
-	if (a->serial.len != SERIAL_LEN || b->serial.len != SERIAL_LEN || b->signed_at == 0)
-		return false;
-	return a->signed_at != b->signed_at ? a->signed_at > b->signed_at
-					    : memcmp(a->serial.data, b->serial.data, SERIAL_LEN) > 0;
+	if (a->serial.len != b->serial.len)
+		return a->serial.len > b->serial.len;
+	return a->signed_at != 0 && b->signed_at != 0 ? a->signed_at > b->signed_at : a->expires_at > b->expires_at;
 }
 
-/* Merges the `n` rows of one entry at one holder, and returns how many remain. The first one gets the entry's use. */
-static size_t merge_rows(struct found *rows, size_t n)
+/* Of the rows of one entry at one holder, returns a copy of the newest SVID's, with the use that all rows show. */
+static Pb__Holding current_of(const struct found *rows, size_t n)
 {
-	Pb__Holding use = PB__HOLDING__INIT, *first = rows[0].holding;
-	size_t kept = 1;
+	Pb__Holding current = *rows[0].holding;
 
+	for (size_t i = 1; i < n; i++)
+		if (compare_serials(rows[i].holding->serial, rows[i - 1].holding->serial) != 0 &&
+		    is_newer(rows[i].holding, &current))
+			current = *rows[i].holding;
 	for (size_t i = 0; i < n; i++) {
-		Pb__Holding *row = rows[i].holding, *last = rows[kept - 1].holding;
-
-		use.workloads = MAX(use.workloads, row->workloads);
-		use.fetched_at = MAX(use.fetched_at, row->fetched_at);
-		use.problem = row->problem[0] != '\0' ? row->problem : use.problem;
-		row->workloads = 0;
-		row->problem = "";
-		if (same_bytes(row->serial, last->serial))
-			last->signed_at = MAX(last->signed_at, row->signed_at);
-		else if (row->serial.len > 0 || row->expires_at > first->expires_at) /* a JWT-SVID that lasts longer */
-			rows[kept++] = rows[i];
+		current.workloads = MAX(current.workloads, rows[i].holding->workloads);
+		current.fetched_at = MAX(current.fetched_at, rows[i].holding->fetched_at);
+		current.problem = current.problem[0] != '\0' ? current.problem : rows[i].holding->problem;
 	}
-	for (size_t i = 1; i < kept; i++)
-		if (is_signed_later(rows[i].holding, first)) {
-			rows[0].holding = rows[i].holding;
-			rows[i].holding = first;
-			first = rows[0].holding;
-		}
-	first->workloads = use.workloads;
-	first->fetched_at = use.fetched_at;
-	first->problem = use.problem;
-	if (first->workloads > 0) /* the agent delivers a renewal without a new report */
-		first->fetched_at = MAX(first->fetched_at, first->signed_at);
-	return kept;
+	if (current.workloads > 0) /* the agent delivers a renewal without a new report */
+		current.fetched_at = MAX(current.fetched_at, current.signed_at);
+	return current;
 }
 
-static void add_rows(struct query *q, const Pb__Holder *common, struct found *rows, size_t n)
+static void add_svid(struct query *q, Pb__Holder out, Pb__Holding svid, bool is_current)
+{
+	bool is_at_agent = strcmp(out.via, "agent") == 0, has_entry = out.entry_id[0] != '\0';
+
+	if (!is_current || !has_entry) {
+		svid.workloads = 0;
+		svid.problem = "";
+	}
+	if (revoked_svids_have(&q->revoked, pb_span(svid.serial), svid.signed_at))
+		out.state = HOLDER_REVOKED;
+	else if (is_at_agent && !is_current && svid.serial.len > 0)
+		out.state = "replaced";
+	else if (is_at_agent && !has_entry)
+		out.state = "withdrawn";
+	else
+		out.state = usage_state(svid.problem, svid.workloads, svid.fetched_at,
+					q->out->coverage->now - USED_WITHIN_S, out.counts_workloads);
+	out.holding = arena_memdup(q->call->arena, &svid, sizeof svid);
+	if (q->in->serial.len == 0 || compare_serials(svid.serial, q->in->serial) == 0)
+		ARENA_PUSH(q->call->arena, q->out->holders, q->out->n_holders,
+			   arena_memdup(q->call->arena, &out, sizeof out));
+}
+
+/* Lists each X509-SVID once, and the JWT-SVIDs only if they last longer than the current one. */
+static void add_rows(struct query *q, const Pb__Holder *common, const struct found *rows, size_t n)
 {
 	const struct roles *roles = q->call->caller->roles;
-	int64_t since_s = q->out->coverage->now - USED_WITHIN_S;
+	const Pb__Holding current = current_of(rows, n);
 
 	if (common->spiffe_id[0] == '\0' ? !roles_see_all(roles)
 					 : !roles_see(roles, PERMIT_ENTRIES_READ, common->spiffe_id))
 		return;
-	n = merge_rows(rows, n);
+	add_svid(q, *common, current, true);
 	for (size_t i = 0; i < n; i++) {
-		Pb__Holding *row = rows[i].holding;
-		Pb__Holder *out = arena_memdup(q->call->arena, common, sizeof *common);
+		const Pb__Holding *row = rows[i].holding;
+		bool is_listed = compare_serials(row->serial, current.serial) == 0 ||
+				 (i > 0 && compare_serials(row->serial, rows[i - 1].holding->serial) == 0);
 
-		out->holding = row;
-		if (i > 0 && row->serial.len > 0 && strcmp(out->via, "agent") == 0)
-			out->state = "replaced";
-		else if (out->entry_id[0] == '\0' && strcmp(out->via, "agent") == 0)
-			out->state = "withdrawn";
-		else
-			out->state = usage_state(row->problem, row->workloads, row->fetched_at, since_s,
-						 out->counts_workloads);
-		if (q->in->serial.len == 0 || same_bytes(row->serial, q->in->serial))
-			ARENA_PUSH(q->call->arena, q->out->holders, q->out->n_holders, out);
+		if (!is_listed && (row->serial.len > 0 || row->expires_at > current.expires_at))
+			add_svid(q, *common, *row, false);
 	}
 }
 
@@ -301,10 +298,6 @@ static enum code add_holder(struct query *q, struct found *rows, size_t n)
 		if (entry != NULL) {
 			holder.entry_id = arena_strdup(q->call->arena, entry->id);
 			holder.spiffe_id = arena_strdup(q->call->arena, entry->spiffe_id);
-		}
-		for (size_t i = from; i < to && entry == NULL; i++) {
-			rows[i].holding->problem = "";
-			rows[i].holding->workloads = 0;
 		}
 		add_rows(q, &holder, rows + from, to - from);
 	}
@@ -352,7 +345,7 @@ static size_t list_page(struct query *q, const struct holder_answers *answers, s
 
 enum code cluster_holders(struct call *call, const void *request, void *reply)
 {
-	struct query q = { call, request, PB__MEMBER_HOLDERS_REQUEST__INIT, { call->arena }, reply };
+	struct query q = { call, request, PB__MEMBER_HOLDERS_REQUEST__INIT, { call->arena }, .out = reply };
 	struct holder_answers answers;
 	struct found *rows = NULL;
 	size_t n;

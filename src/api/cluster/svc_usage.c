@@ -60,7 +60,7 @@ static bool has_children(struct call *call, struct view *view, const char *id)
 	       children.n > 0;
 }
 
-/* An agent could report any key, so its problem counts only for its own entries. */
+/* The agent may have lost the entry since its report, and a member of release 0.5.0 does not check reports. */
 static void add_problem(struct call *call, struct view *view, const Pb__KeySum *sum, Pb__EntryUsage *out)
 {
 	const char *agent = sum->problem_agent;

@@ -168,7 +168,7 @@ static enum code show_usage(struct cli *cli, const struct options *o, struct buf
 		return err_set(err, CODE_INVALID_ARGUMENT, "-unused must be at least 1s");
 	TRY(BUSY(CLI_WAITING, fetch_usage(cli, o, &all, err)));
 	if (o->unused_ns / GO_SECOND > all.coverage->now - all.coverage->since)
-		terminal_say("Warning: a member started %s, so an earlier use may be unknown",
+		terminal_say("Warning: the servers began to watch %s, so an earlier use may be unknown",
 			     holders_time(all.coverage->since, all.coverage, cli->arena));
 	if (cli_json(cli)) {
 		usage_put_json(json, &all);

@@ -38,7 +38,8 @@ static void print_holders(const Pb__Holders *all, bool is_partial, struct arena 
 		const Pb__Holder *holder = all->holders[i];
 		const char *use = use_of(holder, all->coverage, arena);
 
-		last_s = MAX(last_s, holder->holding->expires_at);
+		if (strcmp(holder->state, HOLDER_REVOKED) != 0)
+			last_s = MAX(last_s, holder->holding->expires_at);
 		if (use != NULL && n++ < NAMED_MAX)
 			terminal_say("Warning: %s %s %s", printable(holder->spiffe_id), printable(use),
 				     printable(holder->name));
