@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The steps about what reaches the workload: clashes with other entries, and the entry's use. SPIRE and releases up to
- * 0.4.0 lack both calls, so a failure only leaves the steps out. */
+/* The steps about what reaches the workload: clashes with other entries, lifetimes, and the entry's use. SPIRE and
+ * older releases lack these calls, so a failure only leaves the steps out. */
+#include "authorities.pb-c.h"
+#include "authority/slots.h"
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "cmd/explain/chain_steps.h"
 #include "cmd/holders.h"
 #include "entry_checks.pb-c.h"
@@ -9,6 +12,7 @@
 #include <sys/param.h>
 
 enum { CLASHES_MS = 5000, USAGE_MAX = 5000, REMOVED_MAX = 10000 };
+enum { USUAL_TTL_S = 3600 }; /* is not worth a call that asks all members */
 
 /* A new entry may have no ID yet. */
 static void **clash_slot(struct lookups *lookups, const Pb__Entry *entry)
@@ -111,6 +115,43 @@ void chain_add_clashes(struct chain *chain, const Pb__Entry *entry)
 		add(chain, clashes->steps[i].link, clashes->steps[i].finding);
 	}
 	check_part(chain, EXPLAIN_WORKLOAD, "", NULL);
+}
+
+/* The seconds that each SVID of this kind can get, or 0 if that is unknown. */
+static int64_t assured_lifetime_s(struct lookups *lookups, bool jwt)
+{
+	const Pb__ListAuthoritiesRequest request = PB__LIST_AUTHORITIES_REQUEST__INIT;
+	const Pb__Authorities *all;
+
+	if (!caller_may(lookups->roles, PERMIT_CLUSTER_READ) ||
+	    lookup_call(lookups, RPC(ListAuthorities, &request, &all), &(struct err){ 0 }) != CODE_OK)
+		return 0;
+	for (size_t i = 0; i < all->n_authorities; i++) {
+		const Pb__Authority *a = all->authorities[i];
+		const struct slot dates = { .issued_at_s = a->issued_at, .not_after_s = a->expires_at };
+
+		if (a->jwt == jwt && a->state == PB__AUTHORITY__STATE__ACTIVE)
+			return a->expires_at - slot_activate_after_s(&dates);
+	}
+	return 0;
+}
+
+const char *explain_lifetime(struct lookups *lookups, const Pb__Entry *entry)
+{
+	struct arena *arena = lookups->cli->arena;
+
+	for (int jwt = 0; jwt < 2; jwt++) {
+		int64_t ttl_s = jwt ? entry->jwt_svid_ttl : entry->x509_svid_ttl;
+		int64_t assured_s = ttl_s > USUAL_TTL_S ? assured_lifetime_s(lookups, jwt) : 0;
+
+		if (assured_s > 0 && ttl_s > assured_s)
+			return arena_printf(arena,
+					    "its %s is %s, but some SVIDs get only %s, because none outlasts its CA. "
+					    "Use at most one sixth of ca_ttl, and at most 7 days",
+					    jwt ? "-jwtSVIDTTL" : "-x509SVIDTTL", duration_rounded(ttl_s, arena),
+					    duration_rounded(assured_s, arena));
+	}
+	return NULL;
 }
 
 static void **use_slot(struct chain *chain, const char *entry_id)

@@ -21,7 +21,15 @@ void entry_warnings_template(struct lookups *lookups, const char *path)
 		printable(path), printable(template));
 }
 
-static void print_problem(struct entry_warnings *warnings, const Pb__Entry *entry, const struct explain_step *problem)
+static const char *effect_of(const struct explain_step *problem)
+{
+	if (problem->link == LINK_BROKEN)
+		return "cannot be issued";
+	return problem->part == EXPLAIN_WORKLOAD ? "clashes" : "may not be issued";
+}
+
+static void print_problem(struct entry_warnings *warnings, const Pb__Entry *entry, const struct explain_step *problem,
+			  const char *effect)
 {
 	struct cli *cli = warnings->lookups.cli;
 	void **printed;
@@ -34,10 +42,7 @@ static void print_problem(struct entry_warnings *warnings, const Pb__Entry *entr
 	*printed = warnings;
 	warnings->n_printed++;
 	fflush(stdout);
-	terminal_say("Warning: %s %s: %s", printable(entry->spiffe_id->path),
-		     problem->link == LINK_BROKEN        ? "cannot be issued"
-		     : problem->part == EXPLAIN_WORKLOAD ? "clashes"
-							 : "may not be issued",
+	terminal_say("Warning: %s %s: %s", printable(entry->spiffe_id->path), effect,
 		     printable(explain_step_text(problem, cli->arena)));
 }
 
@@ -47,6 +52,7 @@ void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entr
 	const struct explain_step *problem;
 	struct err ignored;
 	const struct explain_chain *clashes;
+	const char *lifetime;
 
 	if (flags_are_spires() || entry == NULL || entry->parent_id == NULL || entry->spiffe_id == NULL)
 		return;
@@ -60,10 +66,13 @@ void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entr
 	}
 	entry_warnings_template(&warnings->lookups, entry->spiffe_id->path);
 	if (problem != NULL && problem->part != EXPLAIN_WORKLOAD)
-		print_problem(warnings, entry, problem);
+		print_problem(warnings, entry, problem, effect_of(problem));
 	clashes = explain_clashes(&warnings->lookups, entry);
 	for (size_t i = 0; i < clashes->n_steps; i++)
-		print_problem(warnings, entry, &clashes->steps[i]);
+		print_problem(warnings, entry, &clashes->steps[i], effect_of(&clashes->steps[i]));
+	if ((lifetime = explain_lifetime(&warnings->lookups, entry)) != NULL)
+		print_problem(warnings, entry, &(struct explain_step){ LINK_NOTE, EXPLAIN_ENTRY, .finding = lifetime },
+			      "gets shorter SVIDs");
 }
 
 void entry_warnings_end(struct entry_warnings *warnings)

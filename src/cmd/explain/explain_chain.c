@@ -280,7 +280,7 @@ static void look_at_refusals(struct chain *chain, const Pb__Entry *entry)
 
 static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
-	const char *wanted = selectors_text(chain, entry->selectors, entry->n_selectors), *missing;
+	const char *wanted = selectors_text(chain, entry->selectors, entry->n_selectors), *missing, *lifetime;
 
 	chain->n = chain->n_climbs = 0;
 	chain->use = NULL;
@@ -318,6 +318,8 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 		return CODE_OK;
 	if (chain->n_needs > 0 || chain_issuer_of(entry) != NULL)
 		chain->use = chain_add_use(chain, entry);
+	if ((lifetime = explain_lifetime(chain->lookups, entry)) != NULL)
+		SAY(chain, LINK_NOTE, "the entry gets shorter SVIDs: %s", lifetime);
 	if (entry->store_svid)
 		SAY(chain, LINK_NOTE,
 		    "the entry has -storeSVID: the agent passes the SVID to an SVIDStore plugin, not to workloads");

@@ -86,6 +86,8 @@ const char *explain_template_of(struct lookups *lookups, const char *path);
 /* The entry's clashes with other entries, as steps of the part EXPLAIN_WORKLOAD. explain_prepare_clashes asks about
  * many entries at once; other entries then count as free of clashes. */
 const struct explain_chain *explain_clashes(struct lookups *lookups, const Pb__Entry *entry);
+/* Says that the CAs cut the entry's SVIDs short. NULL if they do not, or if that is unknown. */
+const char *explain_lifetime(struct lookups *lookups, const Pb__Entry *entry);
 void explain_prepare_clashes(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
 
 enum explain_link explain_verdict(const struct explain_chain *chain); /* LINK_OK, LINK_BROKEN or LINK_UNKNOWN */
