@@ -430,6 +430,23 @@ static enum code check_rsa_size(const EVP_PKEY *pkey, struct err *err)
 		       bits);
 }
 
+/* A bare key has signed no CSR, so nothing else shows that it works. The texts are Go's. */
+static enum code check_rsa_numbers(const EVP_PKEY *pkey, struct err *err)
+{
+	BIGNUM *modulus = NULL, *exponent = NULL;
+	const char *flaw = NULL;
+
+	if (!EVP_PKEY_get_bn_param(pkey, "n", &modulus) || !BN_is_odd(modulus))
+		flaw = "public modulus is even";
+	else if (!EVP_PKEY_get_bn_param(pkey, "e", &exponent) || BN_num_bits(exponent) < 2)
+		flaw = "public exponent too small or negative";
+	else if (!BN_is_odd(exponent))
+		flaw = "public exponent is even";
+	BN_free(modulus);
+	BN_free(exponent);
+	return flaw == NULL ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "crypto/rsa: %s", flaw);
+}
+
 enum code pubkey_check_size(const struct pubkey *key, struct err *err)
 {
 	OWN(EVP_PKEY) pkey = NULL;
@@ -437,7 +454,8 @@ enum code pubkey_check_size(const struct pubkey *key, struct err *err)
 	if (key->kind != PUBKEY_RSA)
 		return CODE_OK;
 	TRY(pkey_of(key->der, &pkey, err));
-	return check_rsa_size(pkey, err);
+	TRY(check_rsa_size(pkey, err));
+	return check_rsa_numbers(pkey, err);
 }
 
 enum code pubkey_require_rsa_bits(const struct pubkey *key, int bits, struct err *err)
@@ -447,9 +465,9 @@ enum code pubkey_require_rsa_bits(const struct pubkey *key, int bits, struct err
 	if (key->kind != PUBKEY_RSA)
 		return CODE_OK;
 	TRY(pkey_of(key->der, &pkey, err));
-	return EVP_PKEY_get_bits(pkey) >= bits
-		       ? CODE_OK
-		       : err_set(err, CODE_INVALID_ARGUMENT, "an RSA key needs at least %d bits", bits);
+	if (EVP_PKEY_get_bits(pkey) < bits)
+		return err_set(err, CODE_INVALID_ARGUMENT, "an RSA key needs at least %d bits", bits);
+	return check_rsa_numbers(pkey, err);
 }
 
 static enum code verify_rsa(EVP_PKEY *pkey, const struct algorithm *algorithm, int salt, const uint8_t *digest,

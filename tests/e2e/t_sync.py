@@ -173,7 +173,9 @@ def signs(w):
     off_curve = public_key()
     bad = [b"", b"junk", off_curve[:-1] + bytes([off_curve[-1] ^ 1]), base64.b64decode(csr),
            public_key("-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:768"), public_key("-algorithm", "X25519")]
-    good = [public_key("-algorithm", "RSA"), public_key("-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-384")]
+    rsa = public_key("-algorithm", "RSA")  # it ends with the modulus, and the five bytes of the exponent 65537
+    bad += [rsa[:-1] + b"\x02", rsa[:-6] + bytes([rsa[-6] ^ 1]) + rsa[-5:]]
+    good = [rsa, public_key("-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-384")]
     signed = s.call(SYNC, {"sign_only": True, "keys": [{"entry_id": "mine", "public_key": b64(k)} for k in bad + good]},
                     who)
     same("the keys", (list(signed), codes(signed)), (["svids"], [INVALID] * len(bad) + [0] * len(good)))
