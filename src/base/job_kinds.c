@@ -72,6 +72,11 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"Check that the upstream server runs, and that its agent on this machine is "
 		"healthy. Until then, this node gets no new CA and learns of no revocation.",
 	},
+	[JOB_APPROVAL] = {
+		"approval_missing", JOB_CONDITION, "a shared setting is not in effect",
+		"Approve the value on that node, or set server.ca_ttl back if you did not change it "
+		"(docs/reference/security-model.md#approved-settings).",
+	},
 	[JOB_UPSTREAM_MISSING] = {
 		"upstream_missing", JOB_CONDITION, "the node creates no CA, to avoid a self-signed root",
 		"Add that block to the node's configuration, and restart the node. Until then, it depends on the "

@@ -306,6 +306,20 @@ static const struct config_issuer *nth_issuer(const struct config *config, size_
 	return NULL;
 }
 
+struct strings issuer_files(const struct config *config, struct arena *arena)
+{
+	const struct config_issuer *issuer;
+	struct strings paths = { 0 };
+
+	for (size_t i = 0; (issuer = nth_issuer(config, i)) != NULL; i++) {
+		if (issuer->ca_file != NULL)
+			ARENA_PUSH(arena, paths.items, paths.n, issuer->ca_file);
+		if (issuer->jwks_file != NULL)
+			ARENA_PUSH(arena, paths.items, paths.n, issuer->jwks_file);
+	}
+	return paths;
+}
+
 struct strings unconfirmed_issuers(const struct config *config, struct arena *arena)
 {
 	const struct config_issuer *issuer;

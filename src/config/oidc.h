@@ -70,6 +70,7 @@ const char *issuers_summary(const struct blocks *issuers, struct arena *arena);
 const struct blocks *exchange_issuers(const struct config *config); /* or NULL */
 
 /* These cover the exchange and the attestor. */
+struct strings issuer_files(const struct config *config, struct arena *arena);        /* ca_file and jwks_file */
 struct strings unconfirmed_issuers(const struct config *config, struct arena *arena); /* their keys */
 struct strings issuer_warnings(const struct config *config, struct arena *arena);     /* unsafe or unconfirmed */
 

@@ -7,6 +7,8 @@
 #include "config/generated.h"
 #include "config/password.h"
 
+#include <dirent.h>
+#include <errno.h>
 #include <fnmatch.h>
 #include <string.h>
 #include <strings.h>
@@ -318,4 +320,17 @@ enum code settings_use_backup(struct settings *settings, const struct backup_set
 	TRY(set_in(settings, block, "s3.prefix", prefix, err));
 	TRY(set_in(settings, block, "s3.region", backup->region, err));
 	return set_in(settings, block, "s3.endpoint", backup->endpoint, err);
+}
+
+bool settings_has_protected_files(void)
+{
+	DIR *list = opendir(SETTINGS_UPSTREAM_DIR);
+	int n = 0;
+
+	if (list == NULL)
+		return errno != ENOENT;
+	while (readdir(list) != NULL)
+		n++;
+	closedir(list);
+	return n != 2; /* "." and ".." */
 }

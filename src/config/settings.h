@@ -23,6 +23,10 @@
 #define SETTINGS_APPROVED_FILE "approved-settings"         /* see keys/approval.h */
 #define SETTINGS_ENVIRONMENT "/etc/" NAME "/server.env"
 
+/* False only if SETTINGS_UPSTREAM_DIR is empty or missing. It does not depend on key_file_path, which a shared setting
+ * can spell in any way. Blocks. */
+bool settings_has_protected_files(void);
+
 enum { SETTINGS_MAX = 512 << 10 /* bytes of the text */, SETTINGS_KEYS_MAX = 4096 };
 
 struct shared_setting {

@@ -7,6 +7,7 @@
 #include "base/offload.h"
 #include "daemon/same_server.h"
 #include "daemon/settings_check.h"
+#include "keys/client.h"
 #include "raft/link/peer_key.h"
 #include "raft/membership_peek.h"
 #include "raft/node.h"
@@ -127,6 +128,12 @@ static enum code check_node_files(void *server, struct err *err)
 	return rc == CODE_FAILED_PRECONDITION ? CODE_OK : rc;
 }
 
+/* A key process that does not answer is another problem. */
+static enum code check_approval(void *arg __attribute__((unused)), struct err *err)
+{
+	return key_process_check_approval(err) == CODE_PERMISSION_DENIED ? err->code : CODE_OK;
+}
+
 struct description {
 	const struct server *server;
 	struct arena *arena;
@@ -171,6 +178,9 @@ void conditions_start(struct conditions *conditions)
 						   job_time_ms(CONTENTS_MS), .waits_first = true });
 	if (has_key_file(conditions))
 		job_start(loop_self(), &(struct job_plan){ JOB_KEY_FILE, NULL, check_keys, conditions,
+							   job_time_ms(KEYS_MS), .waits_first = true });
+	if (key_process_has_upstream(server->config))
+		job_start(loop_self(), &(struct job_plan){ JOB_APPROVAL, NULL, check_approval, NULL,
 							   job_time_ms(KEYS_MS), .waits_first = true });
 	next_start_watch(server->config, check_start, conditions);
 }

@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -102,6 +103,8 @@ struct handover handover_receive(int argc, char **argv, struct arena *arena)
 		received = read_handover(fd, arena);
 	if (received.file != NULL && fd != STDIN_FILENO)
 		close(fd);
+	if (received.file != NULL) /* an exec of SELF names the process "exe" */
+		prctl(PR_SET_NAME, program_invocation_short_name);
 	return received;
 }
 
@@ -169,7 +172,7 @@ static const char **environment_with(int fd, struct arena *arena)
 static enum code replace_process(const struct handover *handover, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	char *path = realpath(SELF, arena_alloc(arena, PATH_MAX)); /* the process keeps its name with the real path */
+	char *path = realpath(SELF, arena_alloc(arena, PATH_MAX)); /* NULL after an upgrade has replaced it */
 	int fd;
 
 	TRY(write_handover(handover, &fd, err));

@@ -16,6 +16,7 @@
 #include "base/duration_text.h"
 #include "base/fault.h"
 #include "base/file.h"
+#include "base/file_access.h"
 #include "base/hangup.h"
 #include "base/io_source.h"
 #include "base/job.h"
@@ -31,6 +32,7 @@
 #include "server/history_settings.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -80,6 +82,26 @@ static bool is_same_directory(const char *a, const char *b)
 	       (stat(a, &one) == 0 && stat(b, &other) == 0 && one.st_dev == other.st_dev && one.st_ino == other.st_ino);
 }
 
+/* A new process can read directories that are hidden from this one, so a check in a new process says nothing about
+ * a change that needs no restart. Landlock does not affect access(). */
+static enum code open_new_files(void *arg, struct err *err)
+{
+	const struct reload *reload = arg;
+	const struct server *server = reload->reloader->server;
+	const struct strings old = issuer_files(server_loaded(server), reload->arena);
+	const struct strings new = issuer_files(&reload->config, reload->arena);
+
+	for (size_t i = 0; i < new.n && (server->exchange != NULL || server->config->attestor_issuers != NULL); i++) {
+		int fd = open(new.items[i], O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+
+		if (fd >= 0)
+			close(fd);
+		else if (errno == EACCES && !strings_have(&old, new.items[i]) && access(new.items[i], R_OK) == 0)
+			return file_access_input_error(err, CODE_INVALID_ARGUMENT, EACCES, new.items[i]);
+	}
+	return CODE_OK;
+}
+
 /* A restart for shared settings uses the reloaded file, so that file must belong to the same node. */
 static enum code parse(struct reload *reload, const char *path, struct io_reader source, struct err *err)
 {
@@ -110,7 +132,7 @@ static enum code parse(struct reload *reload, const char *path, struct io_reader
 	for (size_t i = 0; i < changed.n; i++)
 		if ((setting_traits(changed.items[i]) & settings_live_traits(running)) == 0)
 			ARENA_PUSH(reload->arena, reload->pending.items, reload->pending.n, changed.items[i]);
-	return CODE_OK;
+	return reload->only_checks ? CODE_OK : open_new_files(reload, err);
 }
 
 /* The server uses the monitor's copy, so that a restart has the same text. */
@@ -221,16 +243,36 @@ static void apply_history(struct server *server, struct reload *reload, struct b
 	}
 }
 
-/* `oidc` is NULL if the server has started without that block. Returns whether a rule has changed. */
+/* Members compare their summaries, and may keep these files in different places. So the summary omits them. */
+static const char *key_sources(const struct blocks *issuers, struct arena *arena)
+{
+	struct strings all = { 0 };
+
+	for (size_t i = 0; issuers != NULL && i < issuers->n; i++) {
+		const struct config_issuer *issuer = (const struct config_issuer *)issuers->items + i;
+
+		ARENA_PUSH(
+			arena, all.items, all.n,
+			arena_printf(arena, "%s %s %s", issuer->name, issuer->ca_file ?: "", issuer->jwks_file ?: ""));
+	}
+	return strings_join(arena, all.items, strings_sort_unique(all.items, all.n), "\n");
+}
+
+/* `oidc` is NULL if the server has started without that block. Returns whether an issuer has changed. */
 static bool report_issuers(struct reload *reload, const char *key, const struct oidc *oidc, const struct blocks *before,
 			   const struct blocks *after, struct buf *report)
 {
 	const char *summary = issuers_summary(after, reload->arena);
+	bool has_same_rules = strcmp(issuers_summary(before, reload->arena), summary) == 0;
+	bool has_same_keys = strcmp(key_sources(before, reload->arena), key_sources(after, reload->arena)) == 0;
 
-	if (oidc == NULL || strcmp(issuers_summary(before, reload->arena), summary) == 0)
+	if (oidc == NULL || (has_same_rules && has_same_keys))
 		return false;
 	ARENA_PUSH(reload->arena, reload->applied.items, reload->applied.n, key);
-	buf_printf(report, "%s: the issuers are now: %s\n", key, summary[0] != '\0' ? summary : "none");
+	if (has_same_rules)
+		buf_printf(report, "%s: an issuer has another ca_file or jwks_file\n", key);
+	else
+		buf_printf(report, "%s: the issuers are now: %s\n", key, summary[0] != '\0' ? summary : "none");
 	return true;
 }
 
@@ -364,6 +406,20 @@ enum code reloader_parse_settings(const struct reloader *reloader, const char *s
 	TRY(offload_call(load, reload, err));
 	*out = &reload->config;
 	return CODE_OK;
+}
+
+enum code reloader_check_files(const struct reloader *reloader, const char *settings, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+
+	reload->reloader = reloader;
+	reload->settings = settings;
+	reload->arena = arena;
+	TRY(offload_call(load, reload, err));
+	if (settings_need_restart(reloader->server->config, server_loaded(reloader->server)->settings, &reload->config))
+		return CODE_OK;
+	return offload_call(open_new_files, reload, err);
 }
 
 enum code reloader_try_settings(const struct reloader *reloader, const char *settings, bool *needs_restart,

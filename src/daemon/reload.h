@@ -24,6 +24,8 @@ enum code reloader_use_settings(struct reloader *reloader, const char *settings,
 /* In a task of any loop: the same, but applies nothing. */
 enum code reloader_try_settings(const struct reloader *reloader, const char *settings, bool *needs_restart,
 				struct err *err);
+/* Likewise. Fails if the settings need no restart, and name a file that the confinement hides from this process. */
+enum code reloader_check_files(const struct reloader *reloader, const char *settings, struct err *err);
 /* Likewise, and returns the configuration. Of the plugins, it has only the NodeAttestor oidc. */
 enum code reloader_parse_settings(const struct reloader *reloader, const char *settings, struct arena *arena,
 				  const struct config **out, struct err *err);

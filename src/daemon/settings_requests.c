@@ -30,7 +30,8 @@ enum code settings_check_text(const struct settings_task *task, enum handover_pu
 			       "KeyManager \"disk\"");
 	handover.purpose = purpose;
 	handover.settings = text;
-	return settings_check(task->server->config, &handover, arena, out, err);
+	TRY(settings_check(task->server->config, &handover, arena, out, err));
+	return purpose == HANDOVER_PROPOSAL ? reloader_check_files(task->reloader, text, err) : CODE_OK;
 }
 
 static void compare(const struct settings_task *task, const char *text, struct strings keys, struct arena *arena,

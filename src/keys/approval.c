@@ -12,35 +12,22 @@
 #include "kube/pod_remedy.h"
 #include "setup/setup.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #define CA_TTL "ca_ttl="
 
 enum { UNAPPROVED_CA_TTL_S = 7 * 24 * 3600 };
 
-/* This does not depend on key_file_path, which a shared setting can spell in any way. */
-static bool has_protected_files(void)
-{
-	DIR *list = opendir(SETTINGS_UPSTREAM_DIR);
-	int n = 0;
-
-	if (list == NULL)
-		return errno != ENOENT;
-	while (readdir(list) != NULL)
-		n++;
-	closedir(list);
-	return n != 2;
-}
-
 static const char *path_of(const struct config *config, struct arena *arena)
 {
-	return path_join(arena, has_protected_files() ? SETTINGS_UPSTREAM_DIR : config->data_dir,
+	return path_join(arena, settings_has_protected_files() ? SETTINGS_UPSTREAM_DIR : config->data_dir,
 			 SETTINGS_APPROVED_FILE);
 }
 
@@ -75,22 +62,34 @@ void approval_create(const struct config *config)
 		log_warn("Failed to record the approved settings", KV("error", why.text));
 }
 
-static int64_t longest_ca_ttl_s(const struct config *config)
+/* People write the line as they would in server.conf, or for `settings set`. Returns 0 for any other line. */
+static int64_t read_line(char *line)
+{
+	const char *key = strsep(&line, "=");
+	char value[GO_DURATION_MAX], name[sizeof "server.ca_ttl" + 1];
+	int64_t ns;
+
+	if (line == NULL || sscanf(key, " %14s", name) != 1 ||
+	    (strcmp(name, "ca_ttl") != 0 && strcmp(name, "server.ca_ttl") != 0))
+		return 0;
+	line += strspn(line, " \t\"'");
+	snprintf(value, sizeof value, "%.*s", (int)strcspn(line, " \t\r\"'#"), line);
+	return go_parse_duration(value, &ns, NULL) == CODE_OK ? ns / GO_SECOND : 0;
+}
+
+/* `unreadable` says why the file could not be read. */
+static int64_t longest_ca_ttl_s(const struct config *config, struct err *unreadable)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	int64_t longest_s = UNAPPROVED_CA_TTL_S, ns;
+	int64_t longest_s = UNAPPROVED_CA_TTL_S;
 	struct span text;
 
-	if (text_file_read(path_of(config, arena), TEXT_FILE_MAX, arena, &text, &(struct err){ 0 }) != CODE_OK)
+	if (text_file_read(path_of(config, arena), TEXT_FILE_MAX, arena, &text, unreadable) != CODE_OK)
 		return longest_s;
 	for (char *rest = arena_strndup(arena, (const char *)text.data, text.len); rest != NULL;) {
-		char *line = strsep(&rest, "\n");
+		int64_t ttl_s = read_line(strsep(&rest, "\n"));
 
-		line += strspn(line, " \t");
-		line[strcspn(line, " \t\r")] = '\0';
-		if (strncmp(line, CA_TTL, strlen(CA_TTL)) == 0 &&
-		    go_parse_duration(line + strlen(CA_TTL), &ns, NULL) == CODE_OK && ns / GO_SECOND > longest_s)
-			longest_s = ns / GO_SECOND;
+		longest_s = MAX(longest_s, ttl_s);
 	}
 	return longest_s;
 }
@@ -99,9 +98,15 @@ enum code approval_check_ca_ttl(const struct config *config, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *path = path_of(config, arena), *command;
+	struct err unreadable = { 0 };
 
-	if (!is_shared(config, arena) || config->ca_ttl_s <= longest_ca_ttl_s(config))
+	if (!is_shared(config, arena) || config->ca_ttl_s <= longest_ca_ttl_s(config, &unreadable))
 		return CODE_OK;
+	if (unreadable.code != CODE_OK && access(path, F_OK) == 0)
+		return err_set(err, CODE_PERMISSION_DENIED,
+			       "the node's CAs expire sooner than the new ca_ttl, because its approval cannot be "
+			       "read: %s",
+			       unreadable.text);
 	command = arena_printf(arena, "run on the node as root: echo %s >> %s", ca_ttl_line(config, arena),
 			       shell_word(arena, realpath(path, arena_alloc(arena, PATH_MAX)) ?: path));
 	return err_set(
@@ -118,5 +123,5 @@ int64_t approval_ca_ttl_s(const struct config *config)
 	if (approval_check_ca_ttl(config, &why) == CODE_OK)
 		return config->ca_ttl_s;
 	log_warn("A shared setting needs approval", KV("error", why.text));
-	return longest_ca_ttl_s(config);
+	return longest_ca_ttl_s(config, &why);
 }

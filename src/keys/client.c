@@ -287,6 +287,14 @@ const char *key_process_upstream_roots(const struct config *config, struct arena
 	return key_supervisor_call(NULL, &roots, &why) == CODE_OK ? arena_strdup(arena, buf_text(&roots.reply)) : "";
 }
 
+enum code key_process_check_approval(struct err *err)
+{
+	OWN_KEY_CALL call = { { KEY_OP_CHECK_APPROVAL } };
+
+	TRY(key_supervisor_check(err));
+	return key_supervisor_call(NULL, &call, err);
+}
+
 static struct upstream_minted read_minted(struct span reply, struct arena *arena)
 {
 	struct span rest = { arena_memdup(arena, reply.data, reply.len), reply.len }, der;

@@ -22,6 +22,9 @@ void key_process_stop(void);
  * missing file is reported before the next rotation. May wait. */
 const char *key_process_upstream_roots(const struct config *config, struct arena *arena);
 
+/* Only if key_process_has_upstream. PERMISSION_DENIED: new CAs get less than ca_ttl (approval.h). May wait. */
+enum code key_process_check_approval(struct err *err);
+
 /* A stream that the key process encrypts, and into which it puts a copy of the keys. The functions block. */
 struct key_backup;
 /* `public_keys` describes the copy. */

@@ -43,6 +43,8 @@ enum key_op {
 	KEY_OP_UPSTREAM_ROOTS,
 	/* Writes a deleted key file again. Reply: one byte if it has done so. */
 	KEY_OP_CHECK_STORED,
+	/* Fails if a shared ca_ttl lacks its approval (approval.h). */
+	KEY_OP_CHECK_APPROVAL,
 	KEY_OPS
 };
 

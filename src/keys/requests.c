@@ -202,6 +202,11 @@ static enum code upstream_roots(const struct job *job, struct err *err)
 	return job->data.len == 0 ? CODE_OK : malformed(err);
 }
 
+static enum code check_approval(const struct job *job, struct err *err)
+{
+	return approval_check_ca_ttl(job->config, err);
+}
+
 /* Each part must be exactly one DER element. Further bytes could put another key or lifetime into the certificate. */
 static enum code read_subject(const struct job *job, struct span *subject, struct buf *spki, struct err *err)
 {
@@ -310,6 +315,7 @@ static const struct {
 	[KEY_OP_BACKUP_END] = { continue_backup },
 	[KEY_OP_UPSTREAM_ROOTS] = { upstream_roots },
 	[KEY_OP_CHECK_STORED] = { check_stored, .is_exclusive = true, .needs_claim = true },
+	[KEY_OP_CHECK_APPROVAL] = { check_approval },
 };
 
 bool key_request_is_exclusive(const struct key_request *request)

@@ -162,7 +162,8 @@ void client_install(void)
 	if (!monitor_limits_writes())
 		return;
 	log_file_delegate = access_log;
-	file_access_hint =
-		"the confinement hides " SETTINGS_UPSTREAM_DIR " from the server process, so copy such a file "
-		"elsewhere; if a directory on this path is newer than the process, restart the server";
+	if (monitor.limits_reading)
+		file_access_hint =
+			"the confinement hides " SETTINGS_UPSTREAM_DIR " from the server process, so copy such a file "
+			"elsewhere; if a directory on this path is newer than the process, restart the server";
 }

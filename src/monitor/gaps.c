@@ -2,8 +2,8 @@
 /* Tries from within the server process what its confinement should prevent. No attempt reads or leaves anything. */
 #include "monitor/inside.h"
 
-#include "base/path.h"
 #include "ca/key_manager.h"
+#include "config/settings.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -23,18 +23,36 @@ static bool can_open(const char *path, int flags)
 /* Returns a path by which the server can read the key, or NULL. */
 static const char *readable_key(const char *key, struct arena *arena)
 {
-	const struct strings directories = rules_protected_paths(arena);
-	const char *real = realpath(key, arena_alloc(arena, PATH_MAX)) ?: "";
+	const struct strings paths = rules_all_paths(realpath(key, arena_alloc(arena, PATH_MAX)) ?: key, arena);
 
 	if (can_open(key, O_RDONLY))
 		return key;
-	for (size_t i = 1; i < directories.n && strstr(real, directories.items[0]) == real; i++) {
-		const char *path = path_join(arena, directories.items[i], real + strlen(directories.items[0]));
-
-		if (can_open(path, O_RDONLY))
-			return path;
-	}
+	for (size_t i = 0; i < paths.n; i++)
+		if (can_open(paths.items[i], O_RDONLY))
+			return paths.items[i];
 	return NULL;
+}
+
+/* `detail` is NULL if there is no such gap. */
+static void add(struct strings *gaps, const char *kind, const char *detail, struct arena *arena)
+{
+	if (detail != NULL)
+		ARENA_PUSH(arena, gaps->items, gaps->n,
+			   detail[0] != '\0' ? arena_printf(arena, "%s %s", kind, detail) : kind);
+}
+
+/* A key that is in its place needs another remedy than a move. */
+static void add_key_gaps(struct strings *gaps, const char *key, struct arena *arena)
+{
+	static const char old_key[] = SETTINGS_OLD_UPSTREAM_DIR "/ca.key", place[] = SETTINGS_UPSTREAM_DIR "/";
+	const char *readable = readable_key(key, arena);
+
+	if (readable != NULL && strncmp(key, place, strlen(place)) == 0)
+		add(gaps, "upstream_key_linked", realpath(readable, arena_alloc(arena, PATH_MAX)) ?: readable, arena);
+	else if (readable != NULL)
+		add(gaps, "upstream_key", readable, arena);
+	else if (can_open(old_key, O_RDONLY))
+		add(gaps, "old_upstream_key", old_key, arena);
 }
 
 /* Returns a file that decides which programs run and that the server can replace, or NULL. */
@@ -66,14 +84,6 @@ static const char *writable_directory(void)
 	return NULL;
 }
 
-/* `detail` is NULL if there is no such gap. */
-static void add(struct strings *gaps, const char *kind, const char *detail, struct arena *arena)
-{
-	if (detail != NULL)
-		ARENA_PUSH(arena, gaps->items, gaps->n,
-			   detail[0] != '\0' ? arena_printf(arena, "%s %s", kind, detail) : kind);
-}
-
 /* Only the cause is listed if it explains the other gaps. */
 struct strings monitor_find_gaps(const struct config *config, const char *upstream_key, struct arena *arena)
 {
@@ -94,7 +104,7 @@ struct strings monitor_find_gaps(const struct config *config, const char *upstre
 		add(&gaps, "writes_outside", writable_directory(), arena);
 		add(&gaps, "replaceable", replaceable_file(config, arena), arena);
 		if (config->key_process && upstream_key != NULL)
-			add(&gaps, "upstream_key", readable_key(upstream_key, arena), arena);
+			add_key_gaps(&gaps, upstream_key, arena);
 	}
 	if (!config->key_process && (config->key_manager->is_local || upstream_key != NULL))
 		add(&gaps, "no_key_process", "", arena);

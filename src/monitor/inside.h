@@ -18,6 +18,7 @@ extern struct monitor {
 
 	/* Only in the server. */
 	int control;
+	bool limits_reading;
 	int landlock_error;
 	_Atomic bool key_process_unconfined;
 } monitor;
@@ -44,7 +45,7 @@ struct strings program_kubeconfigs(const struct config *config, struct arena *ar
 
 /* rules.c */
 bool rules_has_module(const struct config *config);
-struct strings rules_protected_paths(struct arena *arena); /* of the protected directory, through all mounts */
+struct strings rules_all_paths(const char *path, struct arena *arena); /* to a real path, through all mounts */
 enum code rules_confine_server(const struct config *config, struct err *err);
 bool rules_confine_key_process(const struct config *config);
 

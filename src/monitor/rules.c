@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The limits of the server process and of the key process. They are computed once, from keys that cannot be shared
- * settings. The server reads everything but the protected directory, and writes only in its own directories. */
+ * settings. The server reads everything but the protected files, and writes only in its own directories. */
 #include "monitor/inside.h"
 
 #include "base/file.h"
@@ -34,6 +34,12 @@ static const char *below(const char *path, const char *directory)
 	size_t len = strcmp(directory, "/") == 0 ? 0 : strlen(directory);
 
 	return strncmp(path, directory, len) == 0 && (path[len] == '\0' || path[len] == '/') ? path + len : NULL;
+}
+
+/* A mounted file has no rest, and must get no final slash. */
+static const char *join(const char *directory, const char *rest, struct arena *arena)
+{
+	return rest[0] == '\0' ? directory : path_join(arena, directory, rest);
 }
 
 struct mount {
@@ -70,29 +76,54 @@ static size_t read_mounts(struct arena *arena, struct mount **out)
 	return n;
 }
 
-/* The directory itself is not resolved, so that no failure which the server can cause changes the result. */
-struct strings rules_protected_paths(struct arena *arena)
+/* Adds `path`, and each other path that leads to it through a mount of its file system. */
+static void add_all_paths(struct strings *paths, const char *path, const struct mount *mounts, size_t n,
+			  struct arena *arena)
 {
-	const char *parent = realpath(path_join(arena, SETTINGS_UPSTREAM_DIR, ".."), arena_alloc(arena, PATH_MAX));
-	const char *path = path_join(arena, parent ?: "/", strrchr(SETTINGS_UPSTREAM_DIR, '/') + 1), *in_device;
-	struct mount *mounts = NULL, *own = NULL;
-	struct strings paths = { 0 };
-	size_t n;
+	const struct mount *own = NULL;
+	const char *in_device;
 
-	if (parent == NULL || (access(path, F_OK) != 0 && errno == ENOENT))
-		return paths;
-	ARENA_PUSH(arena, paths.items, paths.n, path);
-	n = read_mounts(arena, &mounts);
+	ARENA_PUSH(arena, paths->items, paths->n, path);
 	for (size_t i = 0; i < n; i++)
 		if (below(path, mounts[i].point) != NULL && (own == NULL || below(mounts[i].point, own->point) != NULL))
 			own = &mounts[i];
 	if (own == NULL)
-		return paths;
-	in_device = path_join(arena, own->root, below(path, own->point));
+		return;
+	in_device = join(own->root, below(path, own->point), arena);
 	for (size_t i = 0; i < n; i++)
 		if (strcmp(mounts[i].device, own->device) == 0 && below(in_device, mounts[i].root) != NULL)
-			ARENA_PUSH(arena, paths.items, paths.n,
-				   path_join(arena, mounts[i].point, below(in_device, mounts[i].root)));
+			ARENA_PUSH(arena, paths->items, paths->n,
+				   join(mounts[i].point, below(in_device, mounts[i].root), arena));
+}
+
+struct strings rules_all_paths(const char *path, struct arena *arena)
+{
+	struct mount *mounts = NULL;
+	size_t n = read_mounts(arena, &mounts);
+	struct strings paths = { 0 };
+
+	add_all_paths(&paths, path, mounts, n, arena);
+	return paths;
+}
+
+/* The paths of the protected directory, and of what is mounted into it. None while the directory is empty, because
+ * limits on reading have a cost. The directory itself is not resolved, so that no failure which the server can cause
+ * changes the result. */
+static struct strings protected_paths(struct arena *arena)
+{
+	const char *parent = realpath(path_join(arena, SETTINGS_UPSTREAM_DIR, ".."), arena_alloc(arena, PATH_MAX));
+	const char *path = path_join(arena, parent ?: "/", strrchr(SETTINGS_UPSTREAM_DIR, '/') + 1);
+	struct mount *mounts = NULL;
+	struct strings paths = { 0 };
+	size_t n;
+
+	if (parent == NULL || !settings_has_protected_files())
+		return paths;
+	n = read_mounts(arena, &mounts);
+	add_all_paths(&paths, path, mounts, n, arena);
+	for (size_t i = 0; i < n; i++)
+		if (below(mounts[i].point, path) != NULL)
+			add_all_paths(&paths, mounts[i].point, mounts, n, arena);
 	return paths;
 }
 
@@ -137,7 +168,7 @@ static void allow_directory(struct confine_rules *rules, const char *path, mode_
 static int limit_files(const struct config *config, struct arena *arena)
 {
 	static const char *const may_be_links[] = { "bundle-acme", "node", "raft", "raft/log" };
-	const struct strings hidden = config->key_process ? rules_protected_paths(arena) : (struct strings){ 0 };
+	const struct strings hidden = config->key_process ? protected_paths(arena) : (struct strings){ 0 };
 	struct confine_rules rules = confine_begin(CONFINE_CHANGE | (hidden.n > 0 ? CONFINE_READ : 0));
 
 	allow_directory(&rules, config->data_dir, 0755, CONFINE_CHANGE);
@@ -150,6 +181,7 @@ static int limit_files(const struct config *config, struct arena *arena)
 	confine_allow(&rules, "/dev/null", CONFINE_WRITE);
 	if (!config->key_process)
 		confine_allow_beside(&rules, config->key_manager->file, CONFINE_CHANGE);
+	monitor.limits_reading = hidden.n > 0;
 	if (hidden.n > 0)
 		allow_reading_around(&rules, hidden, arena);
 	return confine_enforce(&rules);

@@ -11,7 +11,10 @@ import signal
 import sys
 
 import preloads
-from lib import OUR_AGENT, SANITIZED, SERVER, Skip, check, descendants, has, run, same, test, until
+from issuers import AUDIENCE, Issuer, endpoint, rule
+from lib import OUR_AGENT, SANITIZED, SERVER, Skip, check, descendants, free_port, has, run, same, test, until
+from problems import FAST, clears, shows
+from t_exchange import ready
 from t_hung_plugins import edit_config
 from t_key_process import rotate, signs, upstream
 from t_plugins import Plugin
@@ -146,6 +149,70 @@ def approval(w):
         pathlib.Path(directory, "approved-settings").write_text("ca_ttl=2400h\n")
         rotate(s)
         same("days", round((int(s.active_authority()["expires_at"]) - first_end) / 86400) + 1, days)
+
+
+@test("confinement-approval-problem", needs="root landlock")
+def approval_problem(w):
+    """The status reports a missing approval while it lasts. People write the line in several ways."""
+    s = protect(w.server(plugins=upstream(PROTECTED), env=FAST), make_pki(w)).start()
+    s.cli("settings", "set", "server.ca_ttl=720h")
+    file = pathlib.Path(inside(s, PROTECTED), "approved-settings")
+    for line in 'ca_ttl = "720h"', 'ca_ttl="720h"\r', "server.ca_ttl=720h # by us":
+        shows(s, "approval_missing", "echo ca_ttl=720h")
+        file.write_text(line + "\n")
+        clears(s, "approval_missing")
+        file.write_text("other_ca_ttl=720h\n")
+    file.unlink()
+    file.mkdir()
+    shows(s, "approval_missing", "cannot be read")
+    has("doctor", s.cli("doctor", code=None)[1], "WARNING lifetimes")
+
+
+@test("confinement-new-directory", needs="root landlock")
+def new_directory(w):
+    """An issuer's CA moves to a directory that is newer than the server. Only an upstream key restricts reading."""
+    issuer = Issuer(w)
+    os.mkdir(w.dir + "/empty")
+    for name, files in ("open", w.dir + "/empty"), ("limited", make_pki(w)):
+        port = free_port()
+        s = protect(w.server(home=name, server=endpoint(w, port)), files).start()
+        s.web_port = port
+        key = "exchange.issuer.github."
+        s.cli("settings", "set", key + "url=" + issuer.url, key + "audience=" + AUDIENCE, key + "ca_file=" + issuer.ca,
+              key + "require.repository_owner_id=4711")
+        rule(s, "ci", "repository_id:99")
+        ready(s, issuer.token())
+        os.mkdir(inside(s, "/var/lib/ci"))
+        shutil.copy(issuer.ca, inside(s, "/var/lib/ci/ca.pem"))
+        change = "settings", "set", key + "ca_file=/var/lib/ci/ca.pem"
+        if name == "open":
+            s.cli(*change)
+        else:
+            has("the error", refused(s, *change), "restart the server", "nothing was changed")
+        ready(s, issuer.token(jti="id-2"))
+
+
+@test("confinement-key-places", needs="root landlock")
+def key_places(w):
+    """The source of a mounted key is hidden too. `doctor` names a linked directory, and a forgotten copy."""
+    pki = make_pki(w)
+    empty = "mount -t tmpfs none /var/lib; "
+    for name, script, finding in (
+            ("mounted", 'cp -a "$0" {0}; cp -a "$0" /var/lib/pki; mount --bind /var/lib/pki/ca.key {0}/ca.key', None),
+            ("linked", 'cp -a "$0" /var/lib/pki; ln -s pki {0}', "a link or a mount"),
+            ("copied", 'cp -a "$0" {0}; mkdir /var/lib/u /var/lib/w; '
+             'mount -t overlay -o lowerdir=/etc,upperdir=/var/lib/u,workdir=/var/lib/w none /etc; '
+             'mkdir -p /etc/trefoil; cp -a "$0" /etc/trefoil/upstream', "/etc/trefoil/upstream/ca.key")):
+        s = in_namespace(w.server(home=name, plugins=upstream(PROTECTED)), empty + script.format(PROTECTED), pki)
+        hook = Hook(s)
+        signs(w, s.start())
+        if finding:
+            has(name, findings(s), finding)
+            check("Copy the upstream CA's files" not in findings(s), "doctor advises a move that is done")
+        else:
+            hook.denied("read", "/var/lib/pki/ca.key")
+            hook.allowed("read", "/var/lib/pki/root.crt")
+            same(name, findings(s), "")
 
 
 @test("confinement-writes", needs="landlock")

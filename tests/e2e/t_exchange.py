@@ -3,6 +3,7 @@
 import hashlib
 import hmac
 import json
+import pathlib
 import re
 import socket
 import time
@@ -12,6 +13,7 @@ from cluster import Cluster
 from issuers import AUDIENCE, OWNER, Issuer, b64url, endpoint, exchange_server, post, rule, x509
 from lib import SERVER, TD, check, create_entry, free_port, has, run, same, test, tool, until
 from roles import role_caller
+from t_control import RELOAD, as_service, ask
 
 ID = "spiffe://" + TD
 
@@ -245,3 +247,12 @@ def shared_settings(w):
     until("fail_closed", lambda: "fail_closed" in x509(cluster.nodes[0], bank)[1], 30)
     same("another path", identity(cluster.nodes[0], issuer.token()), "/ci")
     same("requests to an issuer with a jwks_file", issuer.web.hits, [])
+
+
+@test("exchange-reload-ca-file")
+def reload_ca_file(w):
+    issuer = Issuer(w)
+    s = exchange_server(w, issuer.block(), env=as_service(w.dir)).start()
+    moved = w.write("moved.pem", pathlib.Path(issuer.ca).read_text())
+    w.write(s.conf, pathlib.Path(s.conf).read_text().replace('ca_file = "%s"' % issuer.ca, 'ca_file = "%s"' % moved))
+    has("the report", ask(s, RELOAD)[1], "an issuer has another ca_file or jwks_file")

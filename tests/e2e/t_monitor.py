@@ -131,3 +131,14 @@ def piped_data(w):
     conf.write_text(conf.read_text().replace("plugin_data { %s }" % data, 'plugin_data_file = "/dev/stdin"'))
     s.argv[:0] = ["bash", "-c", 'exec "$@" < <(echo "$0")', data]
     s.start().active_authority()
+
+
+@test("monitor-keeps-its-name")
+def keeps_name(w):
+    """After an upgrade has replaced the program, a restart for a setting runs the deleted file."""
+    program = shutil.copy(SERVER, w.dir + "/trefoil")
+    s = w.server(binary=program).start()
+    os.replace(shutil.copy(SERVER, w.dir + "/new"), program)
+    s.cli("settings", "set", "server.ca_ttl=48h")
+    has("the log", s.log(), "Restarting to apply the shared settings")
+    same("the name", pathlib.Path("/proc/%d/comm" % s.child.pid).read_text(), "trefoil\n")

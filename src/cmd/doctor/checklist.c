@@ -347,6 +347,11 @@ static void report_gap(struct assessment *a, const char *gap)
 		  "Copy the upstream CA's files to " SETTINGS_UPSTREAM_DIR " on each node. Run `" NAME
 		  " upstreamauthority use " SETTINGS_UPSTREAM_DIR "`, or change the paths in server.conf and restart. "
 		  "Then delete the old key (docs/deploy/upstream-ca.md#move-the-key)." },
+		{ "upstream_key_linked", "a link or a mount has let the server process open the upstream key as",
+		  "Make " SETTINGS_UPSTREAM_DIR " a directory, or mount one there that is outside /etc. Keep the key "
+		  "itself in it, and restart the server." },
+		{ "old_upstream_key", "the server process has opened an earlier copy of the upstream key,",
+		  "Delete that file." },
 		{ "writes_outside", "the server process has created a file in",
 		  "Give data_dir and keys_path directories of their own." },
 		{ "replaceable", "the server process could start any program, because it can replace",
@@ -464,7 +469,8 @@ const struct checklist_item checklist[] = {
 	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md",
 	  "ca_expires upstream_ca_expires upstream_files_unusable rotation_failing", check_ca_expiry },
 	{ "key-manager", "The keys survive a restart", "deploy/key-storage.md", .check_member = check_key_manager },
-	{ "lifetimes", "SVID lifetimes fit the CA's lifetime", "reference/server-config.md#server",
+	{ "lifetimes", "The default SVID lifetimes fit the CA's lifetime", "reference/server-config.md#server",
+	  "approval_missing",
 	  .check_member = check_lifetimes },
 	{ "root-key", "The root key is offline, in two places", "deploy/upstream-ca.md" },
 	{ "agent-ttl", "agent_ttl covers the longest outage", "incidents/agents-after-outage.md" },
