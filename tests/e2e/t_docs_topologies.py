@@ -63,6 +63,9 @@ def move_key(page, nodes):
         host.type("rm /var/lib/trefoil-upstream/*")
         page.type(host, "Move the key", 0)
     page.type(nodes[0], "Move the key", 1)
+    has("the old copy", nodes[0].run("trefoil doctor"), "earlier copy of the upstream key")
+    for host in nodes:
+        host.type("rm /etc/trefoil/upstream/ca.key")
     checks = json.loads(nodes[0].run("trefoil doctor -output json"))["checks"]
     same("doctor", [item["findings"] for item in checks if item["name"] == "confinement"], [[]])
 
