@@ -100,7 +100,7 @@ static const char table[] =
 
 	/* --- Cluster --- */
 	METRIC(NAME "_cluster_quorum", gauge, "",
-	       "1 if this node is the leader or has contact with the leader, otherwise 0.")
+	       "1 if this node is the leader or has contact with it, and a majority can write. Otherwise 0.")
 	METRIC(NAME "_cluster_healthy", gauge, "",
 	       "1 if the verdict of this server's status is healthy, otherwise 0.")
 	METRIC(NAME "_problem", gauge, "code subject member severity=advice,warning,critical due_to",

@@ -76,7 +76,6 @@ static void fill_raft(struct server *server)
 	gauge(NAME "_raft_term", (double)now.term);
 	gauge(NAME "_raft_commit_index", (double)now.commit);
 	gauge(NAME "_raft_applied_index", (double)now.applied);
-	gauge(NAME "_cluster_quorum", availability_has_leader(server));
 }
 
 static void set_seconds(const char *name, const struct metric_label *labels, int64_t ms)
@@ -418,11 +417,14 @@ static void fill_problems(struct server *server, struct reader *reader, struct a
 	struct api_loop api = { server, loop_self(), reader };
 	struct call call = { server, &api, .arena = arena, .caller = &(struct caller){ 0 } };
 	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
+	bool has_verdict;
 
 	metric_forget(NAME "_problem");
 	if (cluster_known_status(&call, &status) != CODE_OK)
 		job_export_problem(&(struct exported_problem){ "out_of_service", "", "", "warning", "" });
-	gauge(NAME "_cluster_healthy", status.health[0] != '\0' && cluster_health_of(&status) == CLUSTER_HEALTHY);
+	has_verdict = status.health[0] != '\0';
+	gauge(NAME "_cluster_quorum", availability_has_leader(server) && (status.quorum || !has_verdict));
+	gauge(NAME "_cluster_healthy", has_verdict && cluster_health_of(&status) == CLUSTER_HEALTHY);
 	for (size_t i = 0; i < status.n_problems; i++) {
 		const Pb__ClusterProblem *problem = status.problems[i];
 		struct exported_problem exported = { problem->code, problem->subject, "", problem->severity,
