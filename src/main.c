@@ -218,11 +218,14 @@ static const struct command commands[] = {
 		      "doctor -check -skip upstream-ca\n"
 		      "doctor -supportBundle support.tar.gz" },
 	{ "drill failover", "Forces failovers and measures their effect on clients", &cmd_drill_failover, .ours = true,
-	  .description = "Forces leader changes in a live cluster under a test load, and reports stalls, failed "
-			 "calls and lost writes. With `-kind stop`, `kill` or `replace`, it stops, kills or freezes "
-			 "the server on this machine, so run those on a voter.",
+	  .description =
+		  "Forces leader changes in a live cluster under a test load, and reports stalls, failed "
+		  "calls and lost writes. With `-kind stop`, `kill` or `replace`, it stops, kills or freezes "
+		  "the server on this machine, so run those on a voter. `-kind isolate` and `no-quorum` rehearse a "
+		  "partition.",
 	  .examples = "# With a login\n"
 		      "drill failover -report drill.html\n"
+		      "drill failover -kind no-quorum -yes\n"
 		      "drill failover -server 10.0.0.1:8081,10.0.0.2:8081,10.0.0.3:8081 -svid ./admin" },
 	{ "drill restore", "Tests that a backup or snapshot file can be restored", &cmd_drill_restore, .ours = true,
 	  .description = "Restores FILE into a temporary directory, starts a server on it, and compares what that "

@@ -75,7 +75,7 @@ KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-schedule
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
         "0.5.0 glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider " \
-        "actionlint cosign java-spiffe rust-spiffe trivy"
+        "actionlint cosign java-spiffe rust-spiffe trivy haproxy"
 GET_PEERS = get_peers("peers", PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
 

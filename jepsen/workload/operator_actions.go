@@ -50,6 +50,15 @@ var actions = []action{
 		return o.interrupted(at, 10*time.Second,
 			"drill", "failover", "-kind", kind, "-rounds", "1", "-rate", "10")
 	},
+	isolate("isolate"), isolate("no-quorum"),
+}
+
+// isolate begins only if the cluster has not noticed the fault yet. The operator interrupts it.
+func isolate(kind string) action {
+	return func(o *operations, at string) task {
+		return o.interrupted(at, time.Duration(3+o.dice.IntN(6))*time.Second,
+			"drill", "failover", "-kind", kind, "-yes", "-duration", "15s", "-rate", "10")
+	}
 }
 
 // newOperator returns the workload `operator`: random admin commands at random nodes, during a fault.

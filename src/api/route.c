@@ -17,6 +17,7 @@
 #include "contacts.pb-c.h"
 #include "debug.pb-c.h"
 #include "diagnostics.pb-c.h"
+#include "drill.pb-c.h"
 #include "entry.pb-c.h"
 #include "entry_checks.pb-c.h"
 #include "exchange.pb-c.h"
@@ -233,6 +234,7 @@ const struct route routes[] = {
 	UNARY(CLUSTER, "PauseAutopilot", OPERATORS, TCP, AUDIT_CALL, cluster_pause_autopilot,
 	      cluster_pause_autopilot_request, cluster_autopilot_paused),
 	UNARY(CLUSTER, "Transfer", OPERATORS, TCP, AUDIT_CALL, cluster_transfer, cluster_transfer_request, cluster_transferred),
+	UNARY(CLUSTER, "Isolate", OPERATORS, TCP, AUDIT_CALL, cluster_isolate, isolate_request, isolation),
 	STREAM(CLUSTER, "SnapshotSave", OPERATORS, TCP, AUDIT_CALL, cluster_snapshot_save, snapshot_save_request, snapshot_piece),
 	STREAM(CLUSTER, "SnapshotRestore", OPERATORS, TCP, AUDIT_CALL, cluster_snapshot_restore, snapshot_piece, snapshot_restored),
 	UNARY(CLUSTER, "SnapshotBackup", OPERATORS, TCP, AUDIT_CALL, cluster_snapshot_backup, snapshot_backup_request,

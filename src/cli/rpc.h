@@ -78,6 +78,7 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_BatchUpdateEntry ENTRY_API, BatchUpdateEntryRequest, BatchUpdateEntryResponse, batch_update_entry_response
 #define RPC_BatchDeleteEntry ENTRY_API, BatchDeleteEntryRequest, BatchDeleteEntryResponse, batch_delete_entry_response
 
+#define RPC_BatchNewX509SVID SVID_API, BatchNewX509SVIDRequest, BatchNewX509SVIDResponse, batch_new_x509_svidresponse
 #define RPC_MintX509SVID SVID_API, MintX509SVIDRequest, MintX509SVIDResponse, mint_x509_svidresponse
 #define RPC_MintJWTSVID SVID_API, MintJWTSVIDRequest, MintJWTSVIDResponse, mint_jwtsvidresponse
 
@@ -151,6 +152,7 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_Demote CLUSTER_API, ClusterDemoteRequest, ClusterMember, cluster_member
 #define RPC_Replace CLUSTER_API, ClusterReplaceRequest, ClusterReplaced, cluster_replaced
 #define RPC_PauseAutopilot CLUSTER_API, ClusterPauseAutopilotRequest, ClusterAutopilotPaused, cluster_autopilot_paused
+#define RPC_Isolate CLUSTER_API, IsolateRequest, Isolation, isolation
 #define RPC_Transfer CLUSTER_API, ClusterTransferRequest, ClusterTransferred, cluster_transferred
 #define RPC_SnapshotBackup CLUSTER_API, SnapshotBackupRequest, SnapshotBackedUp, snapshot_backed_up
 #define RPC_RotateKey CLUSTER_API, ClusterRotateKeyRequest, ClusterKeyRotated, cluster_key_rotated

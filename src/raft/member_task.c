@@ -148,11 +148,13 @@ static struct replica_cluster observe(struct replica *r, struct arena *arena)
 {
 	struct replica_cluster cluster = status_current(r, arena);
 	struct membership_state *state = cluster.membership;
-	int64_t now_ms = clock_mono_ms();
+	int64_t now_ms = clock_mono_ms(), elapsed_ms;
 	char differs[512];
 
 	state->settings = r->cluster->autopilot;
 	state->paused = !autopilot_is_active(r) || autopilot_paused_until_ms(r) != 0 || replica_differs(r, differs);
+	/* The time of a drill counts toward no replacement and no removal. */
+	elapsed_ms = isolation_get(r, NULL) ? 0 : now_ms - r->member_task->observed_ms;
 	for (unsigned i = 0; i < state->n; i++) {
 		struct member_state *member = &state->members[i];
 		struct member_progress *progress = &member_reports_slot(r, member->id)->progress;
@@ -160,7 +162,7 @@ static struct replica_cluster observe(struct replica *r, struct arena *arena)
 		member_timers_advance(&progress->timers, member->condition,
 				      i < cluster.health->n ? cluster.health->verdicts[i].silent_ms : 0,
 				      snapshot_send_is_active(r, member->id) && peers_is_up(r, member->id, NULL),
-				      now_ms - r->member_task->observed_ms);
+				      elapsed_ms);
 		member->timers = progress->timers;
 		member->unconfirmed = !has_confirmed(r, member->id);
 		member->unconfirmed_links = unconfirmed_links(r, cluster.health, member->id);

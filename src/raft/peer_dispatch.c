@@ -123,6 +123,7 @@ static const struct method {
 	[REPLICA_RESTART] = { .take = call_service },
 	[REPLICA_SETTINGS] = { .take = call_service },
 	[REPLICA_HOLDERS] = { .take = call_service },
+	[REPLICA_ISOLATE] = { .take = call_service },
 	[REPLICA_ADMIT] = { .take = call_service },
 };
 

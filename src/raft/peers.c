@@ -10,6 +10,7 @@
 #include "raft/admission.h"
 #include "raft/batches.h"
 #include "raft/departure.h"
+#include "raft/isolation.h"
 #include "raft/log/member_starts.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
@@ -259,6 +260,7 @@ static const struct link_events events = {
 	.copy_begin = snapshot_install_receive_begin,
 	.copy_judge = snapshot_install_verify,
 	.copy_end = snapshot_install_receive_end,
+	.is_cut = isolation_cuts,
 };
 
 enum code peers_open(struct replica *r, uint64_t starts, struct err *err)

@@ -261,6 +261,7 @@ enum replica_rpc {
 	REPLICA_RESTART = 22,     /* whether the member is about to restart: daemon/restart_lock.c */
 	REPLICA_SETTINGS = 23,    /* checks proposed shared settings: api/cluster/svc_settings.c */
 	REPLICA_HOLDERS = 24,     /* who holds which SVIDs: api/cluster/holder_query.c */
+	REPLICA_ISOLATE = 25,     /* checks or begins a drill: api/cluster/svc_isolate.c */
 	REPLICA_RPC_END
 };
 

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/task.h"
 #include "raft/consensus/core.h"
+#include "raft/isolation.h"
 #include "raft/link/link.h"
 #include "raft/log/record_file.h"
 #include "raft/log/vote.h"
@@ -77,6 +78,7 @@ struct replica {
 	bool closing;                 /* replica_stop has begun */
 	struct replica_status status; /* written by the apply thread */
 	struct position position;     /* the state's applied index, term and configuration */
+	struct isolation isolation;
 
 	/* modules */
 	struct batches *batches;

@@ -365,7 +365,7 @@ def drill(w):
     same("agents left", c.nodes[0].cli("agent", "count"), "0 attested agents\n")
 
     has("no -yes", failover("-kind", "kill", code=1), "pass -yes")
-    has("kind", failover("-kind", "fall", code=1), "transfer, step-down, stop, kill or replace")
+    has("kind", failover("-kind", "fall", code=1), "transfer, step-down, stop, kill, replace, isolate or no-quorum")
     terms = c.nodes[0].status()["term"]
     told = json.loads(failover("-kind", "step-down", "-rounds", "3", "-output", "json"))
     same("step-down", (told["kind"], len(told["rounds"]), told["missing"], told["svids_refused"], told["ended"]), ("step-down", 3, 0, 0, ""))

@@ -16,7 +16,7 @@ ALLOWED = {
                           "RoleDelete RoleList RoleCheck ExplainToken FindClashes Usage Holders CheckParent",
     "socket login operator": "Diagnostics Token Remove Leave Promote Demote Replace PauseAutopilot Transfer Tasks "
                              "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke Settings "
-                             "SettingsChange",
+                             "SettingsChange Isolate",
     "socket": "LoginCreate",
 }
 

@@ -23,12 +23,12 @@ PANELS = {panel["title"]: panel for panel in DASHBOARD["panels"] if panel["type"
 
 
 class Prometheus(Process):
-    def __init__(self, world, jobs):
+    def __init__(self, world, jobs, *rule_files):
         """jobs: the metrics ports of each job."""
         self.address = "127.0.0.1:%d" % free_port()
         self.variables = {"__rate_interval": "5m", "__range": "1h"}
         config = world.write("prometheus.yml", json.dumps({
-            "global": {"scrape_interval": "1s"},
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": rule_files,
             "scrape_configs": [{"job_name": job, "static_configs": [{"targets": ["127.0.0.1:%d" % p for p in ports]}]}
                                for job, ports in jobs.items()]}))
         super().__init__(world, "prometheus", [

@@ -6,7 +6,7 @@ from pages import types
 
 @types("docs-drills", "docs/operate/drills.md", limit=600)
 def drills(room, page):
-    n1, n2, _ = three(room)
+    n1, n2, _ = three(room, 's/# (authority_spread = )"10m"/\\1"2s"/')
     first_agent(room, n1)
     n1.type("trefoil cluster wait -members 3 -leader")
     n2.type("trefoil login $(trefoil login token -name alice | sed -n 's/^Token: //p')")

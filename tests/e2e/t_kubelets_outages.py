@@ -106,3 +106,17 @@ def without_quorum(c):
     for pods in probers, late:
         pods.check("the return of the quorum")
     c.world.note = probers.summary()
+
+
+@scenario("kubelets-drills", limit=600)
+def drills(c):
+    """Both kinds run in a pod, for longer than its probes wait. No container restarts."""
+    probers = start(c)
+    for kind in "isolate", "no-quorum":
+        out = c.trefoil("drill", "failover", "-kind", kind, "-yes", "-duration", "70s")
+        has(kind, out, "Result           : passed")
+        probers.check("the drill " + kind)
+        c.await_voters()
+    servers = [pod for pod in c.get("pods")["items"] if re.fullmatch(r"trefoil-\d", pod["metadata"]["name"])]
+    same("restarts", [pod["status"]["containerStatuses"][0]["restartCount"] for pod in servers], [0] * 3)
+    c.world.note = probers.summary()

@@ -39,6 +39,7 @@ static const struct {
 	{ ".Cluster", "Replace", MEMBERS },
 	{ ".Cluster", "PauseAutopilot", MEMBERS },
 	{ ".Cluster", "Transfer", MEMBERS },
+	{ ".Cluster", "Isolate", MEMBERS },
 	{ ".Cluster", "SnapshotRestore", MEMBERS },
 	{ ".Cluster", "SettingsChange", MEMBERS },
 	{ ".Cluster", "LoginCreate", MEMBERS },

@@ -19,10 +19,13 @@
 #include "backup/overview.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/gotime.h"
 #include "base/log_output.h"
 #include "base/log_queue.h"
+#include "base/string_list.h"
 #include "raft/capacity.h"
 #include "raft/health_text.h"
+#include "raft/isolation.h"
 #include "raft/membership/membership.h"
 #include "server/server.h"
 
@@ -247,6 +250,29 @@ static void check_disks(struct call *call, Pb__ClusterStatus *status)
 	}
 }
 
+/* Comes after the verdict, because a drill changes neither the verdict nor the alerts. But nobody must follow a remedy
+ * such as `cluster remove` because of it. */
+static void add_drill(struct call *call, Pb__ClusterStatus *status)
+{
+	struct cluster_problem problem = { .code = PROBLEM_DRILL, .remedy = "To end it now, interrupt that command." };
+	const char *victim = "all members off from each other";
+	struct isolation isolation;
+	char time[GO_TIME_MAX];
+
+	if (!isolation_get(call->server->replica, &isolation))
+		return;
+	for (size_t i = 0; i < status->n_members; i++)
+		if (status->members[i]->id == isolation.member)
+			victim = arena_printf(call->arena, "%s off from the other members", status->members[i]->name);
+	for (size_t i = 0; i < status->n_problems; i++)
+		if (names_have("no_quorum unreachable out_of_service not_following", status->problems[i]->code))
+			status->problems[i]->remedy = "Wait until the drill has ended.";
+	problem.text = arena_printf(call->arena, "this is a drill: %s has cut %s until %s", isolation.author, victim,
+				    go_time_rfc3339(isolation.end_s, time));
+	problem.deadline_s = isolation.end_s;
+	cluster_add_root_cause(call->arena, status, &problem);
+}
+
 static enum code describe_cluster(struct call *call, struct replica_cluster cluster, Pb__ClusterStatus *out)
 {
 	const struct agent_census census = agent_census_last();
@@ -307,6 +333,7 @@ static enum code describe_cluster(struct call *call, struct replica_cluster clus
 	TRY(cluster_add_upstream_problems(call, out));
 	cluster_add_job_problems(call, out);
 	cluster_conclude(call->arena, out, may_remove_any(cluster.membership));
+	add_drill(call, out);
 	return CODE_OK;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/task.h"
 #include "diagnostics.pb-c.h"
+#include "drill.pb-c.h"
 #include "holders.pb-c.h"
 #include "proto/pb.h"
 #include "raft/link/link.h"
@@ -20,6 +21,7 @@ static const struct method {
 } methods[] = {
 	[REPLICA_DIAGNOSTICS] = { diagnostics_answer, &pb__diagnostics_request__descriptor },
 	[REPLICA_HOLDERS] = { holders_answer, &pb__member_holders_request__descriptor },
+	[REPLICA_ISOLATE] = { isolation_answer, &pb__member_isolate_request__descriptor },
 	[REPLICA_SETTINGS] = { settings_answer, &pb__settings_check_request__descriptor },
 };
 

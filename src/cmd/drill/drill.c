@@ -8,16 +8,18 @@
 #include "cmd/drill/drill_inside.h"
 
 #include "base/gotext.h"
+#include "base/gotime.h"
 #include "base/rand.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
 #include "cmd/commands.h"
+#include "raft/isolation.h"
 
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
-enum { ROUNDS = 5, RATE_MAX = 1000 };
+enum { ROUNDS = 5, RATE_MAX = 1000, ISOLATION_S = 150 /* the alert NoLeader fires after a minute */ };
 
 struct rounds_flag {
 	int64_t n; /* first, because the default is written here */
@@ -27,7 +29,7 @@ struct rounds_flag {
 struct failover_options {
 	struct cli_flags cli;
 	struct rounds_flag rounds;
-	int64_t rate, max_stall_ns;
+	int64_t rate, max_stall_ns, duration_ns;
 	const char *kind, *report;
 	bool yes;
 };
@@ -41,8 +43,10 @@ static enum code read_options(const struct failover_options *o, struct drill_rep
 	while (kind < DRILL_KINDS && strcmp(drill_kind_name(kind), o->kind) != 0)
 		kind++;
 	if (kind == DRILL_KINDS)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-kind: expected transfer, step-down, stop, kill or replace, got '%s'", o->kind);
+		return err_set(
+			err, CODE_INVALID_ARGUMENT,
+			"-kind: expected transfer, step-down, stop, kill, replace, isolate or no-quorum, got '%s'",
+			o->kind);
 	if (kind == DRILL_REPLACE && !o->yes)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-kind replace freezes the local server in each round until a spare has replaced it; "
@@ -58,8 +62,15 @@ static enum code read_options(const struct failover_options *o, struct drill_rep
 		return err_set(err, CODE_INVALID_ARGUMENT, "-rate: expected 1 to %d", RATE_MAX);
 	if (o->max_stall_ns != 0 && o->max_stall_ns < 1000000)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-maxStall: expected at least 1ms, or 0 for no limit");
+	if (o->duration_ns != 0 && !drill_kind_isolates(kind))
+		return err_set(err, CODE_INVALID_ARGUMENT, "-duration requires -kind isolate or no-quorum");
+	if (o->duration_ns != 0 &&
+	    (o->duration_ns < ISOLATION_MIN_S * GO_SECOND || o->duration_ns > ISOLATION_MAX_S * GO_SECOND))
+		return err_set(err, CODE_INVALID_ARGUMENT, "-duration: expected %ds to %dm", ISOLATION_MIN_S,
+			       ISOLATION_MAX_S / 60);
 	report->kind = kind;
-	report->wanted = o->rounds.n;
+	report->isolation.seconds = o->duration_ns / GO_SECOND ?: ISOLATION_S;
+	report->wanted = drill_kind_isolates(kind) && !o->rounds.given ? 1 : o->rounds.n;
 	report->stall_limit_ms = o->max_stall_ns / 1000000;
 	return CODE_OK;
 }
@@ -93,7 +104,9 @@ static enum code check(struct drill *drill, struct cli *cli, const struct failov
 	TRY(BUSY(CLI_WAITING, drill_find_cluster(drill, cli, err)));
 	if (drill_needs_local_server(drill))
 		TRY(drill_check_local_server(drill, err));
-	if (!o->rounds.given && drill->cluster->voters > report->wanted)
+	if (drill_kind_isolates(report->kind))
+		TRY(drill_check_isolation(drill, o->yes, err));
+	else if (!o->rounds.given && drill->cluster->voters > report->wanted)
 		report->wanted = drill->cluster->voters;
 	report->rounds = arena_zalloc(drill->arena, (size_t)report->wanted * sizeof *report->rounds);
 	return CODE_OK;
@@ -101,7 +114,9 @@ static enum code check(struct drill *drill, struct cli *cli, const struct failov
 
 static enum code start_load(struct drill *drill, int64_t rate, struct err *err)
 {
-	const struct drill_load_options options = { drill->targets, drill->n, drill->report.td, drill->run, rate };
+	const struct drill_load_options options = {
+		drill->targets, drill->n, drill->report.td, drill->run, rate, drill->report.kind == DRILL_ISOLATE,
+	};
 
 	for (size_t i = 0; i < drill->n; i++) {
 		struct drill_target *target = &drill->targets[i];
@@ -110,6 +125,9 @@ static enum code start_load(struct drill *drill, int64_t rate, struct err *err)
 		TRY(drill_target_connect(target, CALL_MS, &admin, err));
 		client_timeout(admin, CALL_MS);
 		TRY(probe_agent_join(admin, target->api_address, drill->report.td, &target->agent, err));
+		if (drill_kind_isolates(drill->report.kind))
+			TRY(probe_agent_add_entry(target->agent, admin,
+						  arena_printf(drill->arena, "/drill/%s/workload", drill->run), err));
 	}
 	return drill_load_start(&options, &drill->load, err);
 }
@@ -150,7 +168,7 @@ static void sum_up(struct drill *drill)
 		if (node != NULL)
 			node->waits = drill_load_waits(drill->load, (unsigned)i);
 	}
-	if (report->ended[0] == '\0' && drill_next_to_lead(report) != NULL)
+	if (report->ended[0] == '\0' && !drill_kind_isolates(report->kind) && drill_next_to_lead(report) != NULL)
 		drill_add_note(report, "There were too few rounds for every voter to lead. Omit -rounds to cover all.");
 	drill_sum_up(report);
 }
@@ -246,9 +264,11 @@ static const struct flag failover_flags[] = {
 	  .offset = offsetof(struct failover_options, rounds),
 	  .number = ROUNDS,
 	  .set = set_rounds,
-	  .help = "Number of failovers to perform. Without this flag, the drill performs at least one for each voter" },
+	  .help = "Number of failovers to perform. Without this flag, the drill performs at least one for each voter, "
+		  "or one isolation" },
 	FLAG_STRING(struct failover_options, kind, "kind", "transfer",
-		    "Kind of failover: transfer (leadership transfer), step-down (forces an election), stop (SIGTERM), "
+		    "Kind of failover: transfer (leadership transfer), step-down (forces an election), "
+		    "isolate (cuts off the leader), no-quorum (cuts off all members), stop (SIGTERM), "
 		    "kill (SIGKILL) or replace (SIGSTOP until a spare takes over). The last three signal the local "
 		    "server, even with -server. The local server is the one at the first "
 		    "-socketPath, " CLI_OWN_SOCKET_VARIABLE
@@ -256,9 +276,11 @@ static const struct flag failover_flags[] = {
 	FLAG_DURATION(
 		struct failover_options, max_stall_ns, "maxStall", 0,
 		"Fail the drill if writes stall for longer than this in any round. By default, there is no limit"),
+	FLAG_DURATION(struct failover_options, duration_ns, "duration", 0,
+		      "How long -kind isolate or no-quorum lasts, from 15s to 5m. The default is 2m30s"),
 	FLAG_INT(struct failover_options, rate, "rate", 50, "Writes per second, in total across all nodes"),
 	FLAG_STRING(struct failover_options, report, "report", "", "Write an HTML report to this file"),
-	FLAG_BOOL(struct failover_options, yes, "yes", "Confirm -kind stop, kill or replace"),
+	FLAG_BOOL(struct failover_options, yes, "yes", "Confirm any -kind but transfer and step-down"),
 	FLAG_END,
 };
 const struct cli_command cmd_drill_failover = { { "drill failover", failover_flags, "[KIND]", .argument = "kind",

@@ -7,9 +7,23 @@
 #include <stdio.h>
 
 /* The result of `drill failover`. Times with the suffix _ms count from the end of the warm-up. */
-enum { DRILL_ROUNDS_MAX = 1000, DRILL_CRITERIA_MAX = 8, DRILL_NOTES_MAX = 8 };
+enum { DRILL_ROUNDS_MAX = 1000, DRILL_CRITERIA_MAX = 10, DRILL_NOTES_MAX = 8 };
 
-enum drill_kind { DRILL_TRANSFER, DRILL_STEP_DOWN, DRILL_STOP, DRILL_KILL, DRILL_REPLACE, DRILL_KINDS };
+enum drill_kind {
+	DRILL_TRANSFER,
+	DRILL_STEP_DOWN,
+	DRILL_STOP,
+	DRILL_KILL,
+	DRILL_REPLACE,
+	DRILL_ISOLATE,
+	DRILL_NO_QUORUM,
+	DRILL_KINDS,
+};
+
+static inline bool drill_kind_isolates(enum drill_kind kind)
+{
+	return kind == DRILL_ISOLATE || kind == DRILL_NO_QUORUM;
+}
 
 struct drill_round {
 	const char *from, *to; /* the leaders before and after */
@@ -20,6 +34,8 @@ struct drill_round {
 	/* -kind replace: the frozen voter, the member that got its vote, and the time until `survives` was restored */
 	const char *replaced, *successor;
 	int64_t repaired_ms;
+	/* The kinds that isolate: the end of the isolation, and the time from then until all members were up */
+	int64_t healed_ms, recovered_ms;
 };
 
 /* A member that is a voter, or that gets test load, or both. */
@@ -30,15 +46,28 @@ struct drill_node {
 	bool voter;
 	bool absent; /* a voter that was not up at the start; the drill does not try to make it the leader */
 	bool led;    /* writes were acknowledged while it was the leader */
+	/* The longest time without an SVID during an isolation, for an administrator and for the test agent. */
+	int64_t signing_pause_ms, agent_pause_ms;
 };
 
 /* The drill's own signal makes a node down or frozen. A node is unreachable if another member reports that. */
-enum drill_state { DRILL_LEADER, DRILL_DOWN, DRILL_FROZEN, DRILL_UNREACHABLE, DRILL_STATES };
+enum drill_state { DRILL_LEADER, DRILL_DOWN, DRILL_FROZEN, DRILL_UNREACHABLE, DRILL_ISOLATED, DRILL_STATES };
 
 struct drill_period {
 	const char *node;
 	enum drill_state state;
 	int64_t begin_ms, end_ms; /* end_ms is -1 while the period is open */
+};
+
+/* What has happened while the members were apart, in all rounds. */
+struct drill_isolation {
+	int64_t seconds; /* of each round */
+	uint64_t svids, workload_svids, renewals, writes;
+	/* Only without a quorum: */
+	uint64_t unclean_writes; /* were acknowledged, or failed with another code than UNAVAILABLE */
+	int64_t budget_s;        /* that was left at the end */
+	uint64_t reattesting_agents;
+	int64_t reattesting_end_s; /* when the first of their SVIDs expires */
 };
 
 struct drill_report {
@@ -61,6 +90,7 @@ struct drill_report {
 	int64_t length_ms;
 
 	struct drill_load_result load;
+	struct drill_isolation isolation;
 	const char *endpoint; /* the result for the bundle endpoint; NULL: there is none */
 	uint64_t bundles_fetched, bundles_failed;
 	uint64_t missing;
@@ -103,6 +133,13 @@ bool drill_passed(const struct drill_report *report);
 const char *drill_voter_names(const struct drill_report *report, bool led); /* "n1, n2" */
 const char *drill_limit_text(const struct drill_report *report, const struct drill_criterion *criterion);
 const char *drill_failed_calls_text(const struct drill_report *report); /* "Unavailable 3, connection lost 1" */
+
+/* The operator's questions about an isolation, with their answers. There are none for the other kinds. */
+struct drill_answer {
+	const char *label, *text;
+};
+enum { DRILL_ANSWERS_MAX = 5 };
+size_t drill_answers(const struct drill_report *report, struct drill_answer out[DRILL_ANSWERS_MAX]);
 
 /* drill_print.c, drill_page.c */
 void drill_print_json(FILE *out, const struct drill_report *report);

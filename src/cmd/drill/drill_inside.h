@@ -75,6 +75,10 @@ enum code drill_drop_target(struct drill *drill, const char *name, struct err *e
 enum code drill_freeze_local(struct drill *drill, struct drill_round *round, struct err *err);
 enum code drill_give_vote_back(struct drill *drill, const struct drill_round *round, struct err *err);
 
+/* drill_isolate.c */
+enum code drill_check_isolation(struct drill *drill, bool is_confirmed, struct err *err); /* also says what will fail */
+enum code drill_isolate(struct drill *drill, struct drill_round *round, struct err *err);
+
 /* drill_endpoint.c: these do nothing without a bundle endpoint */
 void drill_watch_endpoint(struct drill *drill);
 void drill_report_endpoint(struct drill *drill);

@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 
 enum {
@@ -27,7 +28,8 @@ enum {
 	GIVE_UP_MS = 60 * 1000, /* a write */
 	ABORT_MS = 1000,        /* a write, if the drill has failed */
 	AGAIN_MS = 10,
-	DOWN_MS = 500, /* a node that did not take the connection is passed over for so long */
+	LATER_AGAIN_MS = 250, /* if there is no leader for long */
+	DOWN_MS = 500,        /* a node that did not take the connection is passed over for so long */
 	MINT_MS = 100,
 	RENEW_MS = 300,
 	SVID_TTL_S = 300
@@ -44,6 +46,7 @@ struct worker {
 	int64_t waiting_since_ms; /* 0: no write is under way */
 	uint8_t *acknowledged;    /* one for each write begun */
 	uint64_t n, cap;
+	int64_t served_ms, pause_ms; /* the last SVID, and the longest time between two */
 };
 
 struct drill_load {
@@ -205,6 +208,11 @@ static enum code try_write(struct worker *worker, unsigned target, uint64_t n, b
 	return rc;
 }
 
+static long again_ms(int64_t began_ms)
+{
+	return clock_mono_ms() - began_ms < CALL_MS ? AGAIN_MS : LATER_AGAIN_MS;
+}
+
 /* Returns whether the write was acknowledged. *slowest is the target at which it waited longest, so that the report
  * shows a hung node as slow, and not the node that took the write afterward. */
 static bool write_until_acknowledged(struct worker *worker, uint64_t n, unsigned *slowest)
@@ -227,7 +235,7 @@ static bool write_until_acknowledged(struct worker *worker, uint64_t n, unsigned
 		again |= is_connected;
 		target = (target + 1) % load->options.n;
 		if (target == worker->number)
-			nanosleep(&(struct timespec){ 0, AGAIN_MS * 1000000 }, NULL);
+			nanosleep(&(struct timespec){ 0, again_ms(began_ms) * 1000000 }, NULL);
 	}
 	return false;
 }
@@ -292,6 +300,18 @@ static void *write_all(void *arg)
 
 /* --- X509-SVIDs --- */
 
+/* Under the lock. */
+static int64_t longest_pause_ms(const struct worker *worker)
+{
+	return MAX(worker->pause_ms, clock_mono_ms() - worker->served_ms);
+}
+
+static void note_served(struct worker *worker)
+{
+	worker->pause_ms = longest_pause_ms(worker);
+	worker->served_ms = clock_mono_ms();
+}
+
 static void mint_once(struct worker *worker)
 {
 	struct drill_load *load = worker->load;
@@ -310,7 +330,9 @@ static void mint_once(struct worker *worker)
 	pthread_mutex_lock(&load->lock);
 	load->result.svids += rc == CODE_OK;
 	load->result.lost += lost;
-	if (rc != CODE_OK && !lost) {
+	if (rc == CODE_OK)
+		note_served(worker);
+	if (rc != CODE_OK && !lost && !(rc == CODE_UNAVAILABLE && load->options.node_leaves)) {
 		load->result.svids_refused++;
 		snprintf(load->result.refusal, sizeof load->result.refusal, "%s: %.200s",
 			 load->options.targets[worker->number].address, err.text);
@@ -329,31 +351,43 @@ static void *mint_all(void *arg)
 
 /* --- agents --- */
 
-static void renew_once(struct worker *worker)
+/* Renews the agent's own SVID, or that of its workload. */
+static void renew_once(struct worker *worker, bool is_own)
 {
 	struct drill_load *load = worker->load;
 	const struct drill_target *target = &load->options.targets[worker->number];
 	struct err err = { 0 };
 	bool answered, refused;
-	enum code rc = probe_agent_renew(target->agent, &answered, &err);
+	enum code rc = (is_own ? probe_agent_renew : probe_agent_sign)(target->agent, &answered, &err);
 
 	refused = answered && rc != CODE_OK && rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED;
 	if (answered && rc != CODE_OK && !refused)
 		note_failure(load, rc, false);
 	pthread_mutex_lock(&load->lock);
-	load->result.renewals += rc == CODE_OK;
+	load->result.renewals += rc == CODE_OK && is_own;
+	load->result.workload_svids += rc == CODE_OK && !is_own;
+	if (rc == CODE_OK)
+		note_served(worker);
 	load->result.renewals_refused += refused;
 	if (refused)
 		snprintf(load->result.refusal, sizeof load->result.refusal, "%s: %.200s", target->address, err.text);
 	pthread_mutex_unlock(&load->lock);
 }
 
+/* Without a leader, a node renews an agent's SVID only late in its life (V4). So an agent that has an entry renews when
+ * a real one would, and tests the node with its workload's SVID. */
 static void *renew_all(void *arg)
 {
 	struct worker *worker = arg;
+	const struct probe_agent *agent = worker->load->options.targets[worker->number].agent;
+	bool has_entry = probe_agent_entry(agent)[0] != '\0';
 
-	while (pause_for(worker->load, RENEW_MS))
-		renew_once(worker);
+	while (pause_for(worker->load, RENEW_MS)) {
+		if (!has_entry || probe_agent_is_due(agent))
+			renew_once(worker, true);
+		if (has_entry)
+			renew_once(worker, false);
+	}
 	return NULL;
 }
 
@@ -471,6 +505,10 @@ void drill_load_measure(struct drill_load *load)
 {
 	pthread_mutex_lock(&load->lock);
 	load->slowest_ms = 0;
+	for (unsigned i = 0; i < load->options.n; i++) {
+		load->minters[i].served_ms = load->agents[i].served_ms = clock_mono_ms();
+		load->minters[i].pause_ms = load->agents[i].pause_ms = 0;
+	}
 	pthread_mutex_unlock(&load->lock);
 }
 
@@ -496,6 +534,10 @@ void drill_load_result(struct drill_load *load, struct drill_load_result *out)
 {
 	pthread_mutex_lock(&load->lock);
 	*out = load->result;
+	for (unsigned i = 0; i < load->options.n; i++) {
+		out->signing_pause_ms[i] = longest_pause_ms(&load->minters[i]);
+		out->agent_pause_ms[i] = longest_pause_ms(&load->agents[i]);
+	}
 	pthread_mutex_unlock(&load->lock);
 }
 

@@ -36,6 +36,7 @@ struct drill_load_options {
 	size_t n;
 	const char *td, *run;
 	int64_t rate; /* writes a second, of all together */
+	bool node_leaves; /* a node goes out of service, so UNAVAILABLE is no refusal */
 };
 enum code drill_load_start(const struct drill_load_options *options, struct drill_load **out, struct err *err);
 void drill_load_stop(struct drill_load *load);  /* waits until the pending writes are acknowledged or time out */
@@ -46,7 +47,7 @@ void drill_load_free(struct drill_load *load);  /* stops it first; NULL is fine 
 void drill_load_end_warm_up(struct drill_load *load);
 int64_t drill_load_age_ms(const struct drill_load *load);
 
-/* Starts a measurement of the writes that are pending now or begin later. */
+/* Starts a measurement of the writes that are pending now or begin later, and of the pauses. */
 void drill_load_measure(struct drill_load *load);
 
 struct drill_load_progress {
@@ -64,6 +65,9 @@ struct drill_load_result {
 	uint64_t lost;                /* attempts whose connection ended */
 	uint64_t svids, svids_refused;
 	uint64_t renewals, renewals_refused; /* errors that agents retry are in `failed` */
+	uint64_t workload_svids;             /* for test agents that have an entry */
+	/* For each target, the longest time of the measurement without a minted SVID, and without one for its agent. */
+	int64_t signing_pause_ms[DRILL_TARGETS_MAX], agent_pause_ms[DRILL_TARGETS_MAX];
 	char refusal[256]; /* the last one's text */
 };
 void drill_load_result(struct drill_load *load, struct drill_load_result *out);

@@ -19,7 +19,9 @@ enum { CA_WAIT_S = 20 };
 
 bool drill_needs_local_server(const struct drill *drill)
 {
-	return drill->report.kind != DRILL_TRANSFER && drill->report.kind != DRILL_STEP_DOWN;
+	enum drill_kind kind = drill->report.kind;
+
+	return kind == DRILL_STOP || kind == DRILL_KILL || kind == DRILL_REPLACE;
 }
 
 static enum code call_local(struct drill *drill, struct rpc rpc, struct err *err)

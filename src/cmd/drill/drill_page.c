@@ -88,7 +88,11 @@ static void put_verdict(FILE *out, const struct drill_report *report)
 		[DRILL_STOP] = "the leader was stopped with SIGTERM",
 		[DRILL_KILL] = "the leader was killed with SIGKILL",
 		[DRILL_REPLACE] = "a voter was frozen until a spare replaced it",
+		[DRILL_ISOLATE] = "the leader was cut off from the other members",
+		[DRILL_NO_QUORUM] = "all members were cut off from each other",
 	};
+	struct drill_answer answers[DRILL_ANSWERS_MAX];
+	size_t n_answers = drill_answers(report, answers);
 	bool passed = drill_passed(report);
 	time_t now = time(NULL);
 	struct tm tm;
@@ -101,6 +105,8 @@ static void put_verdict(FILE *out, const struct drill_report *report)
 	put_problem(out, "Ended early", plain_error(report->ended));
 	put_problem(out, "Last refusal", report->load.refusal);
 	put_problem(out, "Not checked", report->unchecked);
+	for (size_t i = 0; i < n_answers; i++)
+		put_problem(out, answers[i].label, answers[i].text);
 	if (report->missing > 0)
 		fprintf(out, "<p><strong>Acknowledged writes lost:</strong> %" PRIu64 "</p>\n", report->missing);
 	if (report->stall_limit_ms > 0 && report->max_ms > report->stall_limit_ms)
@@ -168,7 +174,7 @@ static double x_of(const struct drill_report *report, int64_t ms)
 
 static const char *class_of(enum drill_state state)
 {
-	return state == DRILL_LEADER ? "leads" : state == DRILL_FROZEN ? "frozen" : "down";
+	return state == DRILL_LEADER ? "leads" : state == DRILL_FROZEN || state == DRILL_ISOLATED ? "frozen" : "down";
 }
 
 static void put_band(FILE *out, const struct drill_report *report, const char *class, int64_t begin_ms, int64_t end_ms)
@@ -275,10 +281,12 @@ static void put_timeline(FILE *out, const struct drill_report *report)
 		put_key(out, "down", "Down, from the signal until the node has rejoined");
 	if (report->kind == DRILL_REPLACE)
 		put_key(out, "frozen", "Frozen");
+	if (drill_kind_isolates(report->kind))
+		put_key(out, "frozen", "Cut off by the drill");
 	if (has_state(report, DRILL_UNREACHABLE))
 		put_key(out, "down", "Unreachable, for a reason other than the drill");
 	put_key(out, "fault", "Failover in progress");
-	if (report->kind != DRILL_TRANSFER)
+	if (report->kind != DRILL_TRANSFER && !drill_kind_isolates(report->kind))
 		fputs("<br>Between the rounds, the drill transfers leadership so that every voter leads.", out);
 	fputs("</figcaption>\n</figure>\n", out);
 }
@@ -403,7 +411,9 @@ static void put_node_table(FILE *out, const struct drill_report *report)
 	fprintf(out,
 		"<h2>Nodes</h2>\n<div class=\"wide\"><table><tr><th>Node</th><th>Voter</th>"
 		"<th class=\"number\">Leader for</th><th class=\"number\">%s for</th><th>Address</th></tr>\n",
-		report->kind == DRILL_REPLACE ? "Frozen or down" : "Down");
+		report->kind == DRILL_REPLACE       ? "Frozen or down"
+		: drill_kind_isolates(report->kind) ? "Cut off or down"
+						    : "Down");
 	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++) {
 		int64_t down_ms = 0;
 

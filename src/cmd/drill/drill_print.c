@@ -26,14 +26,18 @@ static void write_rounds(struct buf *out, const struct drill_report *report)
 		json_write_object(out, J_STR("from", r->from), J_STR("to", r->to), J_NUM("term", r->term),
 				  J_NUM("stalled_ms", r->stalled_ms), J_NUM("begin_ms", r->begin_ms),
 				  J_IF(r->replaced != NULL, J_STR("replaced", r->replaced),
-				       J_STR("successor", r->successor), J_NUM("repaired_ms", r->repaired_ms)));
+				       J_STR("successor", r->successor), J_NUM("repaired_ms", r->repaired_ms)),
+				  J_IF(drill_kind_isolates(report->kind), J_NUM("recovered_ms", r->recovered_ms)));
 }
 
 static void write_nodes(struct buf *out, const struct drill_report *report)
 {
 	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++)
 		json_write_object(out, J_STR("name", node->name), J_BOOL("voter", node->voter),
-				  J_BOOL("led", node->led), J_OPT("address", node->address));
+				  J_BOOL("led", node->led), J_OPT("address", node->address),
+				  J_IF(drill_kind_isolates(report->kind) && node->address != NULL,
+				       J_NUM("signing_pause_ms", node->signing_pause_ms),
+				       J_NUM("agent_pause_ms", node->agent_pause_ms)));
 }
 
 static void write_timeline(struct buf *out, const struct drill_report *report)
@@ -46,14 +50,28 @@ static void write_timeline(struct buf *out, const struct drill_report *report)
 	}
 }
 
+static void write_isolation(struct buf *out, const struct drill_report *report)
+{
+	const struct drill_isolation *sum = &report->isolation;
+
+	json_write(out, J_NUM("seconds", sum->seconds), J_NUM("svids", sum->svids),
+		   J_NUM("workload_svids", sum->workload_svids), J_NUM("renewals", sum->renewals),
+		   J_NUM("writes", sum->writes),
+		   J_IF(report->kind == DRILL_NO_QUORUM, J_NUM("signing_budget_s", sum->budget_s),
+			J_NUM("reattestable_agents", sum->reattesting_agents),
+			J_NUM("reattestable_agents_end", sum->reattesting_end_s)));
+}
+
 void drill_print_json(FILE *out, const struct drill_report *report)
 {
 	OWN_BUF criteria = { 0 }, rounds = { 0 }, nodes = { 0 }, timeline = { 0 }, failed = { 0 };
+	OWN_BUF isolation = { 0 };
 
 	write_criteria(&criteria, report);
 	write_rounds(&rounds, report);
 	write_nodes(&nodes, report);
 	write_timeline(&timeline, report);
+	write_isolation(&isolation, report);
 	for (int i = 0; i < DRILL_CODES; i++)
 		if (report->load.failed[i] > 0)
 			json_write(&failed, J_NUM(code_name(i), report->load.failed[i]));
@@ -71,6 +89,7 @@ void drill_print_json(FILE *out, const struct drill_report *report)
 		     J_STR("unchecked", report->unchecked), J_STR("ended", report->ended),
 		     J_OPT("failed_voter", report->failed_voter), J_ARRAY("nodes", J_FROM(&nodes)),
 		     J_ARRAY("timeline", J_FROM(&timeline)), J_STRINGS("notes", report->notes, report->n_notes),
+		     J_IF(drill_kind_isolates(report->kind), J_OBJECT("isolation", J_FROM(&isolation))),
 		     J_IF(report->endpoint != NULL, J_OBJECT("bundle_endpoint", J_STR("result", report->endpoint),
 							     J_NUM("fetched", report->bundles_fetched),
 							     J_NUM("failed", report->bundles_failed))));
@@ -159,7 +178,12 @@ static void print_downtime(FILE *out, const struct drill_report *report, const c
 
 void drill_print_pretty(FILE *out, const struct drill_report *report)
 {
+	struct drill_answer answers[DRILL_ANSWERS_MAX];
+	size_t n_answers = drill_answers(report, answers);
+
 	print_verdict(out, report);
+	for (size_t i = 0; i < n_answers; i++)
+		print_line(out, answers[i].label, answers[i].text);
 	fputc('\n', out);
 	print_criteria(out, report);
 	fputc('\n', out);
@@ -167,7 +191,8 @@ void drill_print_pretty(FILE *out, const struct drill_report *report)
 		print_round(out, i + 1, &report->rounds[i]);
 	fprintf(out, "Rounds           : %zu of %" PRId64 " (%s)\n", report->n, report->wanted,
 		drill_kind_name(report->kind));
-	print_leaders(out, report);
+	if (!drill_kind_isolates(report->kind))
+		print_leaders(out, report);
 	for (size_t i = 0; i < report->n_nodes; i++)
 		for (enum drill_state state = DRILL_DOWN; state < DRILL_STATES; state++)
 			print_downtime(out, report, report->nodes[i].name, state);

@@ -2,23 +2,29 @@
 /* The timeline and the pass criteria of a failover drill. The text, the JSON and the HTML page all use these. */
 #include "cmd/drill/drill.h"
 
+#include "base/duration_text.h"
+#include "base/gotime.h"
 #include "base/string_list.h"
 
 #include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+
+enum { PAUSE_MAX_MS = 12 * 1000 }; /* after the loss of its leader, a node lets a call wait for up to 10 s (V7) */
 
 const char *drill_kind_name(enum drill_kind kind)
 {
-	static const char *const names[DRILL_KINDS] = { "transfer", "step-down", "stop", "kill", "replace" };
+	static const char *const names[DRILL_KINDS] = { "transfer", "step-down", "stop",     "kill",
+							"replace",  "isolate",   "no-quorum" };
 
 	return names[kind];
 }
 
 const char *drill_state_name(enum drill_state state)
 {
-	static const char *const names[DRILL_STATES] = { "leader", "down", "frozen", "unreachable" };
+	static const char *const names[DRILL_STATES] = { "leader", "down", "frozen", "unreachable", "isolated" };
 
 	return names[state];
 }
@@ -146,6 +152,18 @@ void drill_sum_up(struct drill_report *report)
 			report->periods[i].end_ms = report->length_ms;
 }
 
+/* The node with the longest pause of that kind. There is at least one node. */
+static const struct drill_node *slowest_node(const struct drill_report *report, bool for_agents)
+{
+	const struct drill_node *slowest = report->nodes;
+
+	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++)
+		if (for_agents ? node->agent_pause_ms > slowest->agent_pause_ms
+			       : node->signing_pause_ms > slowest->signing_pause_ms)
+			slowest = node;
+	return slowest;
+}
+
 size_t drill_criteria(const struct drill_report *report, struct drill_criterion out[DRILL_CRITERIA_MAX])
 {
 	const struct drill_criterion all[] = {
@@ -157,8 +175,16 @@ size_t drill_criteria(const struct drill_report *report, struct drill_criterion 
 		{ "renewals_refused", "Agent renewals refused", "", (int64_t)report->load.renewals_refused, 0 },
 		{ "max_stall_ms", "Longest write stall", " ms", report->max_ms,
 		  report->stall_limit_ms > 0 ? report->stall_limit_ms : -1 },
+		/* Only for the kinds that isolate: */
+		{ "signing_pause_ms", "Longest pause in signing", " ms", slowest_node(report, false)->signing_pause_ms,
+		  PAUSE_MAX_MS },
+		{ "agent_pause_ms", "Longest pause for an agent", " ms", slowest_node(report, true)->agent_pause_ms,
+		  PAUSE_MAX_MS },
+		/* Only without a quorum: */
+		{ "unclean_writes", "Writes not refused cleanly", "", (int64_t)report->isolation.unclean_writes, 0 },
 	};
-	const size_t n = sizeof all / sizeof all[0];
+	const size_t omitted = report->kind == DRILL_NO_QUORUM ? 0 : report->kind == DRILL_ISOLATE ? 1 : 3;
+	const size_t n = sizeof all / sizeof all[0] - omitted;
 
 	static_assert(sizeof all / sizeof all[0] <= DRILL_CRITERIA_MAX, "too many criteria");
 	for (size_t i = 0; i < n; i++) {
@@ -213,4 +239,63 @@ const char *drill_failed_calls_text(const struct drill_report *report)
 	if (report->load.lost > 0)
 		items[n++] = arena_printf(report->arena, "connection lost %" PRIu64, report->load.lost);
 	return n == 0 ? "none" : strings_join(report->arena, items, n, ", ");
+}
+
+static const char *describe_pause(const struct drill_report *report, bool for_agents)
+{
+	const struct drill_node *node = slowest_node(report, for_agents);
+	int64_t pause_ms = for_agents ? node->agent_pause_ms : node->signing_pause_ms;
+
+	if (pause_ms > PAUSE_MAX_MS)
+		return arena_printf(report->arena, "%s stopped for %" PRId64 " ms", node->name, pause_ms);
+	return report->kind == DRILL_NO_QUORUM ? "continued at every tested node" : "continued at the other nodes";
+}
+
+static const char *describe_writes(const struct drill_report *report)
+{
+	const struct drill_isolation *sum = &report->isolation;
+	const char *lost = report->missing > 0 ? "acknowledged ones were lost" : "no acknowledged one was lost";
+
+	if (report->kind == DRILL_ISOLATE)
+		return arena_printf(report->arena, "the other members took %" PRIu64 "; %s", sum->writes, lost);
+	return arena_printf(report->arena, "%s; %s",
+			    sum->unclean_writes == 0 ? "all were refused as unavailable" : "some got another answer",
+			    lost);
+}
+
+static const char *describe_reserve(const struct drill_report *report)
+{
+	const struct drill_isolation *sum = &report->isolation;
+	const char *text = arena_printf(report->arena, "the nodes could have signed for another %s",
+					duration_rounded(sum->budget_s, report->arena));
+	char time[GO_TIME_MAX];
+
+	if (sum->reattesting_agents == 0)
+		return text;
+	return arena_printf(report->arena, "%s, but the first of %" PRIu64 " re-attesting agents expires at %s", text,
+			    sum->reattesting_agents, go_time_rfc3339(sum->reattesting_end_s, time));
+}
+
+size_t drill_answers(const struct drill_report *report, struct drill_answer out[DRILL_ANSWERS_MAX])
+{
+	const struct drill_isolation *sum = &report->isolation;
+	int64_t recovered_ms = 0;
+	size_t n = 0;
+
+	if (!drill_kind_isolates(report->kind) || report->n == 0)
+		return 0;
+	for (size_t i = 0; i < report->n; i++)
+		recovered_ms = MAX(recovered_ms, report->rounds[i].recovered_ms);
+	out[n++] = (struct drill_answer){ "Signing", arena_printf(report->arena, "%s; %" PRIu64 " X509-SVIDs",
+								  describe_pause(report, false), sum->svids) };
+	out[n].label = "Agents";
+	out[n++].text = arena_printf(report->arena, "%s; %" PRIu64 " SVIDs for workloads, %" PRIu64 " for themselves",
+				     describe_pause(report, true), sum->workload_svids, sum->renewals);
+	out[n++] = (struct drill_answer){ "Writes meanwhile", describe_writes(report) };
+	out[n++] = (struct drill_answer){
+		"Recovery", arena_printf(report->arena, "all members were up after %" PRId64 " ms", recovered_ms)
+	};
+	if (report->kind == DRILL_NO_QUORUM)
+		out[n++] = (struct drill_answer){ "Reserve", describe_reserve(report) };
+	return n;
 }

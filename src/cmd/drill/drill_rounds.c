@@ -336,14 +336,23 @@ static enum code fail_by_signal(struct drill *drill, struct drill_round *round, 
 	return CODE_OK;
 }
 
+/* A drill through one socket needs that member to stay in service. */
+static enum code fail_by_isolation(struct drill *drill, struct drill_round *round, struct err *err)
+{
+	if (drill->report.kind == DRILL_ISOLATE && drill->n == 1 && strcmp(drill->leader, drill->targets[0].name) == 0)
+		TRY(make_leader(drill, take_turn(drill, true), err));
+	return drill_isolate(drill, round, err);
+}
+
 typedef enum code failure_fn(struct drill *drill, struct drill_round *round, struct err *err);
 
 enum code drill_run_round(struct drill *drill, struct err *err)
 {
 	static failure_fn *const failures[DRILL_KINDS] = {
-		[DRILL_TRANSFER] = fail_by_transfer,  [DRILL_STEP_DOWN] = fail_by_step_down,
-		[DRILL_STOP] = fail_by_signal,        [DRILL_KILL] = fail_by_signal,
-		[DRILL_REPLACE] = drill_freeze_local,
+		[DRILL_TRANSFER] = fail_by_transfer,   [DRILL_STEP_DOWN] = fail_by_step_down,
+		[DRILL_STOP] = fail_by_signal,         [DRILL_KILL] = fail_by_signal,
+		[DRILL_REPLACE] = drill_freeze_local,  [DRILL_ISOLATE] = fail_by_isolation,
+		[DRILL_NO_QUORUM] = fail_by_isolation,
 	};
 	struct drill_report *report = &drill->report;
 	struct drill_round *round = &report->rounds[report->n];
@@ -360,6 +369,8 @@ enum code drill_run_round(struct drill *drill, struct err *err)
 			     " status` is healthy, run `" NAME " cluster replace %s %s`",
 			     round->successor, round->replaced, round->successor, round->replaced);
 	TRY(rc);
+	if (report->kind == DRILL_NO_QUORUM && round->stalled_ms < round->healed_ms - round->begin_ms)
+		round->stalled_ms = round->healed_ms + round->recovered_ms - round->begin_ms; /* the writes gave up */
 	report->n++;
 	if (drill_needs_local_server(drill)) {
 		TRY(report->kind == DRILL_REPLACE ? drill_give_vote_back(drill, round, err)

@@ -140,6 +140,17 @@ static enum code delete_entries(struct drill *drill, const struct found *found, 
 	return CODE_OK;
 }
 
+static void delete_entry_of(struct drill *drill, const struct probe_agent *agent)
+{
+	const char *id = probe_agent_entry(agent);
+	struct err err = { 0 };
+
+	if (id[0] != '\0' &&
+	    delete_entries(drill, &(struct found){ .ids = &id, .n_ids = 1, .has_ids = true }, &err) != CODE_OK)
+		terminal_say("Warning: could not delete a test entry: %s; run `" NAME " entry delete -entryID %s`",
+			     printable(err.text), printable(id));
+}
+
 void drill_delete_agents(struct drill *drill)
 {
 	struct err err = { 0 };
@@ -151,6 +162,7 @@ void drill_delete_agents(struct drill *drill)
 
 		if (agent == NULL)
 			continue;
+		delete_entry_of(drill, agent);
 		id.trust_domain = drill->report.td;
 		id.path = probe_agent_path(agent);
 		request.id = &id;

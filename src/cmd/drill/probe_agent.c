@@ -9,8 +9,11 @@
 
 #include "agent.pb-c.h"
 #include "bundle.pb-c.h"
+#include "entry.pb-c.h"
+#include "svid.pb-c.h"
 
 #include <openssl/x509.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -34,6 +37,8 @@ struct probe_agent {
 	struct span *chain;
 	size_t n_chain;
 	EVP_PKEY *key;
+	int64_t renew_at_s;
+	char entry_id[64];
 };
 
 /* What it asks to have signed; *key is the key that comes with it. */
@@ -64,6 +69,7 @@ static enum code take_svid(struct probe_agent *agent, const Pb__X509SVID *svid, 
 	EVP_PKEY_free(agent->key);
 	agent->svid = arena;
 	agent->key = key;
+	agent->renew_at_s = (clock_wall_s() + svid->expires_at) / 2;
 	agent->n_chain = svid->n_cert_chain;
 	agent->chain = arena_alloc(arena, agent->n_chain * sizeof *agent->chain);
 	for (size_t i = 0; i < agent->n_chain; i++)
@@ -210,6 +216,67 @@ enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct er
 		return take_svid(agent, answer->svid, TAKE(key), arena, err);
 	arena_free(arena);
 	return rc;
+}
+
+bool probe_agent_is_due(const struct probe_agent *agent)
+{
+	return clock_wall_s() >= agent->renew_at_s;
+}
+
+enum code probe_agent_add_entry(struct probe_agent *agent, struct client *admin, const char *path, struct err *err)
+{
+	Pb__SPIFFEID id = PB__SPIFFEID__INIT, parent = PB__SPIFFEID__INIT;
+	Pb__BatchCreateEntryRequest request = PB__BATCH_CREATE_ENTRY_REQUEST__INIT;
+	Pb__Selector selector = PB__SELECTOR__INIT;
+	const Pb__BatchCreateEntryResponse *reply;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Entry entry = PB__ENTRY__INIT;
+
+	id.trust_domain = parent.trust_domain = agent->td;
+	id.path = path;
+	parent.path = agent->path;
+	selector.type = "drill";
+	selector.value = "probe";
+	entry.spiffe_id = &id;
+	entry.parent_id = &parent;
+	ARENA_PUSH(arena, entry.selectors, entry.n_selectors, &selector);
+	ARENA_PUSH(arena, request.entries, request.n_entries, &entry);
+	TRY(client_rpc(admin, RPC(BatchCreateEntry, &request, &reply), arena, err));
+	if (reply->n_results != 1 || reply->results[0]->entry == NULL)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the cluster rejects the test agent's entry");
+	snprintf(agent->entry_id, sizeof agent->entry_id, "%s", reply->results[0]->entry->id);
+	return CODE_OK;
+}
+
+const char *probe_agent_entry(const struct probe_agent *agent)
+{
+	return agent->entry_id;
+}
+
+enum code probe_agent_sign(struct probe_agent *agent, bool *answered, struct err *err)
+{
+	Pb__BatchNewX509SVIDRequest request = PB__BATCH_NEW_X509_SVIDREQUEST__INIT;
+	Pb__NewX509SVIDParams params = PB__NEW_X509_SVIDPARAMS__INIT;
+	const Pb__BatchNewX509SVIDResponse *reply;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(client) client = NULL;
+	OWN(EVP_PKEY) key = NULL;
+	OWN_BUF csr = { 0 };
+	enum code rc;
+
+	*answered = false;
+	TRY(make_request(agent, &csr, &key, err));
+	TRY(open_client(agent, &client, err));
+	params.entry_id = agent->entry_id;
+	params.csr = (ProtobufCBinaryData){ csr.len, csr.data };
+	ARENA_PUSH(arena, request.params, request.n_params, &params);
+	rc = client_rpc(client, RPC(BatchNewX509SVID, &request, &reply), arena, err);
+	*answered = client_trailer(client, "grpc-status") != NULL;
+	TRY(rc);
+	if (reply->n_results != 1 || reply->results[0]->status == NULL)
+		return err_set(err, CODE_INTERNAL, "the response from %s contains no result", agent->address);
+	rc = (enum code)reply->results[0]->status->code;
+	return rc == CODE_OK ? CODE_OK : err_set(err, rc, "%s", reply->results[0]->status->message);
 }
 
 const char *probe_agent_path(const struct probe_agent *agent)

@@ -12,6 +12,12 @@ struct probe_agent;
 enum code probe_agent_join(struct client *admin, const char *address, const char *td, struct probe_agent **out, struct err *err);
 /* One renewal. *answered: not OK is the node's word; else there was no connection, or it was lost. */
 enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct err *err);
+/* Creates an entry for the agent. Its creator deletes it by probe_agent_entry, which is "" without one. */
+enum code probe_agent_add_entry(struct probe_agent *agent, struct client *admin, const char *path, struct err *err);
+const char *probe_agent_entry(const struct probe_agent *agent);
+/* Gets an X509-SVID for that entry, as for a workload. *answered: as above. */
+enum code probe_agent_sign(struct probe_agent *agent, bool *answered, struct err *err);
+bool probe_agent_is_due(const struct probe_agent *agent);      /* a real agent would renew its SVID now */
 const char *probe_agent_path(const struct probe_agent *agent); /* of its SPIFFE ID: who has made it deletes it */
 void probe_agent_free(struct probe_agent *agent); /* NULL is fine */
 OWNABLE_STRUCT(probe_agent, probe_agent_free)

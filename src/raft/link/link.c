@@ -267,6 +267,24 @@ void link_set_key(struct links *links, struct peer_key *key)
 
 /* --- time --- */
 
+bool links_is_cut(const struct peer *peer, bool has_dialed)
+{
+	const struct links *links = peer->links;
+
+	return !links->closed && links->events->is_cut != NULL && !links_is_self(peer) &&
+	       links->events->is_cut(links->ctx, peer->id, has_dialed);
+}
+
+static void close_if_cut(struct peer *peer)
+{
+	if (!links_is_cut(peer, false))
+		return;
+	if (peer->in != NULL)
+		wire_end(peer->in, LINK_DOWN_CLOSED, false, LINK_IS_CUT);
+	end_others(peer, LINK_IS_CUT);
+	cut(peer, false, LINK_IS_CUT);
+}
+
 static void dial(struct peer *peer)
 {
 	struct wire *wire = wire_new(peer->links, LINK_KIND_MEMBER, true);
@@ -287,7 +305,8 @@ void links_dial(struct links *links)
 
 		if (links_is_self(peer))
 			clones_check_self(peer);
-		else if (peer->out == NULL && !peer->removed && peer->next_dial_ms <= now && peer->address[0] != '\0')
+		else if (peer->out == NULL && !peer->removed && peer->next_dial_ms <= now && peer->address[0] != '\0' &&
+			 !links_is_cut(peer, false))
 			dial(peer);
 	}
 }
@@ -316,8 +335,10 @@ static void work(struct links *links)
 
 	end_the_late(links, now);
 	wire_copy_tick(links, now);
-	LIST_FOR (item, &links->peers)
+	LIST_FOR (item, &links->peers) {
+		close_if_cut(LIST_ITEM(item, struct peer, link));
 		stall_tick(LIST_ITEM(item, struct peer, link), now);
+	}
 	links_dial(links);
 	clones_step(links);
 	links_check_invariants(links);

@@ -153,6 +153,9 @@ struct link_events {
 	 */
 	enum code (*copy_end)(void *ctx, struct link_copy_in *copy, enum code code, const uint8_t sha256[32],
 			      struct err *err);
+	/* Whether there must be no connection to the member now. Asked at each tick, and with `has_dialed` when the
+	 * member has sent its handshake. NULL is fine. */
+	bool (*is_cut)(void *ctx, uint64_t member, bool has_dialed);
 };
 
 struct link_options {

@@ -193,6 +193,8 @@ struct peer *links_peer(const struct links *links, uint64_t id);
 struct peer *links_peer_by_pins(const struct links *links, const struct pin *pins, size_t n, bool *rotated);
 bool links_peer_has_pin(const struct peer *peer, const struct pin *pins, size_t n, bool *rotated);
 bool links_is_self(const struct peer *peer);
+#define LINK_IS_CUT "a drill has cut the connection"
+bool links_is_cut(const struct peer *peer, bool has_dialed);
 void links_heard(struct peer *peer);
 void links_moved(struct peer *peer, const char *address); /* by its own words; the one that it is dialled at ends */
 void links_dial(struct links *links);

@@ -341,6 +341,10 @@ static void take_words(struct wire *wire, const Pb__NodeHello *words)
 		return;
 	}
 	peer = peer_words(wire, words);
+	if (peer.member != 0 && links_is_cut(wire->peer, !wire->dialled)) {
+		wire_end(wire, LINK_DOWN_CLOSED, false, LINK_IS_CUT);
+		return;
+	}
 	wire->incarnation = incarnation_of(words->starts, words->boot.data);
 	wire->is_committed = words->committed;
 	if (peer.member == 0 || clones_is_known(wire)) {
