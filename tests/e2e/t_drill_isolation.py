@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """`drill failover -kind isolate` and `-kind no-quorum`."""
-import json
 import pathlib
 import re
 import signal
@@ -85,7 +84,7 @@ def isolate(w):
     check(only["from"] == name != only["to"] and meanwhile["writes"] > 0 < meanwhile["workload_svids"], result)
     await_healed(c.nodes)
     same("the roles", roles(leader), before)
-    check(not any("Autopilot is reassigning" in node.log() for node in c.nodes), "the autopilot has begun a replacement")
+    check(not any("Autopilot is reassigning" in node.log() for node in c.nodes), "the autopilot has acted")
     check_clean(leader)
 
 
