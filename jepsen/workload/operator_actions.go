@@ -53,10 +53,10 @@ var actions = []action{
 	isolate("isolate"), isolate("no-quorum"),
 }
 
-// isolate begins only if the cluster has not noticed the fault yet. The operator interrupts it.
+// isolate is refused once the cluster has noticed the fault. Otherwise the operator interrupts it.
 func isolate(kind string) action {
 	return func(o *operations, at string) task {
-		return o.interrupted(at, time.Duration(3+o.dice.IntN(6))*time.Second,
+		return o.interrupted(at, time.Duration(8+o.dice.IntN(6))*time.Second,
 			"drill", "failover", "-kind", kind, "-yes", "-duration", "15s", "-rate", "10")
 	}
 }
@@ -65,9 +65,12 @@ func isolate(kind string) action {
 func newOperator() Workload {
 	o := &operations{}
 	o.act = func() {
-		switch o.dice.IntN(3) {
+		switch o.dice.IntN(4) {
 		case 0:
 			o.raceWithFault()
+		case 3: // a drill needs a few seconds to begin its isolation
+			drill := isolate(pick(o.dice, []string{"isolate", "no-quorum"}))
+			o.injectDuring([]task{drill(o, pick(o.dice, o.members(hasVote)))}, 5*time.Second)
 		case 1: // the cluster has not noticed the fault yet
 			o.fault = o.inject()
 		default:
@@ -111,8 +114,12 @@ func (o *operations) raceWithFault() {
 	for first == nil {
 		first = o.draw()
 	}
-	s, wait := o.newStep(), startTasks(o.tasksWith(first))
-	time.Sleep(time.Duration(o.dice.IntN(40)) * time.Millisecond)
+	o.injectDuring(o.tasksWith(first), time.Duration(o.dice.IntN(40))*time.Millisecond)
+}
+
+func (o *operations) injectDuring(tasks []task, delay time.Duration) {
+	s, wait := o.newStep(), startTasks(tasks)
+	time.Sleep(delay)
 	s.Fault = o.inject()
 	s.Commands = wait()
 	o.fault = s.Fault
