@@ -57,7 +57,7 @@ struct rows {
 struct holder {
 	struct holder *next;
 	struct rows signed_rows; /* sorted by compare_rows */
-	struct rows report;      /* at most one row for each entry */
+	struct rows report;      /* sorted too, with at most one row for each entry */
 	char *problems;          /* texts, each with its terminator; the first one is empty */
 	uint32_t problem_bytes;
 	uint32_t full_until_s; /* when the last SVID expires that had no room in signed_rows */
@@ -125,8 +125,10 @@ static struct holder *find(const char *id, bool adds)
 	return *at;
 }
 
-static int compare_rows(const struct row *a, const struct row *b)
+static int compare_rows(const void *left, const void *right)
 {
+	const struct row *a = left, *b = right;
+
 	return a->key != b->key ? (a->key < b->key ? -1 : 1) : memcmp(a->serial, b->serial, SERIAL_LEN);
 }
 
@@ -147,6 +149,7 @@ static void check_invariants(const struct holder *holder)
 		INVARIANT(row->expires_s >= own->first_expiry_s && row->workloads == 0 && row->problem == 0);
 	}
 	for (const struct row *row = report->items; row != NULL && row < report->items + report->n; row++) {
+		INVARIANT(row == report->items || row[-1].key < row->key);
 		INVARIANT(holder->is_reporting || row->workloads == 0);
 		INVARIANT(row->problem == 0 || row->problem < holder->problem_bytes);
 	}
@@ -211,6 +214,14 @@ static struct rows *uses_of(uint64_t key)
 
 	factor = factor ?: rand_u64() | 1;
 	return &last_uses[key * factor >> (64 - BUCKET_BITS)];
+}
+
+/* When a workload last fetched the entry, by a report or by last_uses. 0: unknown. */
+static uint32_t fetch_time_in(const struct rows *rows, uint64_t key)
+{
+	uint32_t at = place_of(rows, &(struct row){ .key = key });
+
+	return at < rows->n && rows->items[at].key == key ? rows->items[at].at_s : 0;
 }
 
 static void note_use(uint64_t key, uint32_t at_s)
@@ -298,6 +309,8 @@ static void read_report(const Pb__AgentHoldings *report, const struct agent_righ
 		}
 		buf_append(rows, &row, sizeof row);
 	}
+	if (rows->len > 0)
+		qsort(rows->data, rows->len / sizeof(struct row), sizeof(struct row), compare_rows);
 }
 
 static void stop_reporting(struct holder *holder)
@@ -317,11 +330,16 @@ static void stop_reporting(struct holder *holder)
 	holder->is_reporting = false;
 }
 
-static void replace_report(struct holder *holder, const struct buf *rows, struct buf *problems)
+static void replace_report(struct holder *holder, struct buf *rows, struct buf *problems)
 {
 	uint32_t problem_bytes = problems->len > 0 ? (uint32_t)problems->len + 1 : 0;
 
 	stop_reporting(holder);
+	for (size_t i = 0; i < rows->len / sizeof(struct row); i++) { /* a restarted agent has forgotten the fetches */
+		struct row *row = (struct row *)(void *)rows->data + i;
+
+		row->at_s = row->at_s ?: fetch_time_in(&holder->report, row->key);
+	}
 	drop_expired(&holder->report, &for_reports, UINT32_MAX);
 	holder->has_reported = holder->is_reporting = reserve(&for_reports, rows->len + problem_bytes);
 	if (holder->is_reporting && rows->len > 0)
@@ -500,10 +518,8 @@ static void search_bucket(struct search *s, size_t bucket)
 static uint32_t last_use_of(uint64_t key)
 {
 	LOCKED(&uses_lock);
-	const struct rows *rows = uses_of(key);
-	uint32_t at = place_of(rows, &(struct row){ .key = key });
 
-	return at < rows->n && rows->items[at].key == key ? rows->items[at].at_s : 0;
+	return fetch_time_in(uses_of(key), key);
 }
 
 static bool is_reporting(const char *id)

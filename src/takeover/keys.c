@@ -17,7 +17,7 @@ struct use {
 	keys_use_fn *use;
 	void *ctx;
 	struct key_manager *manager;
-	const Pb__Journal *published; /* tells the names of the keys from an earlier -publish */
+	const Pb__Journal *published; /* has the names of the keys from an earlier -publish */
 	enum code code;
 	struct err *err;
 };

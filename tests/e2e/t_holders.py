@@ -184,9 +184,12 @@ def deletions(w):
                          (("apply", *prune, "-yes"), True), (("entry", "delete", "/web"), True),
                          (("entry", "delete", "/host/web1"), True), (("agent", "ban", "-name", "web1"), False)):
         until("the entry is in use", lambda: ("web1", "in use", 1) in holders(s, "/web"), 10)
+        since = agent.mark()
         has(" ".join(args), warnings(s, *args), ID + "/web ", "workload on web1", "stay valid until")
-        if undoes:
+        if undoes:  # until the agent has the entry again, the server may have its report from before the deletion
+            until("the agent loses the entry", lambda: re.search("Entry removed.*/web\"", agent.log(since)), 10)
             s.cli("history", "undo", latest(s), "-yes")
+            until("the agent has the entry", lambda: re.search("Entry created.*/web\"", agent.log(since)), 10)
 
 
 @test("holders-clashes")
@@ -376,6 +379,11 @@ def verifiers(w):
                 caller.begin(API + call).message()
             becomes(lambda: holders(s, "/web"), [("web1", "in use", 1)])
         becomes(lambda: holders(s, "/web"), [("web1", "in use", 0)])
+    agent.kill()
+    becomes(lambda: report(s, "/web")["absent_agents"], ["web1"])
+    agent.start()
+    becomes(lambda: report(s, "/web")["absent_agents"], [])
+    check(("web1", "in use", 0) in holders(s, "/web"), "the agent's restart has erased the last fetch")
 
 
 @test("holders-revoked", slow=True)
