@@ -12,7 +12,7 @@
 enum code inventory_read(const struct server *server, struct view *view, struct arena *arena, Pb__Authorities *out,
 			 struct err *err);
 
-/* Tells which SVIDs no longer lead to the trust bundle. */
+/* Identifies the SVIDs that no longer lead to the trust bundle. */
 struct revoked_svids {
 	struct strings ca_ids;
 	int64_t first_jwt_key_s; /* when the oldest trusted JWT key was created; 0: there is none */

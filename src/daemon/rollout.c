@@ -174,7 +174,7 @@ static void check_invariants(const struct rollout *before, const struct rollout_
 	INVARIANT(!begins_restart || (facts->check == ROLLOUT_PASSED && facts->may_stop));
 	INVARIANT(!begins_restart || (record->tried == facts->change && record->attempts > 0));
 
-	/* Only a new process leaves RESTARTING, and begins a trial. Only saving the settings ends a trial. */
+	/* Only a new process leaves RESTARTING, and begins a trial. A trial lasts until the settings are saved. */
 	INVARIANT(before->phase != ROLLOUT_RESTARTING || after->phase == ROLLOUT_RESTARTING);
 	INVARIANT((after->phase == ROLLOUT_TRIAL) == (before->phase == ROLLOUT_TRIAL && step->action != ROLLOUT_SAVE));
 	INVARIANT(!step->is_blocked || after->phase == ROLLOUT_WAITING || after->phase == ROLLOUT_ANNOUNCED);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* No member dials a member from which it is cut off. So a new connection shows that the other side has ended its
- * isolation, has restarted, or never began. This member then ends its own, and the end spreads to all. */
+/* No member dials a member from which it is cut off. So a new connection shows that the other side is no longer
+ * isolated, or never was. This member then cancels its own isolation, and so the cancellation spreads to all. */
 #include "raft/isolation.h"
 
 #include "base/clock.h"
@@ -42,7 +42,7 @@ void isolation_end(struct replica *r, const char *cause)
 	r->isolation.end_ms = 0;
 	pthread_mutex_unlock(&r->lock);
 	if (was_running)
-		log_info("The drill has ended", KV("cause", cause), KV("subsystem_name", "cluster"));
+		log_info("The drill is over", KV("cause", cause), KV("subsystem_name", "cluster"));
 }
 
 bool isolation_get(struct replica *r, struct isolation *out)
@@ -66,7 +66,7 @@ static const char *cause_to_end(struct replica *r, const struct isolation *isola
 	if (clock_boot_ms() >= isolation->end_ms)
 		return "its time is over";
 	if (was_dialed && age_ms > SETTLE_MS)
-		return "another member has ended it, or has restarted";
+		return "another member has canceled it, or has restarted";
 	if (isolation->member == 0 || isolation->member == r->id || age_ms < ELECTION_MS)
 		return NULL;
 	/* Otherwise a real failure beside the drill would cost the quorum. */

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 /* For a drill, members close their peer connections to each other for a while (docs/design/peers.md). Each member keeps
- * this only in memory, and ends it by its own clock. Thread-safe. */
+ * this only in memory, and it expires by the member's clock. Thread-safe. */
 
 enum {
 	ISOLATION_MIN_S = 15, /* a node counts as leaderless after 10 s */

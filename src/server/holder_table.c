@@ -207,7 +207,7 @@ static void put_row(struct rows *rows, struct budget *budget, struct row row)
 	}
 }
 
-/* Under uses_lock. The hash is random, so that nobody can choose entries that displace the uses of others. */
+/* Under uses_lock. The hash is random, so that chosen entry IDs cannot displace the uses of others. */
 static struct rows *uses_of(uint64_t key)
 {
 	static uint64_t factor;

@@ -58,7 +58,7 @@ def no_quorum(w):
         first, second = problems(node)[:2]
         has("the notice", first["text"], "this is a drill: ", "laptop", "all members off from each other until 2")
         same("the problem", (second["code"], second["severity"], second["remedy"]),
-             ("no_quorum", "critical", "Wait until the drill has ended."))
+             ("no_quorum", "critical", "Wait until the drill is over."))
         has("the log", re.search(".*A drill cuts.*", node.log())[0], "laptop", "ends_at=")
     same("the exit status: " + drill.log(), drill.exit_code(60), 0)
     answers = "continued at every tested node", "all were refused as unavailable", "could have signed for another"
@@ -104,7 +104,7 @@ def ends(w):
     c.nodes[2].kill()
     c.nodes[2].spawn()
     same("the exit status", drill.exit_code(60), 1)
-    has("after a restart", result_of(drill)["ended"], "ended the isolation early")
+    has("after a restart", result_of(drill)["ended"], "canceled the isolation")
     await_healed(c.nodes)
 
     leader, follower = await_ready(c).leader_and_follower()
@@ -212,7 +212,7 @@ def consumers(w):
             for agent in agents:
                 check(end_of(ask(agent)) > time.time(), "%s serves an expired SVID" % agent.name)
             return not drill.alive()
-        until("the drill ends", is_over, 150)
+        until("the drill exits", is_over, 150)
         same("the exit status: " + drill.log(), drill.exit_code(1), 0)
         same("the alerts", fired, expected)
         until("the alerts clear", lambda: not firing(), 30)

@@ -254,7 +254,8 @@ static void check_disks(struct call *call, Pb__ClusterStatus *status)
  * such as `cluster remove` because of it. */
 static void add_drill(struct call *call, Pb__ClusterStatus *status)
 {
-	struct cluster_problem problem = { .code = PROBLEM_DRILL, .remedy = "To end it now, interrupt that command." };
+	struct cluster_problem problem = { .code = PROBLEM_DRILL,
+					   .remedy = "Wait until then, or press Ctrl-C in the drill's command." };
 	const char *victim = "all members off from each other";
 	struct isolation isolation;
 	char time[GO_TIME_MAX];
@@ -266,7 +267,7 @@ static void add_drill(struct call *call, Pb__ClusterStatus *status)
 			victim = arena_printf(call->arena, "%s off from the other members", status->members[i]->name);
 	for (size_t i = 0; i < status->n_problems; i++)
 		if (names_have("no_quorum unreachable out_of_service not_following", status->problems[i]->code))
-			status->problems[i]->remedy = "Wait until the drill has ended.";
+			status->problems[i]->remedy = "Wait until the drill is over.";
 	problem.text = arena_printf(call->arena, "this is a drill: %s has cut %s until %s", isolation.author, victim,
 				    go_time_rfc3339(isolation.end_s, time));
 	problem.deadline_s = isolation.end_s;

@@ -162,7 +162,7 @@ enum code cluster_isolate(struct call *call, const void *request, void *reply)
 	if (!call->server->config->cluster.enabled)
 		return err_set(call->err, CODE_FAILED_PRECONDITION, "a single server has no members to isolate");
 	if (in->action == PB__ISOLATE_REQUEST__ACTION__END) {
-		isolation_end(call->server->replica, "an administrator has ended it");
+		isolation_end(call->server->replica, "an administrator has canceled it");
 		return CODE_OK;
 	}
 	message.seconds = in->seconds;

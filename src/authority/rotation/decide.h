@@ -115,7 +115,7 @@ enum request_verdict {
 	REQUEST_FIRST_IS_PREPARED, /* the node's first authority is not active yet */
 	REQUEST_INITIALIZING,
 	REQUEST_LACKS_UPSTREAM,
-	REQUEST_WRONG_LEVEL, /* about a local CA below an upstream CA, or about an upstream CA without one */
+	REQUEST_WRONG_LEVEL, /* about a local CA if there is an upstream CA, or about a missing upstream CA */
 	REQUEST_NO_ID,
 	REQUEST_IS_CURRENT,
 	REQUEST_UNKNOWN_ID,

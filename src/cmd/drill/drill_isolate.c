@@ -3,7 +3,7 @@
  *
  *   begin -> watch the members while they are apart -> they reconnect -> all are healthy again
  *
- * The drill only ends an isolation itself if it is interrupted, or cannot watch it. */
+ * The drill cancels an isolation only if it is interrupted, or cannot watch it. */
 #include "cmd/drill/drill_inside.h"
 
 #include "base/clock.h"
@@ -163,8 +163,7 @@ static enum code watch(struct drill *drill, struct drill_round *round, const cha
 		if (interrupted())
 			rc = err_set(err, CODE_CANCELLED, "interrupted");
 		else if (status != NULL && !shows_drill(status) && drill_now_ms(drill) < end_ms - MARGIN_MS)
-			rc = err_set(err, CODE_ABORTED,
-				     "the members have ended the isolation early; their logs say why");
+			rc = err_set(err, CODE_ABORTED, "the members have canceled the isolation; their logs say why");
 		if (rc != CODE_OK || status == NULL || !shows_drill(status))
 			continue;
 		note_status(drill, round, status);
