@@ -16,7 +16,7 @@ import shlex
 from machine import *
 from page_text import PageText, compare
 
-STAYS = re.compile(r"^[^#\n]*\b(trefoil|trefoil agent|trefoil-agent|spire-agent|spire-server) run |openssl s_server")
+STAYS = re.compile(r"^[^#\n]*\b(trefoil|trefoil agent|trefoil-agent|spire-agent|spire-server) run |/web-server ")
 READS = re.compile(r"(trefoil|trefoil-agent|spire-agent|spire-server)( [a-z0-9]+)* "
                    r"(status|show|list|count|explain|healthcheck|fetch|refusals)\b|curl |journalctl |systemctl status ")
 UP = "network=tcp", "Starting Workload and SDS APIs", "ACCEPT"

@@ -84,10 +84,10 @@ def verify_provenance(room, page):
     host.type("cosign trusted-root create > root.json")
     host.type("cosign attest-blob --yes --key cosign.key --signing-config none.json --trusted-root root.json "
               "--statement statement.json --bundle provenance.sigstore.json " + archive)
-    command = page.blocks["Get the files"][0][0].text
+    command = page.blocks["Verify the origin"][0][0].text
     identity = re.search(r'(?s)--certificate-oidc-issuer .*"', command)[0]
     room.fill[identity] = "--key cosign.pub --trusted-root root.json --insecure-ignore-tlog"
-    page.type(host, "Get the files")
+    page.type(host, "Verify the origin")
     host.type("echo >> trefoil-*-amd64.tar.gz; " + command, "does not match any digest", fails=True)
     host.type("cp %s .; rm cosign.*; cosign generate-key-pair" % archive)
     host.type(command, "failed to verify signature", fails=True)
@@ -103,7 +103,7 @@ def install_plugins(room, page):
     page.type(host, heading, 0)
     host.type("/usr/local" + validate, "/usr/local/lib/trefoil/plugins/NodeAttestor/http_challenge")
     host.type("make uninstall; make deb PLUGINS=%s; cp build/deb/*.deb ." % archive)
-    page.type(host, PACKAGES, 1)
+    page.type(host, PACKAGES, 0)
     page.type(host, heading, 1)
     host.type("/usr" + validate, "/usr/lib/trefoil/plugins/NodeAttestor/http_challenge")
     host.type("ls /usr/lib/trefoil/plugins/third-party.txt /usr/share/doc/trefoil-plugins/sbom.cdx.json")
@@ -120,9 +120,9 @@ def install(room, page):
 
     host = room.boot(1)
     host.run("rm /usr/local/bin/spire-agent")
-    page.type(host, PACKAGES, 0)
+    page.type(host, "Build the packages")
     host.type("cp build/deb/*.deb .")
-    page.type(host, PACKAGES, 1, 2)
+    page.type(host, PACKAGES)
     is_not_started(host)
     page.type(host, "The install script")
     page.type(host, SINGLE, 1, 2)
@@ -130,7 +130,7 @@ def install(room, page):
     start_agent(agent_page, host, host)
     agent_package(host, "example.org")  # purges both packages
 
-    page.type(host, PACKAGES, 1, 2)
+    page.type(host, PACKAGES)
     page.type(host, SINGLE, 2)
     has("beside the packages", host.type("make install", fails=True), "the Debian package trefoil is installed")
     host.run("test ! -e /usr/local/share/trefoil")

@@ -3,7 +3,7 @@
 import glob
 
 from defaults import EARLY_FETCH
-from lib import ROOT, check_quiet, same, test
+from lib import ROOT, check_quiet, same, test, until
 from page_setups import BY_HAND, GUIDE, INIT, JOIN, VERIFY, first_agent, installed, is_served, new_node, three
 from page_text import PageText, commands, compare
 from pages import TYPED, types
@@ -28,9 +28,26 @@ def notation(w):
     same("a line that occurs too seldom", compare(["n1 leader up"] * 2, real)[0], ["n1 leader up"])
 
 
+def check_outlives_svid(host, readme):
+    """The example's server must present each renewed certificate."""
+    def serial(command):
+        return host.run(command + " | openssl x509 -noout -serial", code=None)
+
+    def presents_renewed():
+        written = serial("cat /dev/shm/web/svid.pem")
+        return written != first and written == serial("openssl s_client -connect localhost:8443 < /dev/null 2>&1")
+    for ttl in "50m", "40m":
+        first = serial("cat /dev/shm/web/svid.pem")
+        host.type("build/release/trefoil entry edit /web -x509SVIDTTL " + ttl)
+        until("the server presents the renewed SVID", presents_renewed, 30)
+    readme.type(host, "Quick start", len(readme.blocks["Quick start"]) - 1)
+
+
 @types("docs-quickstart", "README.md", "docs/quickstart.md")
 def quickstart(room, readme, page):
-    readme.type(room.boot(1), "Quick start")
+    first = room.boot(1)
+    readme.type(first, "Quick start")
+    check_outlives_svid(first, readme)
     host = room.boot(2)
     *steps, clean_up = page.blocks
     for heading in steps:
