@@ -14,12 +14,13 @@ static const struct {
 	int n_cells;
 	enum sql put;      /* get and drop follow */
 	enum number count; /* 0: not counted */
+	enum sql update;   /* optional: replaces a row if none of its indexed cells changes */
 } tables[TABLE_COUNT] = {
 	[TABLE_PARENT] = { "parent", 3, SQL_PARENT_PUT },
 	[TABLE_ENTRY] = { "entry", 9, SQL_ENTRY_PUT, N_ENTRIES },
 	[TABLE_ALIAS] = { "alias", 2, SQL_ALIAS_PUT },
 	[TABLE_FEDERATES] = { "federates", 2, SQL_FEDERATES_PUT },
-	[TABLE_AGENT] = { "agent", 12, SQL_AGENT_PUT, N_AGENTS },
+	[TABLE_AGENT] = { "agent", 12, SQL_AGENT_PUT, N_AGENTS, SQL_AGENT_UPDATE },
 	[TABLE_AGENT_SELECTORS] = { "agent_selectors", 2, SQL_AGENT_SELECTORS_PUT },
 	[TABLE_TOKEN] = { "token", 2, SQL_TOKEN_PUT },
 	[TABLE_BUNDLE] = { "bundle", 4, SQL_BUNDLE_PUT, N_BUNDLES },
@@ -214,12 +215,17 @@ static enum code write_rows(struct store *store, enum sql sql, const struct cell
 	return query_first(store->db, sql, cells, &q, &row, err);
 }
 
-enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err)
+static void note_written(struct store *store, enum table table, const struct cell *cells)
 {
-	TRY(write_rows(store, tables[table].put, cells, err));
 	digest_cells(store, table, cells);
 	note_topic(store, table, cells);
 	note_part(store, table);
+}
+
+enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err)
+{
+	TRY(write_rows(store, tables[table].put, cells, err));
+	note_written(store, table, cells);
 	if (tables[table].count != 0)
 		store->numbers[tables[table].count]++;
 	return CODE_OK;
@@ -280,7 +286,18 @@ enum code row_drop_current(struct store *store, enum table table, struct query *
 
 enum code row_replace(struct store *store, enum table table, const struct cell *cells, struct err *err)
 {
-	TRY(row_drop(store, table, cells, NULL, err));
+	bool exists;
+
+	TRY(row_forget(store, table, cells, &exists, err));
+	if (exists && tables[table].update != 0) { /* this writes one page, instead of one more for each index */
+		TRY(write_rows(store, tables[table].update, cells, err));
+		if (sqlite3_changes(store->db->handle) == 1) {
+			note_written(store, table, cells);
+			return CODE_OK;
+		}
+	}
+	if (exists)
+		TRY(row_delete(store, table, cells, err));
 	return row_put(store, table, cells, err);
 }
 

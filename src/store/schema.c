@@ -136,6 +136,10 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_SELECTOR_BLOCK_DROP_EMPTY] = "DELETE FROM selector_block WHERE block = ?1 AND NOT EXISTS"
 					  " (SELECT 1 FROM entry WHERE seq BETWEEN ?1 * 256 AND ?1 * 256 + 255)",
 
+	/* An UPDATE rewrites the index of each column that it sets, even if the value stays the same. */
+	[SQL_AGENT_UPDATE] = "UPDATE agent SET attestation_type = ?3, version = ?4, serial = ?5, not_before = ?6,"
+			     " new_serial = ?8, new_not_before = ?9, new_not_after = ?10, can_reattest = ?11,"
+			     " incarnation = ?12 WHERE id = ?1 AND +seq = ?2 AND +not_after = ?7",
 	[SQL_AGENT_ALL] = AGENT_COLUMNS "WHERE seq > ? ORDER BY seq",
 	/* For both, a scan of the table is faster than a lookup for each row of an index. */
 	[SQL_AGENT_BANNED] = AGENT_COLUMNS "WHERE serial = '' AND +seq > ? ORDER BY +seq",

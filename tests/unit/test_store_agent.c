@@ -537,3 +537,27 @@ TEST(prune_begins_with_those_that_ended_first)
 			   i * 7 % ALL < AT_ONCE ? CODE_NOT_FOUND : CODE_OK);
 	state_end(&s);
 }
+
+/* In a large fleet, each index that a write touches costs a page of its own. */
+TEST(renewal_writes_no_index)
+{
+	struct state s;
+	struct err err = { 0 };
+	uint64_t counted[4];
+	uint32_t before, of_renewal;
+
+	state_begin(&s);
+	attest(&s, ID, "1");
+	before = store_wal_frames(s.store);
+	CHECK_CODE(renew(&s, ID, "1", "2")->code, CODE_OK);
+	of_renewal = store_wal_frames(s.store) - before;
+	CHECK_NUM(get(&s, ID).new_not_after, 3000000);
+
+	before = store_wal_frames(s.store);
+	CHECK_CODE(activate(&s, ID, "2")->code, CODE_OK); /* changes not_after, which has an index */
+	CHECK_NUM(store_wal_frames(s.store) - before, of_renewal + 2);
+	CHECK_NUM(get(&s, ID).not_after, 3000000);
+	CHECK_CODE(state_digest(s.store, counted, &err), CODE_OK);
+	CHECK(memcmp(counted, s.store->digest, sizeof counted) == 0);
+	state_end(&s);
+}
