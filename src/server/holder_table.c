@@ -56,8 +56,8 @@ struct rows {
 
 struct holder {
 	struct holder *next;
-	struct rows signed_rows; /* sorted by compare_rows */
-	struct rows report;      /* sorted too, with at most one row for each entry */
+	struct rows signed_rows; /* sorted by compare_signed */
+	struct rows report;      /* sorted by compare_keys, with at most one row for each entry */
 	char *problems;          /* texts, each with its terminator; the first one is empty */
 	uint32_t problem_bytes;
 	uint32_t full_until_s; /* when the last SVID expires that had no room in signed_rows */
@@ -125,11 +125,22 @@ static struct holder *find(const char *id, bool adds)
 	return *at;
 }
 
-static int compare_rows(const void *left, const void *right)
+static bool has_serial(const struct row *row)
+{
+	return memcmp(row->serial, no_serial, SERIAL_LEN) != 0;
+}
+
+static int compare_keys(const void *left, const void *right)
 {
 	const struct row *a = left, *b = right;
 
-	return a->key != b->key ? (a->key < b->key ? -1 : 1) : memcmp(a->serial, b->serial, SERIAL_LEN);
+	return (a->key > b->key) - (a->key < b->key);
+}
+
+/* Rows with a serial number come last, in any order. So a new X509-SVID moves no other row. */
+static int compare_signed(const void *a, const void *b)
+{
+	return has_serial(a) || has_serial(b) ? has_serial(a) - has_serial(b) : compare_keys(a, b);
 }
 
 /* Runs after each change of a holder. */
@@ -145,7 +156,7 @@ static void check_invariants(const struct holder *holder)
 	if (own->n + report->n > FEW_ROWS && !invariants_are_strict)
 		return;
 	for (const struct row *row = own->items; row != NULL && row < own->items + own->n; row++) {
-		INVARIANT(row == own->items || compare_rows(row - 1, row) < 0);
+		INVARIANT(row == own->items || has_serial(row) || compare_signed(row - 1, row) < 0);
 		INVARIANT(row->expires_s >= own->first_expiry_s && row->workloads == 0 && row->problem == 0);
 	}
 	for (const struct row *row = report->items; row != NULL && row < report->items + report->n; row++) {
@@ -176,14 +187,14 @@ static void drop_expired(struct rows *rows, struct budget *budget, int64_t now_s
 }
 
 /* The place in sorted rows at which `row` is, or belongs. */
-static uint32_t place_of(const struct rows *rows, const struct row *row)
+static uint32_t place_of(const struct rows *rows, const struct row *row, int (*compare)(const void *, const void *))
 {
 	uint32_t at = 0;
 
 	for (uint32_t end = rows->n; at < end;) {
 		uint32_t middle = (at + end) / 2;
 
-		if (compare_rows(&rows->items[middle], row) < 0)
+		if (compare(&rows->items[middle], row) < 0)
 			at = middle + 1;
 		else
 			end = middle;
@@ -194,9 +205,9 @@ static uint32_t place_of(const struct rows *rows, const struct row *row)
 /* Rows without a serial number, such as the JWT-SVIDs of an entry, share one row: the one that expires last. */
 static void put_row(struct rows *rows, struct budget *budget, struct row row)
 {
-	uint32_t at = place_of(rows, &row);
+	uint32_t at = has_serial(&row) ? rows->n : place_of(rows, &row, compare_signed);
 
-	if (at < rows->n && compare_rows(&rows->items[at], &row) == 0) {
+	if (at < rows->n && compare_signed(&rows->items[at], &row) == 0) {
 		if (row.expires_s >= rows->items[at].expires_s)
 			rows->items[at] = row;
 	} else if (reserve(budget, sizeof row)) {
@@ -219,7 +230,7 @@ static struct rows *uses_of(uint64_t key)
 /* When a workload last fetched the entry, by a report or by last_uses. 0: unknown. */
 static uint32_t fetch_time_in(const struct rows *rows, uint64_t key)
 {
-	uint32_t at = place_of(rows, &(struct row){ .key = key });
+	uint32_t at = place_of(rows, &(struct row){ .key = key }, compare_keys);
 
 	return at < rows->n && rows->items[at].key == key ? rows->items[at].at_s : 0;
 }
@@ -239,7 +250,7 @@ static void note_use(uint64_t key, uint32_t at_s)
 /* Agents request X509-SVIDs in advance. Every other SVID is signed for a workload that has asked for it. */
 static bool is_signed_on_demand(const char *holder_id, const struct row *row)
 {
-	return !holder_is_agent(holder_id) || memcmp(row->serial, no_serial, SERIAL_LEN) == 0;
+	return !holder_is_agent(holder_id) || !has_serial(row);
 }
 
 static void put_printable(struct buf *out, const char *text)
@@ -310,7 +321,7 @@ static void read_report(const Pb__AgentHoldings *report, const struct agent_righ
 		buf_append(rows, &row, sizeof row);
 	}
 	if (rows->len > 0)
-		qsort(rows->data, rows->len / sizeof(struct row), sizeof(struct row), compare_rows);
+		qsort(rows->data, rows->len / sizeof(struct row), sizeof(struct row), compare_keys);
 }
 
 static void stop_reporting(struct holder *holder)
@@ -462,7 +473,7 @@ static Pb__Holding *describe_row(struct search *s, const struct holder *holder, 
 	Pb__Holding *out = pb_new(&pb__holding__descriptor, s->arena);
 
 	out->key = row->key;
-	if (row->expires_s > s->now_s && memcmp(row->serial, no_serial, SERIAL_LEN) != 0)
+	if (row->expires_s > s->now_s && has_serial(row))
 		out->serial = (ProtobufCBinaryData){ SERIAL_LEN, arena_memdup(s->arena, row->serial, SERIAL_LEN) };
 	out->expires_at = row->expires_s > s->now_s ? row->expires_s : 0;
 	out->signed_at = is_signed ? row->at_s : 0;
