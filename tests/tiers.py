@@ -258,6 +258,9 @@ RELEASE_STEPS = [
     end_to_end("kubelets-all", "%s -kubelets -j %d" % (E2E, min(CORES, 4)), after=(RELEASE.name, DIST.name)),
     # Beside other tests, an emulated kubelet misses its deadlines.
     end_to_end("kubelets-vm", "%s -vm" % E2E, after=(RELEASE.name, DIST.name)),
+    # Only with the archive's OpenSSL is a handshake too large for these links.
+    Step("jepsen-mtu", "jepsen/run gray -server build/portable/amd64/trefoil mtu/leader mtu/follower",
+         after=(DIST.name,)),
     Step("platforms-all", "tests/platforms/run", after=(DIST.name,)),
 ]
 

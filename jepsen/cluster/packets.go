@@ -70,6 +70,11 @@ func (n *Node) LosePackets(percent int, from ...*Node) (Undo, error) {
 
 // DropLarger drops the packets above that size which the given nodes send to this one. The sender gets no error.
 func (n *Node) DropLarger(bytes int, from ...*Node) (Undo, error) {
+	for _, sender := range from { // otherwise several small segments cross the virtual link as one large packet
+		if _, err := command("ip", "-n", sender.space, "link", "set", "eth0", "gso_max_segs", "1"); err != nil {
+			return nil, err
+		}
+	}
 	return n.filter(fmt.Sprintf("%s-m length --length %d:65535 -j DROP", sentBy(from), bytes+1))
 }
 

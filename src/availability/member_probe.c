@@ -44,6 +44,7 @@ enum code member_probe(const struct server *server, const Pb__Bundle *bundle, co
 		.server = &trust,
 		.connect_timeout_ms = timeout_ms,
 		.is_interactive = true,
+		.small_packets = true, /* a wrong MTU may be what has cut this node off */
 	};
 	const Pb__ClusterLedRequest request = PB__CLUSTER_LED_REQUEST__INIT;
 	struct channel_call call = { .path = "/" NAME ".cluster.v1.Cluster/Led" };

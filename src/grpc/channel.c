@@ -177,6 +177,8 @@ static enum code dial(struct channel *channel, const char *address, int64_t time
 {
 	int number;
 
+	if (channel->options.small_packets)
+		return dialing_connect_small(address, timeout_ms, fd, &channel->error);
 	if (channel->options.unix_path == NULL)
 		return dialing_connect(address, timeout_ms, fd, &channel->error);
 	number = dialing_connect_unix(address, timeout_ms, fd);

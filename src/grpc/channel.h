@@ -34,6 +34,7 @@ struct channel_options {
 	const struct svid_trust *server;
 	bool only_pq;        /* requires a post-quantum key exchange */
 	bool is_interactive; /* see TLS_INTERACTIVE */
+	bool small_packets;  /* see dialing_connect_small */
 	bool plaintext;      /* TCP without TLS and without `server`; only for a loopback address */
 
 	/* For each address, up to the server's SETTINGS. 0: first 2 s for each address, and then a longer time. */

@@ -182,7 +182,10 @@ void dialing_cancel(struct dialing *d)
 
 /* --- for tasks --- */
 
-enum { BACKLOG_RETRY_MS = 10 };
+enum {
+	BACKLOG_RETRY_MS = 10,
+	SMALL_SEGMENT = 1024, /* with all headers, below the least MTU of IPv6 */
+};
 
 struct waiter {
 	struct wait wait;
@@ -221,7 +224,7 @@ static void set_options(int fd)
 	setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){ 1 }, sizeof(int));
 }
 
-enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, struct err *err)
+static enum code connect_tcp(const char *address, int64_t timeout_ms, int segment_max, int *fd, struct err *err)
 {
 	struct waiter waiter = { .address = address, .err = err };
 	enum code rc;
@@ -229,6 +232,8 @@ enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, stru
 	if (strchr(address, ':') == NULL)
 		return err_set(err, CODE_UNAVAILABLE, "dial tcp: address %s: missing port in address", address);
 	waiter.dialing = dialing_start(loop_self(), address, timeout_ms, wake_waiter, &waiter);
+	if (waiter.dialing->race != NULL)
+		race_limit_segments(waiter.dialing->race, segment_max);
 	rc = task_wait(&waiter.wait, INT64_MAX);
 	if (!waiter.wait.done) {
 		dialing_cancel(waiter.dialing);
@@ -238,6 +243,16 @@ enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, stru
 	set_options(waiter.fd);
 	*fd = waiter.fd;
 	return CODE_OK;
+}
+
+enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, struct err *err)
+{
+	return connect_tcp(address, timeout_ms, 0, fd, err);
+}
+
+enum code dialing_connect_small(const char *address, int64_t timeout_ms, int *fd, struct err *err)
+{
+	return connect_tcp(address, timeout_ms, SMALL_SEGMENT, fd, err);
 }
 
 int dialing_connect_unix(const char *path, int64_t timeout_ms, int *out)

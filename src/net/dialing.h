@@ -20,6 +20,8 @@ void dialing_cancel(struct dialing *dialing); /* `done` is not called; NULL is f
 /* The same for a task. The socket has TCP_NODELAY. Errors are DEADLINE_EXCEEDED, CANCELLED or UNAVAILABLE,
  * with Go's texts ("dial tcp ..."). */
 enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, struct err *err);
+/* The same with packets so small that they pass a path whose MTU is set wrongly. */
+enum code dialing_connect_small(const char *address, int64_t timeout_ms, int *fd, struct err *err);
 /* Connects to a UNIX socket from a task, and waits while its backlog is full. Returns 0 or an errno value. */
 int dialing_connect_unix(const char *path, int64_t timeout_ms, int *fd);
 

@@ -35,7 +35,8 @@ struct race {
 	struct runner runners[RESOLVE_MAX];
 	size_t next; /* address to be tried */
 	int64_t deadline_ms, delay_ms, next_ms;
-	int winner; /* -1: none */
+	int winner;      /* -1: none */
+	int segment_max; /* 0: the route decides */
 	struct race_loss loss;
 };
 
@@ -138,6 +139,8 @@ static void start_next(struct race *race)
 	 * then finds the priority in the ClientHello as soon as it accepts the connection. */
 	if (runner->fd >= 0)
 		setsockopt(runner->fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, &(int){ 1 }, sizeof(int));
+	if (runner->fd >= 0 && race->segment_max > 0)
+		setsockopt(runner->fd, IPPROTO_TCP, TCP_MAXSEG, &race->segment_max, sizeof(int));
 	if (runner->fd < 0 ||
 	    (connect(runner->fd, (const struct sockaddr *)&to->at, to->len) != 0 && errno != EINPROGRESS))
 		failed(race, runner, errno);
@@ -220,6 +223,11 @@ struct race *race_new(const char *host, const char *port, int64_t deadline_ms)
 		use_addresses(race, found);
 	}
 	return race;
+}
+
+void race_limit_segments(struct race *race, int bytes)
+{
+	race->segment_max = bytes;
 }
 
 void race_free(struct race *race)

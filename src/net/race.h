@@ -22,6 +22,9 @@ struct race *race_new(const char *host, const char *port, int64_t deadline_ms);
 void race_free(struct race *race); /* closes all its descriptors; NULL is fine */
 OWNABLE_STRUCT(race, race_free)
 
+/* Limits the TCP segments of both directions to this size. Call it before race_go_on. */
+void race_limit_segments(struct race *race, int bytes);
+
 enum race_state { RACE_ON, RACE_WON, RACE_LOST };
 enum race_state race_go_on(struct race *race);
 int64_t race_due_ms(const struct race *race);

@@ -121,6 +121,28 @@ TEST(an_idle_connection_is_probed)
 	close(listener);
 }
 
+static void dial_with_small_packets(void *port)
+{
+	struct err err = { 0 };
+	int fd;
+
+	CHECK_CODE(dialing_connect_small("a:b:", TIME_MS, &fd, &err), CODE_UNAVAILABLE);
+	CHECK_CODE(dialing_connect_small(localhost(*(int *)port), TIME_MS, &fd, &err), CODE_OK);
+	close(fd);
+}
+
+TEST(the_server_sends_small_packets_too)
+{
+	int listener, port = listen_at(AF_INET, 0, 8, &listener), accepted, segment = 0;
+
+	run_in_task(dial_with_small_packets, &port);
+	accepted = accept(listener, NULL, NULL);
+	CHECK_NUM(getsockopt(accepted, IPPROTO_TCP, TCP_MAXSEG, &segment, &(socklen_t){ sizeof segment }), 0);
+	CHECK(segment > 0 && segment <= 1024);
+	close(accepted);
+	close(listener);
+}
+
 TEST(an_address_that_swallows_packets_is_not_waited_for)
 {
 	int dead, live, fillers[FILLERS], port = listen_at(AF_INET6, 0, 0, &dead);
