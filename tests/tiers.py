@@ -216,7 +216,9 @@ CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh
 CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rotation force-rotation-jwt-authority"
 # moto is not in CI_NEEDS, so that CI runs only these of its tests.
 CI_CLOUD = "docs-cloud-kms cloud-one-node-fails"
-CI_ALL_PEERS = CI_PEERS + " moto"
+# The same holds for Helm and Chromium. An edit to the manual or to a help text can break these two tests.
+CI_GENERATED = "helm-generated docs-site"
+CI_ALL_PEERS = CI_PEERS + " moto helm helm3"
 GET_CI_PEERS = get_peers("peers-ci", CI_ALL_PEERS)
 WITH_CI_PEERS = (RELEASE.name, GET_CI_PEERS.name)
 CI = [
@@ -236,6 +238,7 @@ CI = [
     end_to_end("e2e-asan-ci", "SERVER=build/asan/trefoil %s -with %s -j %d %s" % (E2E, CI_NEEDS, CORES, UNDER_ASAN),
                "e2e", WITH_CI_PEERS + WITH_ASAN),
     end_to_end("e2e-cloud-ci", "%s -j %d %s" % (E2E, CORES, CI_CLOUD), "e2e", WITH_CI_PEERS),
+    end_to_end("e2e-generated-ci", "%s -j %d %s" % (E2E, CORES, CI_GENERATED), "e2e", WITH_CI_PEERS),
     Step("suites-ci", "%s %s" % (SUITES, CI_SUITES), "suites", WITH_CI_PEERS, awaits=("e2e-ci",)),
     GOLDEN_STOCK._replace(name="golden-stock-ci", lane="golden", after=WITH_CI_PEERS),
 ]
