@@ -11,6 +11,8 @@ enum { PAGE_COLUMNS = 120, EXAMPLE_COLUMNS = 100 };
 /* A flag, a variable, a path or a configuration key. */
 static bool is_code(const char *word, size_t len)
 {
+	if (len == 1 && word[0] == '-') /* as plain text, it would begin a list if a line broke before it */
+		return true;
 	if (len > 1 && (word[0] == '$' || word[0] == '/' || (word[0] == '-' && isalpha((unsigned char)word[1]))))
 		return true;
 	return memchr(word, '_', len) != NULL;
@@ -39,7 +41,8 @@ static void put_text(struct buf *out, const char *text)
 		if (closing != NULL) {
 			put_escaped(out, text, len, "|");
 		} else if (strncmp(text, "\n- ", 3) == 0) { /* an item of a list */
-			buf_put(out, '\n');
+			buf_puts(out, "\n-");
+			len = 2;
 		} else if (is_code(text, len)) {
 			buf_put(out, '`');
 			put_escaped(out, text, len, "|");
