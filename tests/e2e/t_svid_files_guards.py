@@ -115,6 +115,18 @@ def slow_program(w):
     has("a daemon", run(s.argv + ["--", "sh", "-c", "sleep 20 >&- 2>&- &"])[2], "foreground")
 
 
+@test("svid-files-program-starts", slow=True)
+def program_starts(w):
+    """nginx opens the combined file twice while it starts, and exits if a renewal comes in between."""
+    s = Setup(w)
+    files = s.start("-signal", "HUP", "--", "sh", "-c", "trap '' HUP; echo started; exec sleep 100")
+    files.wait_log("started", 30)
+    first, written = s.read(), (s.dir / CREDENTIALS).stat().st_mtime
+    s.renew()
+    s.changed(first)
+    check((s.dir / CREDENTIALS).stat().st_mtime - written > 2.9, "the file was replaced while the program started")
+
+
 @test("svid-files-java", slow=True)
 def java(w):
     s = Setup(w)

@@ -13,6 +13,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/wait.h>
@@ -215,6 +216,16 @@ static bool handles_signal(const struct files *files)
 	       ((strtoull(caught + 8, NULL, 16) | strtoull(blocked + 8, NULL, 16)) >> (files->options->signal - 1) &
 		1) ||
 	       strstr(read_proc(files->program, "wchan", arena), "sigtimedwait") != NULL;
+}
+
+/* nginx, for one, opens the combined file twice, and does not start if the key and the certificate differ. The wait
+ * delays no reload, because the program gets no -signal that early. */
+enum code files_await_startup(const struct files *files)
+{
+	int64_t startup_ms = MIN(STARTUP_MS, fault_number("files.startup_ms", STARTUP_MAX_MS));
+	int64_t left_ms = files->started_ms + startup_ms - clock_mono_ms();
+
+	return files->program != 0 && files->options->signal != 0 && left_ms > 0 ? task_sleep(left_ms) : CODE_OK;
 }
 
 static void signal_program(struct files *files)

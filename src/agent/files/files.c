@@ -129,8 +129,11 @@ static void write_task(void *arg)
 	struct err err = { 0 };
 
 	for (int64_t next_ms = INT64_MAX; task_wait(&files->wake_writer, next_ms) != CODE_CANCELLED;) {
-		bool is_routine = files->writing.since_ms == 0 && !files->wake_writer.done;
+		bool is_routine;
 
+		if (files_await_startup(files) != CODE_OK)
+			return;
+		is_routine = files->writing.since_ms == 0 && !files->wake_writer.done;
 		files->wake_writer = (struct wait){ 0 };
 		next_ms = clock_mono_ms() + fault_number("files.compare_ms", COMPARE_MS);
 		if (write_files(files, is_routine, &err) == CODE_OK)

@@ -102,6 +102,8 @@ void files_report_task(void *arg);
 /* --- application.c --- */
 
 enum code files_catch_signals(struct files *files, struct loop *loop, struct err *err);
+/* Waits while a program with a -signal may still be reading the files for the first time. */
+enum code files_await_startup(const struct files *files);
 void files_reload_task(void *arg);
 
 #endif
