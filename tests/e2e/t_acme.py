@@ -43,11 +43,13 @@ class Pebble(Process):
 class Site:
     def __init__(self, w, endpoint, ca, url, accepted="true"):
         self.w, self.endpoint, self.port = w, endpoint, free_port()
-        self.words = dict(port=self.port, dir=w.dir, endpoint=endpoint, url=url)
-        self.server = w.server(config=ACME % dict(self.words, accepted=accepted), port=self.port, env=dict(os.environ, SSL_CERT_FILE=ca))
+        config = ACME % dict(port=self.port, dir=w.dir, endpoint=endpoint, url=url, accepted=accepted)
+        self.server = w.server(config=config, port=self.port, env=dict(os.environ, SSL_CERT_FILE=ca))
 
     def accept(self):
-        self.w.write("server.conf", ACME % dict(self.words, accepted="true"))
+        with open(self.server.conf) as f:
+            config = f.read()
+        self.w.write("server.conf", config.replace("tos_accepted = false", "tos_accepted = true"))
 
     def shown(self):
         """The certificate that it shows now."""

@@ -77,7 +77,11 @@ def panel(title):
 
 
 def expected_alerts(rows, severity):
-    return len({(code, "" if code == "data_lost" else subject, member if code in ONE_FOR_EACH_MEMBER else "")
+    def alerted(code, subject):
+        if code == "kubernetes_failing" and severity == "critical":  # one alert covers a cluster's pods and nodes
+            return subject.rpartition(" of ")[2]
+        return "" if code == "data_lost" else subject
+    return len({(code, alerted(code, subject), member if code in ONE_FOR_EACH_MEMBER else "")
                 for code, subject, member, found, cause in rows if found == severity and not cause})
 
 
@@ -88,7 +92,7 @@ def metrics_port(server):
 
 def compare(server):
     w, port, seen = server.world, metrics_port(server), []
-    if not port or problems(server, "metrics_failing"):
+    if not port or any(str(port) in problem["text"] for problem in problems(server, "metrics_failing")):
         return
     console = Console(w, "-socketPath", server.sock, name="console-%d" % len(w.servers))
 
