@@ -24,6 +24,7 @@ import (
 type consumer struct {
 	agent   *cluster.Agent
 	api     *workloadapi.Client
+	path    string // of the agent's SPIFFE ID
 	entryID string
 	changes int
 }
@@ -44,6 +45,7 @@ func newConsumer(c *cluster.Cluster, servers []*cluster.Node) (*consumer, error)
 	}) {
 		return nil, errors.New("cannot create the agent's entry and join token")
 	}
+	u.path = joinPath + token
 	if u.agent, err = c.StartAgent(token, servers); err != nil {
 		return nil, err
 	}
