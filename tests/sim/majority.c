@@ -16,6 +16,7 @@ enum {
 	CONFS_MAX = 256,
 	SETTLE_MS = 400, /* what was in flight at the fork proves nothing */
 	LIMIT_MS = 25000,
+	LIMIT_WITHOUT_PRE_VOTE_MS = 10 * LIMIT_MS,
 	VICTIM_TRIES = 6,
 };
 
@@ -108,9 +109,19 @@ static void describe_survivors(struct buf *out)
 	}
 }
 
+/* Without pre-vote, voters that do not know of a promotion keep raising the term, and do not tell the promoted node.
+ * If only that node can win, it needs a lucky timeout. */
+static int64_t limit_ms(void)
+{
+	for (const struct node *node = &nodes[1]; node <= &nodes[NODES]; node++)
+		if (node->exists && node->old)
+			return LIMIT_WITHOUT_PRE_VOTE_MS;
+	return LIMIT_MS;
+}
+
 static void require_progress(unsigned lost)
 {
-	int64_t began = now;
+	int64_t began = now, deadline;
 	OWN_BUF survivors = { 0 };
 	uint64_t before;
 
@@ -121,13 +132,14 @@ static void require_progress(unsigned lost)
 			node_crash(node, true);
 		node->exists = false;
 	}
-	options.fault_ms = began + LIMIT_MS; /* the clients write until then */
+	deadline = began + limit_ms();
+	options.fault_ms = deadline; /* the clients write until then */
 	options.verbose = false;
 	course_heal();
 	while (sim_next(began + SETTLE_MS))
 		;
 	before = acked;
-	while (acked == before && sim_next(began + LIMIT_MS))
+	while (acked == before && sim_next(deadline))
 		;
 	if (acked > before)
 		return;
