@@ -40,7 +40,11 @@ def nested(w):
 
 
 def two_voters(w, **more):
-    return Cluster(w, 2, names="v%d", steady=True, **more).nodes
+    """Both have an active CA, because a member that is lost later keeps new authorities from propagating."""
+    voters = Cluster(w, 2, names="v%d", steady=True, **more).nodes
+    for voter in voters:
+        voter.active_authority()
+    return voters
 
 
 def lost_member(w, voter, name, plugins=""):
@@ -72,7 +76,6 @@ def former_members(name, cluster_has, member_has, revocable):
         v1, v2 = two_voters(w, plugins="" if switches else plugins[cluster_has])
         lost = {name: lost_member(w, v1, name, plugins[member_has]) for name in ("n2", "n3")}
         for voter in (v1, v2) if switches else ():
-            voter.active_authority()
             restart_with(voter, plugins[cluster_has])
             until("%s prepares a CA" % voter.name, lambda: not prepare(voter), 30)
         in_use = ids(v1, node="v1") | ids(v1, state="upstream")
@@ -116,7 +119,6 @@ def root_in_use(w):
     pki = Pki(w)
     v1, v2 = two_voters(w, plugins=pki.plugin)
     n2 = Node(w, "n2").start("-join", v1.token("-spare"))
-    v2.active_authority()
     n2.active_authority("jwt")
     has("doctor", v1.cli("doctor"), "Give this node the other members' upstream CA")
     for node, refusal in (v1, "if there is an upstream authority"), (n2, "lacks the block UpstreamAuthority"):
