@@ -11,7 +11,7 @@ from pages import types
 from problems import CODES
 
 UPSTREAM, BACKUPS = "/var/lib/trefoil-upstream", "/var/backups/trefoil"
-SVID_S = 120  # several lifetimes pass during the test, and half of one outlasts the restore
+SVID_S = 120  # half of this lifetime outlasts the restore
 # Verifies the workload's SVID once a second against the offline root alone.
 WATCH = """cd /root; mkdir -p svid
 while sleep 1; do
@@ -194,4 +194,6 @@ def life(room):
     same("agents", nodes[1].type("trefoil agent count").split()[0], "2")
     for host in agents:
         host.run("cmp /root/agent.conf /etc/trefoil/agent.conf")
-        check(int(host.run("sort -u /root/valid | wc -l")) >= 3, "the workload's SVID was hardly renewed")
+        until("the workload's SVID has been renewed twice",
+              lambda: int(host.run("sort -u /root/valid | wc -l")) >= 3, SVID_S)
+        same("invalid SVIDs on " + host.name, host.run("cat /root/invalid 2> /dev/null", code=None), "")
