@@ -111,16 +111,22 @@ static void describe_survivors(struct buf *out)
 
 /* Without pre-vote, voters that do not know of a promotion keep raising the term, and do not tell the promoted node.
  * If only that node can win, it needs a lucky timeout. */
-static int64_t limit_ms(void)
+static int64_t limit_ms(const struct candidates *all)
 {
-	for (const struct node *node = &nodes[1]; node <= &nodes[NODES]; node++)
-		if (node->exists && node->old)
-			return LIMIT_WITHOUT_PRE_VOTE_MS;
+	for (const struct conf *conf = all->confs; conf < all->confs + all->n; conf++) {
+		for (unsigned i = 0; i < conf->n; i++) {
+			const struct node *node = &nodes[conf->servers[i].id];
+
+			if (conf->servers[i].role == CONF_VOTER && node->exists && node->old)
+				return LIMIT_WITHOUT_PRE_VOTE_MS;
+		}
+	}
 	return LIMIT_MS;
 }
 
-static void require_progress(unsigned lost)
+static void require_progress(const struct candidates *all)
 {
+	unsigned lost = choose_minority(all);
 	int64_t began = now, deadline;
 	OWN_BUF survivors = { 0 };
 	uint64_t before;
@@ -132,7 +138,7 @@ static void require_progress(unsigned lost)
 			node_crash(node, true);
 		node->exists = false;
 	}
-	deadline = began + limit_ms();
+	deadline = began + limit_ms(all);
 	options.fault_ms = deadline; /* the clients write until then */
 	options.verbose = false;
 	course_heal();
@@ -166,7 +172,7 @@ void majority_check(void)
 	fflush(stdout);
 	child = fork();
 	if (child == 0) {
-		require_progress(choose_minority(&all));
+		require_progress(&all);
 		_exit(0);
 	}
 	if (child < 0 || waitpid(child, &status, 0) != child)
