@@ -8,7 +8,7 @@ from fleet import in_background
 from lib import *
 
 ENTRIES = "Entry.GetAuthorizedEntries"
-DENIED, UNAUTHENTICATED = 7, 16
+DENIED, UNAVAILABLE, UNAUTHENTICATED = 7, 14, 16
 
 
 def code(server, method, who, request=None):
@@ -340,6 +340,22 @@ def clock_ahead(w):
     same("the renewed one", code(s, ENTRIES, renewed), 0)
     clock.set(0)
     same("when the clock is right again", code(s, ENTRIES, renewed), 0)
+
+
+@test("rights-clock-behind")
+def clock_behind(w):
+    """A server whose clock is too far behind to renew an agent's SVID sends the agent elsewhere, and says why."""
+    clock = Clock(w)
+    s = w.server(env=clock.env).start()
+    who, _ = w.attest(s, "a")
+    kept, request = s.link(who), [{"params": {"csr": w.csr("new")[0]}}]
+    same("the call that opens the connection", kept.call(ENTRIES, [{}])[1], 0)
+    clock.set(-8 * 3600)
+    _, status, text, _ = kept.call("Agent.RenewAgent", request)
+    same("the code of " + text, status, UNAVAILABLE)
+    has("the error", text, "this server's clock is behind")
+    clock.set(0)
+    same("when the clock is right again", kept.call("Agent.RenewAgent", request)[1], 0)
 
 
 @test("rights-clock-ahead-stock-agent", limit=240, agent=True)

@@ -40,15 +40,21 @@ static enum code agent_svid(struct call *call, const char *agent_id, ProtobufCBi
 	struct x509_request request = { .kind = "agent", .spiffe_id = agent_id, .ttl_s = call->server->config->agent_ttl_s, .now_s = call_now_s(call),
 					.not_before_least_s = least_s };
 	struct csr csr;
+	enum code rc;
 
 	if (csr_parse(csr_der.data, csr_der.len, call->arena, &csr, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse CSR");
 	request.serial_tag = tag;
 	request.spki = csr.spki; /* all else is ignored, the signature too: 5.5 */
 	keyring = sign_own(call->server, AUTHORITY_X509);
-	if (sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, svid, call->err) != CODE_OK)
-		return call_sign_failed(call, "failed to sign X509 SVID");
-	return CODE_OK;
+	rc = sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, svid, call->err);
+	if (rc == CODE_OK)
+		return CODE_OK;
+	if (rc == CODE_INTERNAL && least_s > request.now_s + request.ttl_s) /* another server can help */
+		return err_set(call->err, CODE_UNAVAILABLE,
+			       "this server's clock is behind the start of the agent's SVID by more than agent_ttl; "
+			       "correct the clock");
+	return call_sign_failed(call, "failed to sign X509 SVID");
 }
 
 static void svid_command(const struct x509_svid *svid, Pb__AgentSvid *out)
