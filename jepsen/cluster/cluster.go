@@ -37,6 +37,7 @@ type Cluster struct {
 	spaces   string    // the prefix of its network namespaces
 	resolver *resolver // nil unless options.Names is set
 	clone    *Node     // the machine of StartClone; nil until then
+	target   string    // the program to which an upgrade has begun; empty until then
 }
 
 // Options select the parts of a cluster that only some tests need.

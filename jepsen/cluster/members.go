@@ -37,6 +37,12 @@ func (c *Cluster) Replace(n *Node) error {
 	if err := n.makeDisk(); err != nil {
 		return err
 	}
+	// After the removal of its last old member, a cluster uses the new features, and refuses the old version.
+	if c.target != "" {
+		n.lock.Lock()
+		n.server = c.target
+		n.lock.Unlock()
+	}
 	if err := retry("let "+n.Name+" join", func() error { return n.join(other) }); err != nil {
 		return err
 	}

@@ -40,6 +40,7 @@ func (n *Node) Update(server string) error {
 	n.lock.Lock()
 	n.server = server
 	n.lock.Unlock()
+	n.cluster.target = server
 	n.Kill()
 	return n.Start()
 }
