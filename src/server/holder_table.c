@@ -202,6 +202,16 @@ static uint32_t place_of(const struct rows *rows, const struct row *row, int (*c
 	return at;
 }
 
+/* put_row allocates this many rows for `n` rows. The steps avoid a copy for each row, and waste at most a sixteenth. */
+static size_t capacity_for(size_t n)
+{
+	size_t step = 1;
+
+	while (32 * step <= n)
+		step *= 2;
+	return roundup(n, step);
+}
+
 /* Rows without a serial number, such as the JWT-SVIDs of an entry, share one row: the one that expires last. */
 static void put_row(struct rows *rows, struct budget *budget, struct row row)
 {
@@ -211,7 +221,8 @@ static void put_row(struct rows *rows, struct budget *budget, struct row row)
 		if (row.expires_s >= rows->items[at].expires_s)
 			rows->items[at] = row;
 	} else if (reserve(budget, sizeof row)) {
-		rows->items = xrealloc(rows->items, (rows->n + 1) * sizeof row);
+		if (rows->n == capacity_for(rows->n))
+			rows->items = xrealloc(rows->items, capacity_for(rows->n + 1) * sizeof row);
 		memmove(&rows->items[at + 1], &rows->items[at], (rows->n++ - at) * sizeof row);
 		rows->items[at] = row;
 		rows->first_expiry_s = MIN(rows->first_expiry_s, row.expires_s);
