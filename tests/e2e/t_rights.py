@@ -344,7 +344,7 @@ def clock_ahead(w):
 
 @test("rights-clock-behind")
 def clock_behind(w):
-    """A server whose clock is too far behind to renew an agent's SVID sends the agent elsewhere, and says why."""
+    """A server whose clock is too far behind to renew an agent's SVID answers UNAVAILABLE, and says why."""
     clock = Clock(w)
     s = w.server(env=clock.env).start()
     who, _ = w.attest(s, "a")
@@ -353,7 +353,7 @@ def clock_behind(w):
     clock.set(-8 * 3600)
     _, status, text, _ = kept.call("Agent.RenewAgent", request)
     same("the code of " + text, status, UNAVAILABLE)
-    has("the error", text, "this server's clock is behind")
+    has("the error", text, "in the future", "check the clocks")
     clock.set(0)
     same("when the clock is right again", kept.call("Agent.RenewAgent", request)[1], 0)
 

@@ -52,8 +52,8 @@ static enum code agent_svid(struct call *call, const char *agent_id, ProtobufCBi
 		return CODE_OK;
 	if (rc == CODE_INTERNAL && least_s > request.now_s + request.ttl_s) /* another server can help */
 		return err_set(call->err, CODE_UNAVAILABLE,
-			       "this server's clock is behind the start of the agent's SVID by more than agent_ttl; "
-			       "correct the clock");
+			       "by this server's clock, the agent's SVID starts more than agent_ttl in the future; "
+			       "check the clocks of all servers");
 	return call_sign_failed(call, "failed to sign X509 SVID");
 }
 
