@@ -5,9 +5,10 @@ import os
 
 from apply_files import entries_file
 from history import latest, recording
-from lib import OWN_UID, SERVER, check, has, run, same, test, until
+from lib import OWN_UID, SERVER, check, free_port, has, run, same, test, until
 from roles import role_caller
 from t_holders import becomes, create, holders, warnings
+from t_metrics import scrape
 from t_mistakes import ID, named_agent
 from workloads import Caller, ask, names
 
@@ -96,6 +97,35 @@ def commands(w):
                         + [entry("app", parent="/group")])
     has("-data", warnings(s, "entry", "create", "-data", path), displaces)
     service.gets("app", "web")
+
+
+@test("default-identity-repeated-file", slow=True)
+def repeated_file(w):
+    """The file's first entry exists, so its creation fails. The second entry displaces it."""
+    service = Service(w, "web")
+    path = entries_file(w, "data.json", [entry("web"), entry("app")])
+    status, _, err = service.server.cli("entry", "create", "-data", path, code=None, entry_warnings=True)
+    same("the status", status, 1)
+    has("the warning", err, "/app replaces /web (entry web)")
+    service.gets("app", "web")
+
+
+@test("default-identity-searches", slow=True)
+def searches(w):
+    """A search for holders reads every member's whole table, so a creation needs at most one."""
+    def count_searches():
+        return scrape(port).get(("spire_server_rpc_cluster_v1_cluster_holders", 'status="OK"'), 0)
+
+    port = free_port()
+    server = w.server(top='telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % port).start()
+    create(server, "narrow", "-selector", "unix:gid:1", "-selector", "unix:gid:2")
+    server.cli("apply", "-f", entries_file(w, "a.json", [entry("other", "unix:uid:4242")]), "-set", "a",
+               entry_warnings=True)
+    same("searches for unrelated entries", count_searches(), 0)
+    create(server, "wide")
+    before = count_searches()
+    create(server, "between", "-selector", "unix:gid:1")
+    same("searches for a subset and a superset", count_searches() - before, 1)
 
 
 @test("default-identity-unrelated", slow=True)

@@ -3,6 +3,7 @@
 import json
 import shutil
 
+from crowd import NO_LIMITS, at, load
 from lib import OUR_AGENT, ROOT, SERVER, STOCK_SERVER, TD, Fail, Process, check, has, peer_tool, same, test, until
 from machine import Machine, Network, needs_machines
 from page_enroll import new_token
@@ -67,6 +68,17 @@ def bounded(w):
     before = audit_records(server)
     has("the text", server.cli("status"), "not checked: ", "Health           : healthy")
     check(audit_records(server) <= before + 100, "too many audit records")
+
+
+@test("status-entries-many-agents", needs="load", slow=True)
+def many_agents(w):
+    """With too many agents for a complete list, only the parents are looked up."""
+    server = w.server(server=NO_LIMITS + " audit_log_enabled = true").start()
+    load("attest", *at(server), "-n", 10000, "-c", 16)
+    finds_wrong_parent(server)
+    server.cli("entry", "count")
+    until("the record of the count", lambda: "CountEntries" in server.log(), 10)
+    same("pages of agents", server.log().count("ListAgents"), 0)
 
 
 def finds_wrong_parent(server):

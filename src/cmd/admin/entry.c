@@ -201,6 +201,7 @@ static void check_identities(struct writing *w, const struct entry_part *part)
 	for (size_t i = 0; i < part->n; i++) {
 		w->writes[i].after = part->ids == NULL ? part->entries[i] : NULL;
 		w->writes[i].id = part->ids == NULL ? part->entries[i]->id : part->ids[i];
+		w->writes[i].is_creation = strcmp(w->verb, "create") == 0;
 	}
 	identity_check_run(&w->identities, w->writes, part->n);
 }

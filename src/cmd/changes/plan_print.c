@@ -325,8 +325,9 @@ void plan_warn_of_workloads(struct cli *cli, const struct plan *plan)
 	warn_of_deletions(cli, plan);
 	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++)
 		if (step->state == STEP_PENDING && step->kind == PB__OBJECT_KIND__ENTRY)
-			writes[n++] = (struct entry_write){ step->name, object_message(step->kind, step->before),
-							    object_message(step->kind, step->after) };
+			writes[n++] =
+				(struct entry_write){ step->name, object_message(step->kind, step->before),
+						      object_message(step->kind, step->after), step->before == NULL };
 	identity_check_run(&identities, writes, n);
 	for (size_t i = 0; i < n; i++)
 		identity_check_report(&identities, &writes[i]);

@@ -92,6 +92,7 @@ static void add_use(struct search *s, const Pb__Holder *holder)
 	*slot_of(s, "receives", holder->id, known->stored->parent_id->path) = s;
 }
 
+/* Each member reads all its holders for each call, so callers collect as many IDs as they can. */
 static void fetch_uses(struct search *s, struct strings ids)
 {
 	for (size_t from = 0; from < ids.n && has_time(s); from += BATCH) {
@@ -117,18 +118,20 @@ static void queue_entry(struct search *s, const char *id, const Pb__Entry *store
 	struct known *known = known_of(s, id);
 
 	known->stored = known->stored ?: stored;
+	if (known->stored != NULL && known->write != NULL && known->write->is_creation)
+		TAKE(known->write)->after = NULL; /* the write will fail, and the stored entry stays */
 	if (!known->has_holders)
 		ARENA_PUSH(s->chain.cli->arena, ids->items, ids->n, id);
 	known->has_holders = true;
 }
 
-/* Lists the stored entries that match, and fetches their uses. */
-static const Pb__ListEntriesResponse *fetch_matching(struct search *s, Pb__Selector **selectors, size_t n, int behavior)
+/* Lists the stored entries that match, and queues them in `ids`. */
+static const Pb__ListEntriesResponse *list_matching(struct search *s, Pb__Selector **selectors, size_t n, int behavior,
+						    struct strings *ids)
 {
 	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
 	Pb__SelectorMatch match = PB__SELECTOR_MATCH__INIT;
 	const Pb__ListEntriesResponse *found;
-	struct strings ids = { 0 };
 
 	match.selectors = selectors;
 	match.n_selectors = n;
@@ -137,8 +140,7 @@ static const Pb__ListEntriesResponse *fetch_matching(struct search *s, Pb__Selec
 	found = lookup_some(s->chain.lookups, &filter);
 	s->check->is_partial |= found->n_entries >= LOOKUP_SOME_MAX;
 	for (size_t i = 0; i < found->n_entries; i++)
-		queue_entry(s, found->entries[i]->id, found->entries[i], &ids);
-	fetch_uses(s, ids);
+		queue_entry(s, found->entries[i]->id, found->entries[i], ids);
 	return found;
 }
 
@@ -158,17 +160,13 @@ static void fetch_related(struct search *s, const Pb__Entry **changed, size_t n)
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Selector **all = NULL, **rare = NULL;
 	size_t n_all = 0, n_rare = 0;
+	struct strings ids = { 0 };
 
 	for (size_t i = 0; i < n; i++)
 		for (size_t k = 0; k < changed[i]->n_selectors; k++) {
 			ARENA_PUSH(arena, all, n_all, changed[i]->selectors[k]);
 			++*count_of(s, changed[i]->selectors[k]);
 		}
-	fetch_matching(s, all, n_all, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET);
-	if (n == 1) {
-		fetch_matching(s, all, n_all, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUPERSET);
-		return;
-	}
 	for (size_t i = 0; i < n; i++) {
 		Pb__Selector *rarest = NULL;
 
@@ -178,7 +176,12 @@ static void fetch_related(struct search *s, const Pb__Entry **changed, size_t n)
 		if (rarest != NULL)
 			ARENA_PUSH(arena, rare, n_rare, rarest);
 	}
-	fetch_matching(s, rare, n_rare, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_ANY);
+	list_matching(s, all, n_all, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET, &ids);
+	if (n == 1)
+		list_matching(s, all, n_all, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUPERSET, &ids);
+	else
+		list_matching(s, rare, n_rare, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_ANY, &ids);
+	fetch_uses(s, ids);
 }
 
 /* --- a workload's first entry --- */
@@ -245,12 +248,14 @@ static const Pb__Entry *first_of(const struct search *s, const Pb__Entry **all, 
 static void find_defaults(struct search *s, const char *agent_id, const Pb__Entry *workload, const Pb__Entry **before,
 			  const Pb__Entry **after)
 {
-	const Pb__ListEntriesResponse *stored = fetch_matching(s, workload->selectors, workload->n_selectors,
-							       PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET);
+	struct strings ids = { 0 };
+	const Pb__ListEntriesResponse *stored = list_matching(s, workload->selectors, workload->n_selectors,
+							      PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET, &ids);
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__Entry **old = NULL, **new = NULL;
 	size_t n_old = 0, n_new = 0;
 
+	fetch_uses(s, ids);
 	for (size_t i = 0; i < stored->n_entries; i++) {
 		const Pb__Entry *entry = stored->entries[i];
 
@@ -344,11 +349,10 @@ static void prepare_writes(struct search *s)
 			rand_uuid7(id);
 			write->id = named->id = arena_strdup(arena, id);
 			write->after = named;
-			/* It has no holders, and a hung member would delay the question. */
-			known_of(s, write->id)->has_holders = true;
 		}
 		known_of(s, write->id)->write = write;
-		queue_entry(s, write->id, write->before, &ids);
+		if (!write->is_creation) /* a new entry has no holders, and a hung member would delay the question */
+			queue_entry(s, write->id, write->before, &ids);
 		if (write->after != NULL && entry_is_for_nodes(write->after))
 			lookups_plan(s->chain.lookups, write->before, write->after);
 	}

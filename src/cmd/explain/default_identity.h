@@ -21,6 +21,7 @@ struct entry_write {
 	const char *id;          /* empty: the server generates it */
 	const Pb__Entry *before; /* NULL: there is no such entry, or the command has not read it */
 	const Pb__Entry *after;  /* NULL: a deletion */
+	bool is_creation;        /* the write fails if an entry has the ID */
 	struct strings warnings; /* set by identity_check_run, in cli->arena */
 };
 

@@ -29,14 +29,21 @@ static void count_broken(struct entry_survey *survey, const Pb__Entry *entry, st
 	survey->causes[i].count++;
 }
 
-static enum code check_entries(struct lookups *lookups, struct entry_survey *survey, struct err *err)
+/* An incomplete list of agents is of no use. */
+static size_t agents_to_list(const Pb__StateTotals *totals, const struct roles *roles)
+{
+	return totals != NULL && totals->agents >= LISTED_MAX && roles_see_all(roles) ? 0 : LISTED_MAX;
+}
+
+static enum code check_entries(struct lookups *lookups, const Pb__StateTotals *totals, struct entry_survey *survey,
+			       struct err *err)
 {
 	Pb__ListEntriesResponse listed;
 
 	TRY(caller_roles_fetch(lookups->cli, &lookups->roles, err));
 	if (!caller_may(lookups->roles, PERMIT_ENTRIES_READ))
 		return err_set(err, CODE_PERMISSION_DENIED, "your roles cannot read entries");
-	TRY(lookups_preload(lookups, LISTED_MAX, &listed, err));
+	TRY(lookups_preload(lookups, LISTED_MAX, agents_to_list(totals, lookups->roles), &listed, err));
 	explain_prepare_clashes(lookups, listed.entries, listed.n_entries);
 	for (size_t i = 0; i < listed.n_entries; i++) {
 		const struct explain_step *problem = NULL;
@@ -70,7 +77,7 @@ const struct entry_survey *entry_survey_run(struct cli *cli, const Pb__ClusterSt
 	if (contacts != NULL)
 		lookups.silent = (struct strings){ contacts->silent, contacts->n_silent };
 	reach_set_timeout(cli->reach, MIN(cli->flags->timeout_ns / 1000000, SURVEY_MS));
-	if (check_entries(&lookups, survey, &why) != CODE_OK)
+	if (check_entries(&lookups, status->totals, survey, &why) != CODE_OK)
 		survey->incomplete = arena_strdup(cli->arena, plain_error(why.text));
 	return survey;
 }

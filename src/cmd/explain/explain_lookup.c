@@ -219,7 +219,8 @@ static enum code preload_agents(struct lookups *lookups, size_t max, struct err 
 	return CODE_OK;
 }
 
-enum code lookups_preload(struct lookups *lookups, size_t max, Pb__ListEntriesResponse *out, struct err *err)
+enum code lookups_preload(struct lookups *lookups, size_t max, size_t max_agents, Pb__ListEntriesResponse *out,
+			  struct err *err)
 {
 	Pb__ListEntriesResponse found = PB__LIST_ENTRIES_RESPONSE__INIT, *page;
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
@@ -227,7 +228,7 @@ enum code lookups_preload(struct lookups *lookups, size_t max, Pb__ListEntriesRe
 	int64_t until_ms;
 
 	if (caller_may(lookups->roles, PERMIT_AGENTS_READ))
-		TRY(preload_agents(lookups, max, err));
+		TRY(preload_agents(lookups, max_agents, err));
 	until_ms = (clock_mono_ms() + lookups->deadline_ms) / 2; /* leaves time for the checks */
 	while (found.next_page_token[0] == '\0' && listing_next(&list, err)) {
 		if (list.n_kept < max && (list.n_kept < SOME_MIN || clock_mono_ms() < until_ms))

@@ -48,9 +48,10 @@ void lookups_plan(struct lookups *lookups, const Pb__Entry *before, const Pb__En
  * IDs and selectors. It may be left out if it is no alias and no other entry's parent. */
 void lookups_set_entries(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
 void lookups_set_agents(struct lookups *lookups, Pb__Agent *const *agents, size_t n);
-/* Requires a budget. Lists at most `max` entries and `max` agents, and passes each complete list to the functions
- * above. *out has the oldest entries, and a next_page_token if there are more. */
-enum code lookups_preload(struct lookups *lookups, size_t max, Pb__ListEntriesResponse *out, struct err *err);
+/* Requires a budget. Lists at most `max` entries and `max_agents` agents, and passes each complete list to the
+ * functions above. *out has the oldest entries, and a next_page_token if there are more. */
+enum code lookups_preload(struct lookups *lookups, size_t max, size_t max_agents, Pb__ListEntriesResponse *out,
+			  struct err *err);
 
 /* The cache's slot for a key. It holds NULL at first. */
 void **lookup_slot(struct lookups *lookups, const char *key);
