@@ -5,7 +5,8 @@
  * 2. What this member has signed is kept apart from reports, with a limit for each holder.
  * 3. A row lasts as long as its SVID. Only the last use of each entry lasts longer.
  *
- * A million entries have two million valid SVIDs, so a row has no texts and no index, and a search reads all rows. */
+ * A million entries have two million valid SVIDs, so a row has no texts and no index. A search visits all holders, and
+ * skips the rows of those whose summary lacks the wanted keys. */
 #include "server/holder_table.h"
 
 #include "base/clock.h"
@@ -36,6 +37,7 @@ enum {
 	OVERFLOW_S = 86400,
 	PRUNED_BUCKETS = 512,
 	FILTER_BITS = 18,
+	SUMMARY_WORDS = 4,
 	FEW_ROWS = 32,
 };
 
@@ -54,8 +56,14 @@ struct rows {
 	uint32_t first_expiry_s; /* no row expires earlier */
 };
 
+/* A bit for the top byte of each key in a set. That byte depends only on the SPIFFE ID. */
+struct summary {
+	uint64_t words[SUMMARY_WORDS];
+};
+
 struct holder {
 	struct holder *next;
+	struct summary keys;     /* of all rows, and of those that were removed since the last pruning */
 	struct rows signed_rows; /* sorted by compare_signed */
 	struct rows report;      /* sorted by compare_keys, with at most one row for each entry */
 	char *problems;          /* texts, each with its terminator; the first one is empty */
@@ -123,6 +131,26 @@ static struct holder *find(const char *id, bool adds)
 		strcpy((*at)->id, id);
 	}
 	return *at;
+}
+
+static void summary_add(struct summary *summary, uint64_t key)
+{
+	summary->words[key >> 62] |= UINT64_C(1) << (key >> 56 & 63);
+}
+
+static bool summaries_overlap(const struct summary *a, const struct summary *b)
+{
+	uint64_t common = 0;
+
+	for (size_t i = 0; i < SUMMARY_WORDS; i++)
+		common |= a->words[i] & b->words[i];
+	return common != 0;
+}
+
+static void summary_add_rows(struct summary *summary, const struct rows *rows)
+{
+	for (uint32_t i = 0; i < rows->n; i++)
+		summary_add(summary, rows->items[i].key);
 }
 
 static bool has_serial(const struct row *row)
@@ -298,6 +326,7 @@ void holders_note_signed(const struct issuance_note *note)
 		put_row(&holder->signed_rows, &for_signed, row);
 	else
 		holder->full_until_s = MAX(holder->full_until_s, row.expires_s);
+	summary_add(&holder->keys, row.key);
 	check_invariants(holder);
 }
 
@@ -370,6 +399,7 @@ static void replace_report(struct holder *holder, struct buf *rows, struct buf *
 		holder->problems = xmemdup(buf_text(problems), problem_bytes);
 		holder->problem_bytes = problem_bytes;
 	}
+	summary_add_rows(&holder->keys, &holder->report);
 	check_invariants(holder);
 }
 
@@ -414,6 +444,9 @@ static void prune_bucket(size_t bucket, int64_t now_s)
 		drop_expired(&holder->signed_rows, &for_signed, now_s);
 		if (!holder->is_reporting)
 			drop_expired(&holder->report, &for_reports, now_s);
+		holder->keys = (struct summary){ 0 };
+		summary_add_rows(&holder->keys, &holder->signed_rows);
+		summary_add_rows(&holder->keys, &holder->report);
 		check_invariants(holder);
 		if (holder->signed_rows.n + holder->report.n > 0 || holder->is_reporting) {
 			at = &holder->next;
@@ -447,6 +480,7 @@ struct search {
 	size_t bytes;
 	int64_t now_s;
 	struct arena *arena;
+	struct summary keys; /* the wanted ones */
 };
 
 /* Returns the key's place in the request, or NULL. */
@@ -523,8 +557,10 @@ static void search_bucket(struct search *s, size_t bucket)
 
 		if (s->request->id[0] != '\0' && strcmp(s->request->id, holder->id) != 0)
 			continue;
-		search_rows(s, holder, &holder->signed_rows, &out);
-		search_rows(s, holder, &holder->report, &out);
+		if (s->request->n_keys == 0 || summaries_overlap(&s->keys, &holder->keys)) {
+			search_rows(s, holder, &holder->signed_rows, &out);
+			search_rows(s, holder, &holder->report, &out);
+		}
 		/* A holder's limit concerns only the answers that could lack its SVIDs. */
 		if (holder->full_until_s > s->now_s && (out.n_holdings > 0 || s->request->serial.len > 0))
 			s->out->overflowed = true;
@@ -564,6 +600,7 @@ Pb__MemberHolders *holders_search(const Pb__MemberHoldersRequest *request, int64
 		size_t bit = request->keys[i] >> (64 - FILTER_BITS);
 
 		s.filter[bit / 8] |= (uint8_t)(1u << bit % 8);
+		summary_add(&s.keys, request->keys[i]);
 		if (request->sums) {
 			ARENA_PUSH(arena, out->sums, out->n_sums, pb_new(&pb__key_sum__descriptor, arena));
 			out->sums[i]->fetched_at = last_use_of(request->keys[i]);

@@ -137,6 +137,46 @@ TEST(a_report_counts_once_for_each_own_entry)
 	CHECK_NUM(usage_of("own", arena)->sums[0]->fetched_at, now_s - HOUR);
 }
 
+static size_t count_holders(uint64_t key, uint64_t mask, struct arena *arena)
+{
+	Pb__MemberHoldersRequest request = PB__MEMBER_HOLDERS_REQUEST__INIT;
+
+	request.keys = &(uint64_t){ key & mask };
+	request.n_keys = 1;
+	request.key_mask = mask;
+	return holders_search(&request, INT32_MAX, arena)->n_holders;
+}
+
+/* Each identity is signed for one agent, and reported by another. Pruning rebuilds the holders' summaries. */
+TEST(a_search_by_key_finds_each_holder)
+{
+	enum { IDENTITIES = 60, AGENTS = 20 };
+	Pb__AgentHoldings reports[AGENTS];
+	OWN_STRUCT(arena) arena = arena_new();
+	uint64_t keys[IDENTITIES];
+
+	empty_table();
+	for (int i = 0; i < AGENTS; i++)
+		pb__agent_holdings__init(&reports[i]);
+	for (int i = 0; i < IDENTITIES; i++) {
+		const char *id = arena_printf(arena, WEB "%d", i);
+		Pb__AgentHoldings *report = &reports[i % AGENTS];
+
+		holders_note_signed(&(struct issuance_note){ NULL, agent(i % AGENTS), id, "e", { 0 }, now_s + HOUR });
+		claim(report, "e", (uint64_t)i, arena);
+		report->holdings[report->n_holdings - 1]->key = keys[i] = holding_key(id, "e");
+	}
+	for (int i = 0; i < AGENTS; i++) {
+		send_report(agent(AGENTS + i), &reports[i], reports[i].n_holdings, arena);
+		holders_note_disconnect(agent(AGENTS + i));
+	}
+	for (int round = 0; round < 2; round++) {
+		for (int i = 0; i < IDENTITIES; i++)
+			CHECK_NUM(count_holders(keys[i], i % 2 == 0 ? UINT64_MAX : HOLDING_ID_BITS, arena), 2);
+		pass_time(1);
+	}
+}
+
 SLOW_TEST(a_holders_limit_affects_only_that_holder)
 {
 	OWN_STRUCT(arena) arena = arena_new();
