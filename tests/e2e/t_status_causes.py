@@ -13,7 +13,11 @@ from t_mistakes import ID
 
 
 def audit_records(server):
-    return server.log().count("API accessed")
+    """Without the counts of entries, which show that the log is complete."""
+    counts = server.log().count("CountEntries")
+    server.cli("entry", "count")
+    until("the record of the count", lambda: server.log().count("CountEntries") > counts, 10)
+    return server.log().count("API accessed") - counts - 1
 
 
 @test("status-entries", slow=True)
@@ -44,7 +48,7 @@ def entries(w):
 
 @test("status-entries-bounded", slow=True)
 def bounded(w):
-    """Monitors cause no audit records, and many entries with many parents cause few."""
+    """Monitors cause no audit records, and too many entries are not checked, unless a role sees few."""
     server = w.server(server="audit_log_enabled = true").start()
 
     def add(first, last):
@@ -59,15 +63,16 @@ def bounded(w):
     server.cli("status", "-check")
     server.cli("status", "-output", "json")
     server.cli("status", "-strict")
-    server.cli("entry", "count")
-    until("the record of the count", lambda: "CountEntries" in server.log(), 10)
-    same("audit records", audit_records(server), before + 1)
+    same("audit records", audit_records(server), before)
 
     for first in range(1, 10500, 500):
         add(first, first + 500)
     before = audit_records(server)
-    has("the text", server.cli("status"), "not checked: ", "Health           : healthy")
-    check(audit_records(server) <= before + 100, "too many audit records")
+    has("the text", server.cli("status"), "Broken entries   : not checked: ", "Health           : healthy")
+    same("audit records", audit_records(server), before)
+    shop = role_caller(w, server, "shop", "-allow", "cluster:read,entries:read", "-path", "/shop/")
+    create(server, "/shop/cart", "/host/web1", "unix:usr:www-data")
+    has("a role with few entries", shop.cli("status"), "entry /shop/cart cannot work")
 
 
 @test("status-entries-many-agents", needs="load", slow=True)
@@ -76,8 +81,10 @@ def many_agents(w):
     server = w.server(server=NO_LIMITS + " audit_log_enabled = true").start()
     load("attest", *at(server), "-n", 10000, "-c", 16)
     finds_wrong_parent(server)
-    server.cli("entry", "count")
-    until("the record of the count", lambda: "CountEntries" in server.log(), 10)
+    load("seed", *at(server), "-parents", 300, "-n", 300)
+    before = audit_records(server)
+    has("many parents", server.cli("status"), "the others were not checked")
+    check(audit_records(server) <= before + 100, "too many audit records")
     same("pages of agents", server.log().count("ListAgents"), 0)
 
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A small trust domain costs one listing of the entries and one of the agents. In a larger one, the oldest entries are
- * checked, with calls for their parents, until the budget of calls or time is spent. */
+/* A small trust domain costs one listing of the entries and one of the agents. If a list is incomplete, the oldest
+ * entries are checked, with calls for their parents, until the budget of calls or time is spent. */
 #include "cmd/explain/entry_survey.h"
 
 #include "base/clock.h"
@@ -29,21 +29,22 @@ static void count_broken(struct entry_survey *survey, const Pb__Entry *entry, st
 	survey->causes[i].count++;
 }
 
-/* An incomplete list of agents is of no use. */
-static size_t agents_to_list(const Pb__StateTotals *totals, const struct roles *roles)
-{
-	return totals != NULL && totals->agents >= LISTED_MAX && roles_see_all(roles) ? 0 : LISTED_MAX;
-}
-
 static enum code check_entries(struct lookups *lookups, const Pb__StateTotals *totals, struct entry_survey *survey,
 			       struct err *err)
 {
+	size_t max_agents = LISTED_MAX;
 	Pb__ListEntriesResponse listed;
 
 	TRY(caller_roles_fetch(lookups->cli, &lookups->roles, err));
 	if (!caller_may(lookups->roles, PERMIT_ENTRIES_READ))
 		return err_set(err, CODE_PERMISSION_DENIED, "your roles cannot read entries");
-	TRY(lookups_preload(lookups, LISTED_MAX, agents_to_list(totals, lookups->roles), &listed, err));
+	if (totals != NULL && roles_see_all(lookups->roles)) {
+		if (totals->entries > LISTED_MAX) /* a sample of the oldest entries is not worth the server's time */
+			return err_set(err, CODE_ABORTED, LOOKUP_OVER_BUDGET);
+		if (totals->agents >= LISTED_MAX) /* an incomplete list of agents is of no use */
+			max_agents = 0;
+	}
+	TRY(lookups_preload(lookups, LISTED_MAX, max_agents, &listed, err));
 	explain_prepare_clashes(lookups, listed.entries, listed.n_entries);
 	for (size_t i = 0; i < listed.n_entries; i++) {
 		const struct explain_step *problem = NULL;
