@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Brings back a node that trusts none of the running voters, because it has missed their joins or promotions.
  *
- *   leader  --ENDORSE (its own chain, extended to the member)-->  a member that is about to get a vote
+ *   leader  --ENDORSE (its own chain, extended to the member, and the members)-->  a member that is about to get a vote
  *   that member  --INTRODUCE (the chain, and the present members)-->  a node that rejects or ignores it
  *
  * A chain proves that its holder once was trusted, but not that it still is. A member that the node already trusts
@@ -28,8 +28,8 @@ enum {
 
 /* Raft loop. */
 struct introduction {
-	const char *path;   /* the file holds `chain` */
-	struct buf chain;   /* this node's Endorsements; empty: none */
+	const char *path;   /* the file holds `stored` */
+	struct buf stored;  /* the Introduction that the leader has given this node; empty: none */
 	bool storing;       /* a task is writing the file */
 	int64_t checked_ms; /* the last verification */
 };
@@ -42,7 +42,7 @@ void introduction_init(struct replica *r)
 
 void introduction_close(struct replica *r)
 {
-	buf_done(&r->introduction->chain);
+	buf_done(&r->introduction->stored);
 }
 
 static struct endorsement_table own_table(const struct replica *r)
@@ -52,10 +52,27 @@ static struct endorsement_table own_table(const struct replica *r)
 }
 
 /* The chain is empty in the first two voters, and after a promotion by release 0.5.0 or earlier. */
-static Pb__Endorsements *own_chain(const struct replica *r, struct arena *arena)
+static Pb__Introduction *own_introduction(const struct replica *r, struct arena *arena)
 {
-	return message_unpack(&pb__endorsements__descriptor, buf_span(&r->introduction->chain), arena)
-		       ?: pb_new(&pb__endorsements__descriptor, arena);
+	Pb__Introduction *own = message_unpack(&pb__introduction__descriptor, buf_span(&r->introduction->stored), arena)
+					?: pb_new(&pb__introduction__descriptor, arena);
+
+	if (own->endorsements == NULL)
+		own->endorsements = pb_new(&pb__endorsements__descriptor, arena);
+	return own;
+}
+
+/* The result points into the member table, so it must be encoded before the next wait. */
+static Pb__MembersAnswer *present_members(const struct replica *r, struct arena *arena)
+{
+	Pb__MembersAnswer *present = pb_new(&pb__members_answer__descriptor, arena);
+
+	present->index = r->members->index;
+	present->members = arena_alloc(arena, r->members->n * sizeof *present->members);
+	for (size_t i = 0; i < r->members->n; i++)
+		if (!r->members->rows[i]->removed)
+			present->members[present->n_members++] = r->members->rows[i];
+	return present;
 }
 
 static size_t pins_of(const Pb__Member *row, struct pin pins[2])
@@ -75,15 +92,16 @@ enum code introduction_endorse(struct replica *r, uint64_t member, struct err *e
 	const struct endorsement_table table = own_table(r);
 	const Pb__Member *row = member_table_get(r, member);
 	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Endorsements *chain = own_chain(r, arena);
+	Pb__Introduction *given = own_introduction(r, arena);
 	struct span ignored;
 	struct pin pins[2];
 	enum code rc;
 
 	if (r->links == NULL || row == NULL || pins_of(row, pins) == 0)
 		return err_set(err, CODE_UNAVAILABLE, "the member is not connected");
-	TRY(endorsement_append(chain, peers_key(r), &pins[0], &table, arena, err));
-	rc = peer_rpc_ask(r, member, METHOD_ENDORSE, chain, clock_mono_ms() + ENDORSE_MS, arena, &ignored, err);
+	TRY(endorsement_append(given->endorsements, peers_key(r), &pins[0], &table, arena, err));
+	given->table = present_members(r, arena);
+	rc = peer_rpc_ask(r, member, METHOD_ENDORSE, given, clock_mono_ms() + ENDORSE_MS, arena, &ignored, err);
 	if (rc == CODE_OK || rc == CODE_UNIMPLEMENTED) /* an earlier release */
 		return CODE_OK;
 	return err_set(err, CODE_UNAVAILABLE, "the member has not stored the leader's endorsement: %s",
@@ -101,8 +119,8 @@ enum code introduction_store(struct replica *r, struct peer_rpc *rpc, struct err
 	rc = file_replace(self->path, rpc->request->body, NULL, err);
 	self->storing = false;
 	TRY(rc);
-	self->chain.len = 0;
-	buf_append(&self->chain, rpc->request->body.data, rpc->request->body.len);
+	self->stored.len = 0;
+	buf_append(&self->stored, rpc->request->body.data, rpc->request->body.len);
 	return CODE_OK;
 }
 
@@ -138,22 +156,18 @@ static bool needs_introduction(const struct replica *r, uint64_t member, uint64_
 	return report != NULL && report->connected && report->leader == 0 && report->applied < endorsed_at;
 }
 
-/* The last endorsement is this node's own. It links the endorsed key to the current one. */
-static enum code encode_introduction(struct replica *r, Pb__Endorsements *chain, struct arena *arena, struct span *out)
+/* The last endorsement is this node's own. It links the endorsed key to the current one.
+ * After a power cut, this node's table can lack its own promotion, and only an election would let the node apply the
+ * promotion again. The table that came with the endorsement has it. */
+static enum code encode_introduction(struct replica *r, Pb__Introduction *own, struct arena *arena, struct span *out)
 {
-	const struct endorsement_table table = own_table(r);
-	Pb__MembersAnswer present = PB__MEMBERS_ANSWER__INIT;
-	Pb__Introduction introduction = PB__INTRODUCTION__INIT;
+	struct endorsement_table table = own_table(r);
 
-	TRY(endorsement_append(chain, peers_key(r), peers_pin(r), &table, arena, NULL));
-	present.index = table.index;
-	present.members = arena_alloc(arena, table.n * sizeof *present.members);
-	for (size_t i = 0; i < table.n; i++)
-		if (!table.rows[i]->removed)
-			present.members[present.n_members++] = table.rows[i];
-	introduction.table = &present;
-	introduction.endorsements = chain;
-	*out = message_pack_arena(&introduction, arena);
+	if (own->table == NULL || own->table->index <= table.index)
+		own->table = present_members(r, arena);
+	table.index = own->table->index;
+	TRY(endorsement_append(own->endorsements, peers_key(r), peers_pin(r), &table, arena, NULL));
+	*out = message_pack_arena(own, arena);
 	return CODE_OK;
 }
 
@@ -161,7 +175,8 @@ static enum code encode_introduction(struct replica *r, Pb__Endorsements *chain,
 static void introduce_if_needed(struct replica *r, const Pb__Member *row)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Endorsements *chain = own_chain(r, arena);
+	Pb__Introduction *own = own_introduction(r, arena);
+	const Pb__Endorsements *chain = own->endorsements;
 	const char *address = arena_strdup(arena, row->address);
 	const struct link_self self = peers_hello(r);
 	struct pin pins[2];
@@ -171,7 +186,7 @@ static void introduce_if_needed(struct replica *r, const Pb__Member *row)
 
 	if (row->removed || row->id == r->id || chain->n_items == 0 ||
 	    !needs_introduction(r, row->id, chain->items[chain->n_items - 1]->index) ||
-	    encode_introduction(r, chain, arena, &request.body) != CODE_OK)
+	    encode_introduction(r, own, arena, &request.body) != CODE_OK)
 		return;
 	request.deadline_ms = clock_mono_ms() + ROUND_MS;
 	link_join(r->links, &request, arena, &peer, &answer, NULL); /* the next round shows whether it has helped */
@@ -184,8 +199,8 @@ static void run(void *replica)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct span stored;
 
-	if (file_read(self->path, arena, &stored, NULL) == CODE_OK && self->chain.len == 0)
-		buf_append(&self->chain, stored.data, stored.len);
+	if (file_read(self->path, arena, &stored, NULL) == CODE_OK && self->stored.len == 0)
+		buf_append(&self->stored, stored.data, stored.len);
 	while (task_sleep(ROUND_MS) == CODE_OK)
 		for (size_t i = 0; i < r->members->n && r->links != NULL; i++)
 			introduce_if_needed(r, r->members->rows[i]);

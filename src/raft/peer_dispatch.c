@@ -111,7 +111,7 @@ static const struct method {
 	[METHOD_STEP_DOWN] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
 	[METHOD_MAY_STOP] = { leader_requests_handle, &pb__name_request__descriptor, LEADER_TASK },
 	[METHOD_WITHDRAW] = { leader_requests_withdraw, &pb__name_request__descriptor, LEADER_TASK },
-	[METHOD_ENDORSE] = { introduction_store, &pb__endorsements__descriptor, .task = "store an endorsement",
+	[METHOD_ENDORSE] = { introduction_store, &pb__introduction__descriptor, .task = "store an endorsement",
 			     .busy = "too many requests are in progress" },
 	[METHOD_INTRODUCE] = { introduction_handle, &pb__introduction__descriptor },
 	[REPLICA_SIGN] = { .take = call_service },

@@ -231,7 +231,7 @@ class RogueSigner:
             connection.send(RAFT, message)
         for batch in self.false_batches(victim):
             connection.ask(BATCH, batch)
-        check(connection.ask(ENDORSE, encode({1: self.endorsement()}))[0] != 0, "an endorsement was accepted")
+        check(connection.ask(ENDORSE, encode({2: {1: self.endorsement()}}))[0] != 0, "an endorsement was accepted")
         check(connection.ask(200)[0] == UNIMPLEMENTED, "a method without a rule was not denied")
         for method in [*range(40), WITNESS, 255]:  # a NameRequest, or something malformed
             connection.ask(method, encode({1: victim.name, 2: self.node.name}))

@@ -352,7 +352,7 @@ def course(sim):
 
 
 @scenario
-def away_while_signers_take_over(sim):
+def away_while_signers_take_over(sim, loses_state=False):
     """The returning member knows the only running members as signers, and they need its vote."""
     c, operator = sim.form(), changes.Operator(sim, {})
     away, *old = sim.dice.sample(c.nodes, 3)
@@ -362,6 +362,7 @@ def away_while_signers_take_over(sim):
     operator.perform(changes.Join(operator, operator.new_node("voter")))
     old.append(c.nodes[-1])
     c.settle()
+    state = {path: path.read_bytes() for path in pathlib.Path(signers[0].data).glob("state.*")}
     sim.kill(away)
     c.nodes.remove(away)
     for signer in signers:
@@ -369,10 +370,20 @@ def away_while_signers_take_over(sim):
     for node in old:
         operator.perform(changes.Remove(operator, node))
     sim.power_cut(*signers)
+    if loses_state:
+        check(state, "found no state database")
+        for path, content in state.items():
+            path.write_bytes(content)
     c.nodes[:] = signers[0], away
     sim.recover()
     same("a write", Call(away, "Entry.BatchCreateEntry", new_entry("/w/1")).wait(20), OK)
     sim.judge()
+
+
+@scenario
+def away_while_a_promotion_is_lost(sim):
+    """The same, but after the power cut the promotion is only in the new voter's log, and not in its state."""
+    away_while_signers_take_over(sim, loses_state=True)
 
 
 @scenario
