@@ -105,10 +105,12 @@ static void become(struct availability_machine *m, enum node_state state, const 
 	m->why = why;
 }
 
-/* V3: a leader has confirmed another member since this node last heard one, and not long ago. */
+/* V3: a leader has recently confirmed another member, after this node's last contact with a leader. That is also true
+ * for a moment after a pause of this node, so the node must have had time to read the leader's messages. */
 static bool is_cut_off(const struct availability_machine *m, const struct availability_facts *facts)
 {
-	return m->others_led && facts->others_led_ms > m->heard_ms + CUT_OFF_MS;
+	return m->others_led && facts->others_led_ms > m->heard_ms + CUT_OFF_MS &&
+	       m->steps_without_leader >= CUT_OFF_MS / LOOK_MS;
 }
 
 static void judge(struct availability_machine *m, const struct availability_facts *facts)
@@ -185,6 +187,7 @@ void availability_machine_step(struct availability_machine *m, const struct avai
 		m->heard_ms = facts->mono_ms;
 	else if (was_paused) /* a node that did not run has no reason to believe that there was no leader */
 		m->heard_ms += facts->mono_ms - m->stepped_ms;
+	m->steps_without_leader = facts->hears_leader ? 0 : m->steps_without_leader + 1;
 	m->stepped_ms = facts->mono_ms;
 	m->begun = true;
 	m->leaderless = facts->mono_ms - m->heard_ms >= PATIENCE_MS;

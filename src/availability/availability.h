@@ -56,6 +56,8 @@ struct availability_machine {
 	bool begun;
 	bool leaderless; /* no leader for 10 s: not worth waiting for */
 	bool others_led; /* another member has had contact with a leader since this node lost it */
+
+	int64_t steps_without_leader; /* in a row; a pause of any length counts as one step */
 };
 
 void availability_machine_init(struct availability_machine *machine, int64_t max_staleness_ms, int64_t fresh_wall_ms);

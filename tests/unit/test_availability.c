@@ -346,6 +346,48 @@ TEST(v3_another_member_that_hears_a_leader_makes_it_out)
 	CHECK_IN(course, NODE_LED, true);
 }
 
+/* The node wakes without a leader, and then reads the reports that the other members sent during the pause. */
+static void wake_after(struct course *course, int64_t pause_ms)
+{
+	course->facts.mono_ms += pause_ms;
+	course->facts.boot_ms += pause_ms;
+	course->facts.wall_ms += pause_ms;
+	course->facts.hears_leader = false;
+	course->facts.others_led_ms = course->facts.mono_ms;
+	availability_machine_step(&course->machine, &course->facts);
+}
+
+TEST(v3_a_pause_is_not_a_partition)
+{
+	for (int64_t pause_ms = 200; pause_ms <= 2800; pause_ms += 100) {
+		struct course course = begin(3600, 0);
+
+		pass(&course, 1 * S);
+		for (int i = 0; i < 3; i++) {
+			wake_after(&course, pause_ms);
+			CHECK_IN(course, NODE_LED, true);
+		}
+		course.facts.hears_leader = true;
+		pass(&course, 200);
+		wake_after(&course, pause_ms);
+		CHECK_IN(course, NODE_LED, true);
+	}
+}
+
+TEST(v3_a_slow_node_still_detects_a_partition)
+{
+	for (int64_t step_ms = 200; step_ms <= 1400; step_ms += 100) {
+		struct course course = begin(3600, 0);
+
+		pass(&course, 1 * S);
+		for (int i = 0; i < 6; i++)
+			wake_after(&course, step_ms);
+		CHECK_IN(course, NODE_OUT, false);
+		CHECK_STR(course.machine.why,
+			  "it is partitioned from the leader, which another member can still reach");
+	}
+}
+
 TEST(a_known_partition_is_reported_instead_of_the_lag)
 {
 	struct course course = begin(3600, 0);
