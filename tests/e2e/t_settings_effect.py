@@ -53,6 +53,11 @@ def first_answer(node, token):
     return until("%s answers" % node.name, answer, 30)
 
 
+def holds_ticket(node):
+    """Whether the node still waits for the end of another member's restart."""
+    return not pathlib.Path(node.data, "node/rollout").read_text().startswith("0 ")
+
+
 def taken_port(taken):
     return ["server.federation.bundle_endpoint.address=127.0.0.1",
             "server.federation.bundle_endpoint.port=%d" % taken.getsockname()[1]]
@@ -109,6 +114,8 @@ def never_waits(w):
     share(n1, other, key=GITHUB + ".com")
     token, narrow = issuer.token(), issuer.token(repository_owner_id="1")
     same("at first", (answers(cluster.nodes, narrow), [restarts(n) for n in cluster.nodes]), ([200] * 3, [1] * 3))
+    # A member that dies before the others have released its ticket halts the rollout with another message.
+    until("the others have seen n3 return", lambda: not holds_ticket(n1) and not holds_ticket(n2), 10)
     n3.kill()
     cluster.leader(30)
     has("another change", refused(n1, "settings", "set", "server.ca_ttl=48h", code=2), "cannot restart yet", "n3")
