@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // Each node has a control group (v1) of its own for its memory, and one for its processor: what it may use can be bounded while it runs.
@@ -64,14 +65,37 @@ func (n *Node) counted(controller, file, name string) int {
 	return 0
 }
 
+const period = 100000 // of a CPU quota, in microseconds: the kernel's default
+
 // LimitProcessor has the node use so many percent of one processor at most.
 func (n *Node) LimitProcessor(percent int) (Undo, error) {
-	const period = 100000 // microseconds: the kernel's usual one
 	before := n.counted("cpu", "cpu.stat", "nr_throttled")
 	undo := func() (int, error) {
 		return n.counted("cpu", "cpu.stat", "nr_throttled") - before, n.limit("cpu", "cpu.cfs_quota_us", -1)
 	}
 	return undo, n.limit("cpu", "cpu.cfs_quota_us", period*percent/100)
+}
+
+// StarveProcessor limits the node to 2% of a core. A fast CPU does the node's work within that limit. So if the kernel
+// does not throttle the node in nine of the first ten periods, the limit drops to 0.5%.
+func (n *Node) StarveProcessor() (Undo, error) {
+	before := n.counted("cpu", "cpu.stat", "nr_throttled")
+	unlimit, err := n.LimitProcessor(2)
+	tightened := make(chan error, 1)
+	time.AfterFunc(time.Second, func() {
+		var err error
+		if n.counted("cpu", "cpu.stat", "nr_throttled")-before < 9 {
+			// The smallest quota is 1 ms, so the period must grow.
+			err = errors.Join(n.limit("cpu", "cpu.cfs_period_us", 2*period),
+				n.limit("cpu", "cpu.cfs_quota_us", period/100))
+		}
+		tightened <- err
+	})
+	return func() (int, error) {
+		failure := <-tightened
+		hits, err := unlimit()
+		return hits, errors.Join(failure, err, n.limit("cpu", "cpu.cfs_period_us", period))
+	}, err
 }
 
 // LimitMemory leaves the node less memory than it has: the kernel ends it as soon as it needs more.

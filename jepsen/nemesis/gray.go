@@ -72,7 +72,7 @@ var Grays = []Gray{
 	{Name: "link-cut", Title: "One link is cut", Inject: oneLink(lose(100)), Truth: badLink(0, 1)},
 	{Name: "link-slow", Title: "150 ms of added latency on one link", Inject: oneLink(addRoundTrip(150)),
 		Truth: badLink(1)},
-	{Name: "cpu-starved", Title: "The CPU is limited to 2% of a core", Inject: starve, Truth: sick(0, 1)},
+	{Name: "cpu-starved", Title: "The CPU is limited to 2% of a core or less", Inject: starve, Truth: sick(0, 1)},
 	{Name: "plugin-hangs", Title: "The KeyManager plugin hangs", Inject: hangPlugin, Truth: sick(1),
 		Needs: cluster.Options{Plugin: true}, Alone: true},
 	{Name: "resolver-hangs", Title: "DNS hangs, and the node's connections are reset", Inject: hangResolver(false),
@@ -259,7 +259,7 @@ func disk(fault cluster.DiskFault) func(Target) (cluster.Undo, error) {
 }
 
 func freezeDisk(t Target) (cluster.Undo, error) { return t.Node.FreezeDisk() }
-func starve(t Target) (cluster.Undo, error)     { return t.Node.LimitProcessor(2) }
+func starve(t Target) (cluster.Undo, error)     { return t.Node.StarveProcessor() }
 func hangPlugin(t Target) (cluster.Undo, error) { return t.Node.HangPlugin() }
 func snapshot(t Target) error                   { return t.Node.SnapshotVolume() }
 func clone(t Target) (cluster.Undo, error)      { return t.Cluster.StartClone(t.Node) }
