@@ -99,6 +99,9 @@ class Node(cluster.Node):
         self.meant_to_run = False
         return super().stop(seconds)
 
+    def await_log_thread(self):
+        """Does not wait. The kernel's state of a thread depends on the real scheduler, so a seed would not replay."""
+
     def status(self):
         got = whole("cluster.ClusterStatus", self.call("Cluster.Status"))
         self.world.note_leader(self, got)
