@@ -176,7 +176,7 @@ static void list_composers(const struct config *config, struct arena *arena, Pb_
 enum code deputy_sign(const struct server *server, struct span body, struct arena *arena, struct buf *answer,
 		      struct err *err)
 {
-	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
+	OWN_STRUCT(keyring) keyring = NULL;
 	Pb__SignAnswer out = PB__SIGN_ANSWER__INIT;
 	Pb__SignRequest *in;
 	enum authority_kind kind;
@@ -187,6 +187,7 @@ enum code deputy_sign(const struct server *server, struct span body, struct aren
 	if (in->what_case == PB__SIGN_REQUEST__WHAT__NOT_SET)
 		return err_set(err, CODE_UNIMPLEMENTED, "this version does not support the type of signing request");
 	kind = in->what_case == PB__SIGN_REQUEST__WHAT_JWT ? AUTHORITY_JWT : AUTHORITY_X509;
+	keyring = sign_own(server, kind);
 	if (keyring == NULL || !sign_may_use(server, keyring, kind))
 		return err_set(err, CODE_FAILED_PRECONDITION, "the member has no usable authority");
 	if (sign_is_stalled(kind))

@@ -29,6 +29,11 @@ void rotation_run(struct rotation *rotation);
 /* The rotations that have failed since the last pass without a failure (7.3). Thread-safe. */
 unsigned rotation_failures(const struct rotation *rotation);
 
+/* The task replaces the keyring only some time after a taint or a revocation. This function checks the keyring's
+ * authority of that kind, which must exist, against the current trust bundle. It reads the state only after a change of
+ * a bundle. Thread-safe. `rotation` is NULL only in tests. */
+bool rotation_still_trusts(struct rotation *rotation, struct keyring *keyring, enum authority_kind kind);
+
 /* What an operator asks for (LocalAuthority), carried out between passes. */
 enum authority_op {
 	AUTHORITY_STATE,

@@ -7,6 +7,7 @@
 
 #include "authority/compose.h"
 #include "authority/node_report.h"
+#include "authority/rotate.h"
 #include "authority/sign_stall.h"
 #include "availability/availability.h"
 #include "base/clock.h"
@@ -63,7 +64,9 @@ struct keyring *sign_own(const struct server *server, enum authority_kind kind)
 {
 	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
 
-	if (keyring == NULL || has_no_cluster(server->availability) || sign_may_use(server, keyring, kind))
+	if (keyring == NULL || has_no_cluster(server->availability))
+		return TAKE(keyring);
+	if (sign_may_use(server, keyring, kind) && rotation_still_trusts(server->rotation, keyring, kind))
 		return TAKE(keyring);
 	return NULL;
 }

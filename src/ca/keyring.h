@@ -48,6 +48,9 @@ struct keyring {
 	EVP_PKEY *server_key; /* always a pair in memory: TLS shows it at each handshake */
 	int64_t server_not_before_s, server_not_after_s;
 	struct buf links; /* concatenated DER (authority/rotation/links.c); set before keyring_swap */
+	/* The only part that changes. For each kind of authority: the last moment (store/topics.h) at which the trust
+	 * bundle was found to trust it. */
+	_Atomic uint64_t trusted_at[2];
 };
 
 /* Takes the authorities and the server's key over, copies its chain (leaf first; may be empty). One reference. */

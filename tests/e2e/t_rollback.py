@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """A member whose data directory is replaced by a volume snapshot of its current run (consensus.md R24)."""
+import json
 import os
 import pathlib
 import shutil
 
 from cluster import Cluster, entries
-from lib import SERVER, TD, check, has, run, same, test, until
+from consumers import key_id
+from lib import SERVER, TD, check, has, run, same, test, tool, until
 
 ROLLED_BACK = "The data directory was rolled back"
 
@@ -56,6 +58,49 @@ def catches_up(w):
     other.kill()
     paths |= create(restored, "after", 1)
     check(paths <= set(entries(restored)), "entries are missing")
+
+
+def active_authority(node, kind):
+    state = json.loads(node.cli("localauthority", kind, "show", "-output", "json"))
+    return (state.get("active") or {}).get("authority_id")
+
+
+def signing_authority(w, node, kind):
+    """Returns the ID of the authority that signs a new SVID at the node."""
+    spiffe_id = "spiffe://%s/minted" % TD
+    if kind == "jwt":
+        return key_id(node.cli("jwt", "mint", "-spiffeID", spiffe_id, "-audience", "test").strip())
+    node.cli("x509", "mint", "-spiffeID", spiffe_id, "-write", w.dir)
+    extension = tool("openssl", "x509", "-in", w.dir + "/svid.pem", "-noout", "-ext", "authorityKeyIdentifier")
+    return extension.split()[-1].replace("keyid", "").replace(":", "").lower()
+
+
+@test("rollback-distrusted-authority", slow=True)
+def distrusted_authority(w):
+    """The restored data names an authority as active that was tainted or revoked later. It must sign nothing."""
+    c, _, restored, _ = three_nodes(w, steady=False)
+    others = [node for node in c.nodes if node is not restored]
+    for kind, steps in ("x509", ["taint"]), ("jwt", ["taint"]), ("x509", ["taint", "revoke"]):
+        until("the node signs with its own authority",
+              lambda: signing_authority(w, restored, kind) == active_authority(restored, kind), 30)
+        old = active_authority(restored, kind)
+        new = json.loads(restored.cli("localauthority", kind, "prepare", "-output", "json"))
+        take_volume_snapshot(restored)
+        restored.cli("localauthority", kind, "activate", "-authorityID", new["prepared_authority"]["authority_id"])
+        for step in steps:
+            restored.cli("localauthority", kind, step, "-authorityID", old)
+        restored.kill()
+        restore_volume_snapshot(restored)
+        for node in others:  # so that the node loads its authorities before it catches up
+            node.freeze()
+        mark = restored.mark()
+        restored.spawn()
+        until("the admin socket is open", lambda: "Starting Server APIs" in restored.log(mark), 30)
+        for node in others:
+            node.resume()
+        c.leader(30)
+        restored.cli("entry", "count")  # a confirmed read: the node has now applied the changes
+        check(signing_authority(w, restored, kind) != old, "the old %s authority signed after %s" % (kind, steps[-1]))
 
 
 def restarted_without_witness(w):

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/task.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 
 #define CA_MANAGER KV("subsystem_name", "ca_manager")
@@ -56,6 +57,7 @@ struct rotation {
 
 	struct arena *bundle_arena; /* a cache of the trust bundle */
 	uint64_t bundle_version, checked_version;
+	uint64_t bundle_moment; /* when the cache was last found to be current (store/topics.h) */
 	struct anchors anchors;
 	struct cached_trust {
 		uint64_t chain_sum;
@@ -81,6 +83,10 @@ struct rotation {
 
 	struct buf links; /* concatenated DER, the newest first */
 	bool links_are_unsaved;
+
+	/* For rotation_still_trusts, which runs on every loop. A loop must not open a reader, because that blocks. */
+	struct reader *signers_reader;
+	pthread_mutex_t signers_lock;
 };
 
 /* --- reconcile.c --- */

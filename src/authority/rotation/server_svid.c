@@ -39,6 +39,7 @@ void rotate_publish_keyring(struct rotation *r)
 			      jwt == NULL ? NULL : jwt_authority_copy(jwt->jwt), r->server_key, r->server_chain,
 			      r->n_server_chain, r->server_not_before_s, r->server_not_after_s);
 	buf_append(&keyring->links, r->links.data, r->links.len);
+	keyring->trusted_at[AUTHORITY_X509] = keyring->trusted_at[AUTHORITY_JWT] = r->bundle_moment;
 	keyring_swap(r->server->keyring, keyring);
 }
 

@@ -33,15 +33,23 @@ enum code rotation_new(struct server *server, struct loop *loop, struct key_mana
 {
 	struct rotation *r;
 	enum key_type x509_type, jwt_type;
-	struct reader *reader;
+	struct reader *reader, *signers_reader;
+	enum code rc;
 
 	TRY(key_type_parse(server->config->ca_key_type, &x509_type, err));
 	TRY(key_type_parse(server->config->jwt_key_type, &jwt_type, err));
 	TRY(replica_reader(server->replica, &reader, err));
+	rc = replica_reader(server->replica, &signers_reader, err);
+	if (rc != CODE_OK) {
+		reader_close(reader);
+		return rc;
+	}
 	r = xcalloc(1, sizeof *r);
 	r->server = server;
 	r->loop = loop;
 	r->reader = reader;
+	r->signers_reader = signers_reader;
+	pthread_mutex_init(&r->signers_lock, NULL);
 	r->keys = keys;
 	r->x509_type = x509_type;
 	r->jwt_type = jwt_type;
@@ -64,6 +72,8 @@ void rotation_free(struct rotation *r)
 	slots_done(&r->jwt);
 	journal_free(r->journal);
 	reader_close(r->reader);
+	reader_close(r->signers_reader);
+	pthread_mutex_destroy(&r->signers_lock);
 	EVP_PKEY_free(r->server_key);
 	arena_free(r->server_arena);
 	arena_free(r->bundle_arena);

@@ -6,6 +6,7 @@
 #include "ca/chain.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
+#include "store/topics.h"
 
 #include <openssl/err.h>
 #include <stdlib.h>
@@ -115,16 +116,19 @@ enum code rotate_refresh_trust(struct rotation *r, struct err *err)
 	OWN_STRUCT(arena) arena = NULL;
 	OWN_STRUCT(view) view = NULL;
 	Pb__Bundle *bundle;
-	uint64_t version;
+	uint64_t version, moment = topics_now();
 
 	TRY(view_open(r->reader, &view, err));
 	TRY(view_bundle_version(view, r->server->td, &version, err));
-	if (version == r->bundle_version || version == 0)
+	if (version == r->bundle_version || version == 0) {
+		r->bundle_moment = moment;
 		return CODE_OK;
+	}
 	arena = arena_new();
 	TRY(view_bundle(view, r->server->td, arena, &bundle, err));
 	r->anchors = anchors_of(bundle, arena);
 	r->bundle_version = version;
+	r->bundle_moment = moment;
 	memset(r->trust_cache, 0, sizeof r->trust_cache);
 	arena_free(r->bundle_arena);
 	r->bundle_arena = TAKE(arena);
@@ -171,4 +175,52 @@ enum trust rotate_svid_trust(struct rotation *r)
 {
 	return r->n_server_chain > 0 ? chain_trust(r, &r->trust_cache[SVID_CACHE], r->server_chain, r->n_server_chain)
 				     : TRUST_GOOD;
+}
+
+static enum code read_for_signer(struct rotation *r, struct arena *arena, Pb__Bundle **out)
+{
+	struct err err = { 0 };
+	struct view *view;
+	enum code rc;
+
+	pthread_mutex_lock(&r->signers_lock);
+	rc = view_open(r->signers_reader, &view, &err);
+	if (rc == CODE_OK) {
+		rc = view_bundle(view, r->server->td, arena, out, &err);
+		view_close(view);
+	}
+	pthread_mutex_unlock(&r->signers_lock);
+	return rc;
+}
+
+static const struct anchor *anchor_of_signer(const struct anchors *anchors, const struct keyring *keyring,
+					     enum authority_kind kind)
+{
+	if (kind == AUTHORITY_JWT)
+		return anchors_find(anchors, kind, keyring->jwt->kid);
+	if (keyring->x509->n_upstream > 0)
+		return anchors_of_chain(anchors, keyring->x509->upstream, keyring->x509->n_upstream);
+	return anchors_of_chain(anchors, (const struct span[]){ buf_span(&keyring->x509->cert) }, 1);
+}
+
+bool rotation_still_trusts(struct rotation *r, struct keyring *keyring, enum authority_kind kind)
+{
+	OWN_STRUCT(arena) arena = NULL;
+	const struct anchor *anchor;
+	struct anchors anchors;
+	Pb__Bundle *bundle;
+	uint64_t moment;
+
+	if (r == NULL || topic_untouched(TOPIC_ALL, keyring->trusted_at[kind]))
+		return true;
+	moment = topics_now();
+	arena = arena_new();
+	if (read_for_signer(r, arena, &bundle) != CODE_OK)
+		return true; /* as in the rotation's task, a failed read changes nothing */
+	anchors = anchors_of(bundle, arena);
+	anchor = anchor_of_signer(&anchors, keyring, kind);
+	if (anchor == NULL || anchor->trust != TRUST_GOOD)
+		return false;
+	keyring->trusted_at[kind] = moment;
+	return true;
 }
