@@ -121,7 +121,7 @@ func Start(server, dir string, n int, options Options) (*Cluster, error) {
 	}
 	if options.Upstream {
 		root, err := NewRoot()
-		if err := errors.Join(err, root.Install(dir)); err != nil {
+		if err := errors.Join(err, root.write(dir)); err != nil {
 			return nil, err
 		}
 		c.FirstRoot = root

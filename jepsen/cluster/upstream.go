@@ -61,8 +61,17 @@ func NewRoot() (Root, error) {
 	return Root{hex.EncodeToString(root.SubjectKeyId), cert, private}, err
 }
 
-// Install writes the files that all nodes share.
-func (r Root) Install(dir string) error {
+// InstallRoot replaces the files that all nodes share. No node starts meanwhile, because a node exits if its start
+// finds an incomplete file or a key of another certificate. A running node only retries later.
+func (c *Cluster) InstallRoot(root Root) error {
+	for _, n := range c.Nodes {
+		n.lock.Lock()
+		defer n.lock.Unlock()
+	}
+	return root.write(c.Dir())
+}
+
+func (r Root) write(dir string) error {
 	return errors.Join(writePEM(dir+"/root.pem", "CERTIFICATE", r.cert),
 		writePEM(dir+"/root.key", "PRIVATE KEY", r.key))
 }

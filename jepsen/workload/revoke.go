@@ -193,7 +193,7 @@ func (r *revocations) replaceRoot(w *Worker) (err error) {
 	if r.root, err = cluster.NewRoot(); err != nil {
 		return err
 	}
-	if err := r.root.Install(r.cluster.Dir()); err != nil {
+	if err := r.cluster.InstallRoot(r.root); err != nil {
 		return err
 	}
 	for _, activate := range []bool{false, true} {
@@ -212,12 +212,12 @@ func (r *revocations) replaceRoot(w *Worker) (err error) {
 		return nil
 	}
 	op := history.Op{Node: forgotten.node.Name, Kind: "outdated-files", Key: old.ID, Begin: w.history.Now()}
-	err = old.Install(r.cluster.Dir())
+	err = r.cluster.InstallRoot(old)
 	if w.insist(func(context.Context) bool {
 		_, refusal := forgotten.node.Command("localauthority", "x509", "prepare")
 		return refusal == nil || strings.Contains(refusal.Error(), "which is revoked")
 	}) {
 		w.heard(op, judge(nil, nil, nil))
 	}
-	return errors.Join(err, r.root.Install(r.cluster.Dir()))
+	return errors.Join(err, r.cluster.InstallRoot(r.root))
 }
