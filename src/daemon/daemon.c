@@ -497,9 +497,7 @@ static void live(void *arg)
 	serve_stop(run->serve);
 	pages_stop(run->pages);
 	control_close(run->control);
-	for (size_t i = 0; i < run->n_signals; i++)
-		uv_close((uv_handle_t *)&run->signals[i], NULL);
-	signal_gaps_after_loop(run->was_signaled);
+	signal_gaps_after_loop(run->signals, run->n_signals);
 	loop_stop(run->loop);
 }
 

@@ -4,6 +4,7 @@
 
 #include "monitor/monitor.h"
 
+#include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 
@@ -41,13 +42,18 @@ void signal_gaps_replay(void)
 			raise(number);
 }
 
-void signal_gaps_after_loop(bool was_told_to_stop)
+void signal_gaps_after_loop(uv_signal_t *handles, size_t n)
 {
 	const struct sigaction once = { .sa_handler = record_stop, .sa_flags = (int)(SA_RESTART | SA_RESETHAND) };
+	sigset_t all, before;
 
+	sigfillset(&all);
+	pthread_sigmask(SIG_BLOCK, &all, &before); /* closing a handle restores the default action, which kills */
+	for (size_t i = 0; i < n; i++)
+		uv_close((uv_handle_t *)&handles[i], NULL);
 	set_action(false, (struct sigaction){ .sa_handler = SIG_IGN });
-	if (!was_told_to_stop)
-		set_action(true, once);
+	set_action(true, once);
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
 bool signal_gaps_has_stop(void)

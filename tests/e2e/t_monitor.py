@@ -69,6 +69,45 @@ def signals_during_start(w):
     same("exit status", s.stop(), 0)
 
 
+def has_signal(pid, field, number):
+    """Whether a signal mask of /proc/PID/status, such as SigIgn, includes the signal."""
+    status = dict(line.split(":", 1) for line in pathlib.Path("/proc/%d/status" % pid).read_text().splitlines())
+    return bool(int(status[field], 16) >> (number - 1) & 1)
+
+
+@test("monitor-signals-during-stop", slow=True)
+def signals_during_stop(w):
+    """systemd and terminals signal both processes. The later copy must not kill a server that closes its files."""
+    disks = Disks(w)
+    s = w.server(env=disks.env("server"))
+
+    def hang_in_shutdown(first, second, number):
+        s.start()
+        s.cli("token", "generate")
+        pids = {"monitor": s.child.pid, "server": s.pid}
+        disks.order(s, "h")
+        os.kill(pids[first], number)
+        until("the main loop stops", lambda: has_signal(pids["server"], "SigIgn", signal.SIGUSR2), 20)
+        os.kill(pids[second], number)
+        return pids["server"]
+
+    def wait_for_delivery(pid, number):
+        until("the signal arrives", lambda: not s.alive() or not has_signal(pid, "SigCgt", number), 10)
+
+    forwarded_sigint = signal.SIGRTMIN
+    for first, second, number, arrives_as in (("monitor", "server", signal.SIGTERM, signal.SIGTERM),
+                                              ("server", "monitor", signal.SIGINT, forwarded_sigint)):
+        wait_for_delivery(hang_in_shutdown(first, second, number), arrives_as)
+        disks.order(s, "0")
+        same("exit status after a late signal to the " + second, s.exit_code(), 0)
+        check(not os.path.exists(s.data + "/state.db-wal"), "the server has not closed its database")
+
+    pid = hang_in_shutdown("monitor", "server", signal.SIGTERM)
+    wait_for_delivery(pid, signal.SIGTERM)
+    os.kill(pid, signal.SIGTERM)
+    same("exit status after one more signal", s.exit_code(), -signal.SIGTERM)
+
+
 @test("monitor-stopped", needs="landlock")
 def stopped(w):
     """The server signs and answers local commands without the monitor, and names it in the log."""
