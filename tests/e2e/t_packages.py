@@ -92,8 +92,9 @@ def deb(w):
         m.run("""sed -i '/^# backup "local"/,/^# }/{s/^# //; s/age1.../%s/}' /etc/trefoil/server.conf""" % recipient)
         m.run("sed -i 's/example.org/prod.example.org/' /etc/trefoil/server.conf && systemctl enable --now trefoil")
         until("it answers", lambda: "Found 0" in m.run("spire-server entry show -socketPath " + SOCK, code=None), 20)
-        # The number of processes varies: a new child has the name of the main process until it renames itself.
-        same("its user", m.run("ps -o user= -C trefoil,trefoil-server,trefoil-keys | sort -u"), "trefoil\n")
+        monitor = m.run("systemctl show --property MainPID --value trefoil").strip()
+        users = m.run("ps -o user= --pid %s --ppid %s" % (monitor, monitor)).split()
+        check(len(users) > 1 and set(users) == {"trefoil"}, "the users of the monitor and its children: %s" % users)
         m.run("man -w trefoil spire-server trefoil.conf")
         same("completion", m.run("bash -c '. /usr/share/bash-completion/completions/trefoil; COMP_WORDS=(trefoil cluster st); COMP_CWORD=2; _trefoil; echo ${COMPREPLY[*]}'"), "status\n")
 
