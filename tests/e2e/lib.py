@@ -177,6 +177,12 @@ def thread_states(pid):
     return states
 
 
+def has_signal(pid, field, number):
+    """Whether a signal mask of /proc/PID/status, such as SigIgn, includes the signal."""
+    status = dict(line.split(":", 1) for line in pathlib.Path("/proc/%d/status" % pid).read_text().splitlines())
+    return bool(int(status[field], 16) >> (number - 1) & 1)
+
+
 def log_thread_activity(pid):
     """Returns idle, busy or paused (see tests/disturb.py). A thread that waits for the queue's mutex is busy."""
     for thread in pathlib.Path("/proc/%d/task" % pid).iterdir():

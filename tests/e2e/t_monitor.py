@@ -7,7 +7,7 @@ import signal
 import socket
 
 from cluster import Node
-from lib import SERVER, accepts, check, descendants, has, run, same, test, thread_states, until
+from lib import SERVER, accepts, check, descendants, has, has_signal, run, same, test, thread_states, until
 from t_confinement import Hook, require_landlock
 from t_control import as_service
 from t_health import Disks
@@ -67,12 +67,6 @@ def signals_during_start(w):
     s.wait_log("Reconfigure signal received", 20)
     until("the server listens", s.listens, 20)
     same("exit status", s.stop(), 0)
-
-
-def has_signal(pid, field, number):
-    """Whether a signal mask of /proc/PID/status, such as SigIgn, includes the signal."""
-    status = dict(line.split(":", 1) for line in pathlib.Path("/proc/%d/status" % pid).read_text().splitlines())
-    return bool(int(status[field], 16) >> (number - 1) & 1)
 
 
 @test("monitor-signals-during-stop", slow=True)

@@ -6,7 +6,7 @@ import signal
 
 from cluster import ALONE_TTL, Cluster, Node
 from fleet import Cuts
-from lib import OUR_AGENT, OWN_UID, SERVER, Process, check, create_entry, has, same, test, tool, until
+from lib import OUR_AGENT, OWN_UID, SERVER, Process, check, create_entry, has, has_signal, same, test, tool, until
 from t_alone import cluster_of_three, renew, rotations
 from t_autopilot import join, roles, wait_roles
 from t_health import await_healthy
@@ -145,7 +145,7 @@ def interrupted_request(w):
     for verb, node in ("remove", leader), ("demote", spare), ("replace", target):
         command = Process(w, verb, [SERVER, "cluster", verb, target.name, "-socketPath", node.sock])
         command.spawn()
-        until("the request is sent", lambda: catches_interrupt(command), 10)
+        until("the request is sent", lambda: has_signal(command.child.pid, "SigCgt", signal.SIGINT), 10)
         leader.status()  # it waits for the frozen member, while the request arrives
         command.child.send_signal(signal.SIGINT)
         same("the exit", command.exit_code(), -signal.SIGINT)
@@ -155,11 +155,6 @@ def interrupted_request(w):
     await_healthy(c.nodes)
     leader.cli("cluster", "wait", "-may-stop")  # this request queues behind the others
     same("the roles", roles(leader), before)
-
-
-def catches_interrupt(process):
-    with open("/proc/%d/status" % process.child.pid) as f:
-        return int(f.read().split("SigCgt:")[1].split()[0], 16) >> (signal.SIGINT - 1) & 1
 
 
 @test("partition-frozen-leader-request", limit=240, slow=True)
