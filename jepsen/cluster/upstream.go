@@ -61,8 +61,9 @@ func NewRoot() (Root, error) {
 	return Root{hex.EncodeToString(root.SubjectKeyId), cert, private}, err
 }
 
-// InstallRoot replaces the files that all nodes share. No node starts meanwhile, because a node exits if its start
-// finds an incomplete file or a key of another certificate. A running node only retries later.
+// InstallRoot replaces the files that all nodes share. It excludes Node.Start, because a node exits if its start finds
+// an incomplete file or a key of another certificate. A running node only retries later. RestoreVolume and StartClone
+// return before the node has read the files, so they can still overlap with the replacement.
 func (c *Cluster) InstallRoot(root Root) error {
 	for _, n := range c.Nodes {
 		n.lock.Lock()
