@@ -9,6 +9,7 @@ import signal
 import socket
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Cluster
 from crowd import NO_LIMITS
@@ -276,6 +277,33 @@ def key_manager(w):
 @test("hung-signing-composer", slow=True)
 def composer(w):
     same("the composer's claim", claims(others_sign(w, "CredentialComposer", COMPOSE))["team"][0], "a")
+
+
+def stop_the_signing_member(w, kind, method):
+    c = PluginCluster(w, kind)
+    sick, *others = c.nodes
+    by_key = {key_id(node): node for node in others}
+    sick.plugin.go_wrong("hang " + method)
+    stopping = by_key.pop(until("another member signs", lambda: key_id(sick), 20))  # it is asked first from now on
+    sick.wait_log(STALLED, 10)
+    before = len(stopping.plugin.calls(method))
+    stopping.plugin.go_wrong("hang " + method)
+    with ThreadPoolExecutor(1) as pool:
+        signer = pool.submit(key_id, sick)
+        until("the member is asked", lambda: len(stopping.plugin.calls(method)) > before or signer.done(), 20)
+        same("exit status", stopping.stop(), 0)
+        same("the key of the remaining member", [signer.result()], list(by_key))
+
+
+@test("hung-signing-member-stops", slow=True)
+def member_stops(w):
+    """A member stops while it signs for another node. That node asks the next member, and its caller sees no error."""
+    stop_the_signing_member(w, "CredentialComposer", "ComposeWorkloadJWTSVID")
+
+
+@test("hung-signing-member-stops-key-manager", slow=True)
+def member_stops_in_key_manager(w):
+    stop_the_signing_member(w, "KeyManager", "SignData")
 
 
 @test("hung-signing-never-skips", slow=True)

@@ -90,6 +90,23 @@ TEST(a_request_ends_by_its_deadline)
 	stop_all();
 }
 
+TEST(a_request_that_the_peer_cancels_has_an_unknown_outcome)
+{
+	struct node *a, *b;
+	struct question q;
+	struct err err = { 0 };
+
+	two_up(&a, &b);
+	ask(a, b, M_LATER, "", 0, 120000, &q);
+	UNTIL(b->later != NULL);
+	link_answer(TAKE(b->later), err_set(&err, CODE_CANCELLED, "context canceled"), (struct span){ 0 }, &err);
+	UNTIL(q.answered);
+	CHECK(q.outcome == LINK_UNKNOWN);
+	CHECK_NUM(q.code, CODE_UNAVAILABLE);
+	CHECK_STR(q.text, "outcome unknown: the member canceled the request");
+	stop_all();
+}
+
 TEST(what_has_not_left_has_not_happened)
 {
 	struct node *a, *b;

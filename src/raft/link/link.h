@@ -203,7 +203,7 @@ enum { LINK_BODY_MAX = 2 << 20 }; /* of a request or an answer */
 enum link_outcome {
 	LINK_ANSWERED, /* `code`, `body` (text, if code is not OK) are the peer's */
 	LINK_NOT_SENT, /* it did not leave this node whole: nothing has happened there. `text` says why */
-	LINK_UNKNOWN   /* the connection or the time ended before the answer: it may have happened or may yet */
+	LINK_UNKNOWN   /* the connection closed, the time ran out, or the peer canceled: it may still take effect */
 };
 
 struct link_answer {

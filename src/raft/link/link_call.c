@@ -385,6 +385,12 @@ static void take_reply(struct wire *wire)
 			wire_refuse(wire, LINK_REFUSED_PROTOCOL, "received a response before the request was sent");
 			return;
 		}
+		/* A stopping peer cancels its tasks. Callers would take CANCELLED for their own cancellation and give
+		 * up, so they get the same result as if the peer had already closed the connection. */
+		if (answer.code == CODE_CANCELLED) {
+			fail(wire->links, asking, CODE_UNAVAILABLE, 0, "the member canceled the request");
+			return;
+		}
 		answer.reason = text != NULL ? reason_of(text, body.len) : 0;
 		tell(asking, &answer);
 		return;
