@@ -166,10 +166,18 @@ def undetected(w):
     c, leader, restored, other = three_nodes(w)
     c.settle()
     other.kill()
-    take_volume_snapshot(restored)
-    create(leader, "lost", 5)
-    while (revision := int(leader.status()["revision"])) % 8 != 0:  # members compare their digests at these revisions
-        create(leader, "lost-%d" % revision, 1)
+
+    def write_within_one_term():
+        """A busy machine can move the leadership. The restored node would forget that term and use it again."""
+        before = leader.status()
+        shutil.rmtree(restored.data + ".snapshot", ignore_errors=True)
+        take_volume_snapshot(restored)
+        create(leader, "lost-after-%s" % before["revision"], 5)
+        while int((after := leader.status())["revision"]) % 8 != 0:  # members compare their digests at these revisions
+            create(leader, "lost-%s" % after["revision"], 1)
+        return before["leader"] and after["term"] == before["term"]
+
+    until("the writes after the snapshot have one term", write_within_one_term, 60)
     leader.kill()
     restored.kill()
     restore_volume_snapshot(restored)
