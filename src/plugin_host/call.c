@@ -240,14 +240,25 @@ static void close_there(struct message *there)
 
 /* --- by who asks --- */
 
-static enum code tell(const struct external *plugin, const struct err *from, struct err *err)
+/* Callers take CANCELLED for the cancellation of their own task, so they would not report the failure or ask another
+ * member. The code stays where SPIRE shows it: to an attesting agent, and in an error of the plugin's start. */
+static enum code code_for_caller(const struct external_stream *stream, enum code code)
 {
+	const struct external *plugin = stream->plugin;
+	bool is_for_agent = strcmp(plugin->side, "server") == 0 && strcmp(plugin->type, "NodeAttestor") == 0;
+
+	return code == CODE_CANCELLED && !is_for_agent && !stream->early ? CODE_UNAVAILABLE : code;
+}
+
+static enum code tell(const struct external_stream *stream, const struct err *from, struct err *err)
+{
+	const struct external *plugin = stream->plugin;
 	size_t len = strlen(plugin->name);
 	const char *text = from->text;
 
 	if (strncmp(text, plugin->name, len) == 0 && strncmp(text + len, ": ", 2) == 0)
 		text += len + 2;
-	return err_set(err, from->code, "%s%s", plugin->prefix, text);
+	return err_set(err, code_for_caller(stream, from->code), "%s%s", plugin->prefix, text);
 }
 
 static enum code gave_up(const struct external *plugin, enum code rc, struct err *err)
@@ -288,7 +299,7 @@ static enum code trip(struct external_stream *stream, void (*open)(struct letter
 	if (rc != CODE_OK) {
 		rc = gave_up(plugin, rc, err);
 	} else if (ask->err.code != CODE_OK) {
-		rc = tell(plugin, &ask->err, err);
+		rc = tell(stream, &ask->err, err);
 	} else {
 		*has = ask->has;
 		*out = ask->message;

@@ -43,6 +43,7 @@ enum code external_check(const struct config_plugin *declared, struct err *err);
  * `method` is one of the type's service ("Attest"). Messages are protobuf-c's. The codes are the plugin's, its texts begin with
  * "nodeattestor(NAME): ", as in SPIRE. A plugin that is just starting anew is waited for; if that takes longer than the deadline
  * (clock_mono_ms), the call fails at once.
+ * A plugin's CANCELLED becomes UNAVAILABLE, unless the plugin is a server's NodeAttestor.
  *
  * The deadline of external_call is also the time that a working plugin may take: a plugin that exceeds it, and answers
  * no other call of that method, is restarted. To give up earlier, use task_limit. For external_recv that time is at

@@ -3,7 +3,7 @@
 """An external plugin for tests, without a package: SPIRE's plugin protocol by hand. usage, by a server: plugin.py TYPE FOLDER [LINE]
 
 FOLDER gets `pid`, and `calls`: each call as a line of JSON. What it finds there goes wrong: `fault` is "KIND METHOD", `start` is "KIND".
-KIND is die, fail, deny, unavailable, hang, noise or slowN (N seconds). The METHOD Check is the health check.
+KIND is die, fail, deny, cancel, unavailable, hang, noise or slowN (N seconds). The METHOD Check is the health check.
 LINE is printed in place of the handshake. With $LISTEN_ON_TCP, the plugin listens on a TCP port of that host.
 
 NodeAttestor: the payload is the agent's name; the challenge is its name turned round, and the answer has to be the name again. It asks
@@ -118,6 +118,8 @@ def go_wrong(kind):
     if kind == "noise":
         os.write(2, b"[WARN] some text\n{\"@message\":7}\n{not json\n\xff\xfe\n" + b"x" * 100000 + b"\n[1,2]\n\n\n")
         os.write(1, b"y" * 200000 + b"\n")
+    if kind == "cancel":
+        raise Refused(1, "the plugin canceled the call")
     if kind == "deny":
         raise Refused(7, "it is told to deny")
     if kind == "fail":

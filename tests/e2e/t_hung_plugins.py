@@ -306,6 +306,36 @@ def member_stops_in_key_manager(w):
     stop_the_signing_member(w, "KeyManager", "SignData")
 
 
+def cancel_signing(w, kind, method):
+    sick, *others = PluginCluster(w, kind).nodes
+    other_keys = [key_id(node) for node in others]
+    sick.plugin.go_wrong("cancel " + method)
+    check(key_id(sick) in other_keys, "another member signs")
+
+
+@test("plugin-cancels-key-manager", slow=True)
+def key_manager_cancels(w):
+    """A plugin's status Canceled is a failure of the plugin, so the node asks another member."""
+    cancel_signing(w, "KeyManager", "SignData")
+
+
+@test("plugin-cancels-composer", slow=True)
+def composer_cancels(w):
+    cancel_signing(w, "CredentialComposer", "ComposeWorkloadJWTSVID")
+
+
+@test("plugin-cancels-visibly", slow=True)
+def cancels_visibly(w):
+    """The status Canceled stays unchanged where SPIRE shows it."""
+    attestor = Plugin(w)
+    s = w.server(plugins=attestor.block).start()
+    attestor.go_wrong("cancel Attest")
+    same("the agent's status code", attest(w, s, "one")[1], 1)
+    s.stop()
+    attestor.go_wrong("cancel Configure")
+    s.start().wait_log("rpc error: code = Canceled desc = the plugin canceled the call", 10)
+
+
 @test("hung-signing-never-skips", slow=True)
 def never_skips(w):
     """A member that lacks this node's composer does not sign for it, so the node goes out of service."""
