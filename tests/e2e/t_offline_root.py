@@ -560,7 +560,13 @@ def restore_agents(w):
     server.start()
     for _ in range(3):
         rotate(server)
-    await_renewals(server, serial_numbers(server), *agents)
+
+    def have_long_svids():  # an agent may already have renewed during the rotations
+        listed = server.call("Agent.ListAgents")["agents"]
+        return min(int(agent["x509svid_expires_at"]) for agent in listed) > expiry + 600
+
+    until("all agents have SVIDs from a CA that the backup lacks", have_long_svids, 60,
+          *((lambda a=agent: not a.alive(), agent.log) for agent in agents))
     server.cli("entry", "update", "-entryID", entry, "-spiffeID", "spiffe://%s/renamed" % TD, "-parentID", HOST,
                "-selector", OWN_UID)
     create_entry(server, "lost", HOST, OWN_UID)
