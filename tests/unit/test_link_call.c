@@ -136,6 +136,7 @@ TEST(what_has_not_left_has_not_happened)
 
 TEST(messages_overtake_large_requests)
 {
+	enum { PATIENCE_MS = 120000 }; /* 20 MiB over TLS are slow in an emulator on a busy machine */
 	struct node *a, *b;
 	struct question large[10], count;
 	uint8_t *body = calloc(1, LINK_BODY_MAX);
@@ -143,13 +144,14 @@ TEST(messages_overtake_large_requests)
 
 	two_up(&a, &b);
 	for (int i = 0; i < 10; i++)
-		ask(a, b, M_COUNT, body, LINK_BODY_MAX, 20000, &large[i]);
+		ask(a, b, M_COUNT, body, LINK_BODY_MAX, PATIENCE_MS, &large[i]);
 	for (int i = 0; i < 20; i++)
 		loop_turn(a->loop); /* it has begun, and fills what the kernel takes */
 	for (uint32_t i = 0; i < 50; i++)
 		CHECK(send_number(a, b, i, 100, false));
-	ask(a, b, M_COUNT, "", 0, 20000, &count);
+	ask(a, b, M_COUNT, "", 0, PATIENCE_MS, &count);
 	UNTIL(count.answered);
+	CHECK_NUM(large[9].outcome, LINK_ANSWERED);
 	memcpy(&before, large[9].body.data, sizeof before);
 	CHECK_NUM(before, 50); /* all messages were there before the last request was whole */
 	for (int i = 0; i < 10; i++) {
