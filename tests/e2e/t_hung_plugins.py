@@ -327,13 +327,12 @@ def composer_cancels(w):
 @test("plugin-cancels-visibly", slow=True)
 def cancels_visibly(w):
     """The status Canceled stays unchanged where SPIRE shows it."""
-    attestor = Plugin(w)
-    s = w.server(plugins=attestor.block).start()
+    attestor, publisher = Plugin(w), Plugin(w, "BundlePublisher", "publisher")
     attestor.go_wrong("cancel Attest")
+    publisher.go_wrong("cancel Configure")
+    s = w.server(plugins=attestor.block + "\n" + publisher.block).start()
     same("the agent's status code", attest(w, s, "one")[1], 1)
-    s.stop()
-    attestor.go_wrong("cancel Configure")
-    s.start().wait_log("rpc error: code = Canceled desc = the plugin canceled the call", 10)
+    has("the log", s.log(), "rpc error: code = Canceled desc = the plugin canceled the call")
 
 
 @test("hung-signing-never-skips", slow=True)
