@@ -177,6 +177,17 @@ def thread_states(pid):
     return states
 
 
+def has_exited(pid):
+    """Whether all threads have exited. A zombie counts, because init may be slow to reap an orphan."""
+    # A listing of the threads would not do: the kernel omits live threads from it while others exit.
+    try:
+        fields = pathlib.Path("/proc/%d/stat" % pid).read_text().rpartition(") ")[2].split()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    state, threads = fields[0], int(fields[17])
+    return state in "ZX" and threads <= 1
+
+
 def has_signal(pid, field, number):
     """Whether a signal mask of /proc/PID/status, such as SigIgn, includes the signal."""
     status = dict(line.split(":", 1) for line in pathlib.Path("/proc/%d/status" % pid).read_text().splitlines())
@@ -207,7 +218,7 @@ def kill_and_wait(child):
     child.kill()
     child.wait()
     end = time.monotonic() + 10
-    while any(thread_states(pid) - {"Z", "X"} for pid in others) and time.monotonic() < end:
+    while not all(map(has_exited, others)) and time.monotonic() < end:
         time.sleep(0.001)
 
 

@@ -7,7 +7,7 @@ import signal
 import socket
 
 from cluster import Node
-from lib import SERVER, accepts, check, descendants, has, has_signal, run, same, test, thread_states, until
+from lib import SERVER, accepts, check, descendants, has, has_exited, has_signal, run, same, test, until
 from t_confinement import Hook, require_landlock
 from t_control import as_service
 from t_health import Disks
@@ -15,10 +15,6 @@ from t_hung_plugins import edit_config
 from t_key_process import key_process, rotate, upstream
 from t_plugins import Plugin
 from t_settings import make_pki, roots
-
-
-def has_exited(pid):
-    return thread_states(pid) <= {"Z", "X"}
 
 
 @test("monitor-exits", slow=True)

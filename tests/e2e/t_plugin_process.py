@@ -3,17 +3,8 @@
 import os
 import signal
 
-from lib import has, same, test, until
+from lib import has, has_exited, same, test, until
 from t_plugins import PLUGIN, Plugin, attest
-
-
-def is_running(pid):
-    """A zombie does not count: init may be slow to reap an orphan."""
-    try:
-        with open("/proc/%d/stat" % pid) as f:
-            return f.read().rpartition(")")[2].split()[0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
 
 
 @test("plugin-wrapper")
@@ -27,9 +18,9 @@ def wrapper(w):
     try:
         same("an attestation", attest(w, s, "one")[1:], (0, ""))
         s.kill()
-        until("the plugin exits", lambda: not is_running(pid), 10)
+        until("the plugin exits", lambda: has_exited(pid), 10)
     finally:
-        if is_running(pid):
+        if not has_exited(pid):
             os.kill(pid, signal.SIGKILL)
 
 
