@@ -207,11 +207,13 @@ def await_no_tasks(s, method):
 
 @test("shares-memory", 300, slow=True)
 def memory(w):
-    """With 300 MiB to spare, the server outlives an agent that reads nothing or sends requests that decode large."""
+    """With little memory, the server outlives an agent that reads nothing or sends requests that decode large."""
     s = start(w, 2)
     greedy, other = Agent(w, s, "greedy"), Agent(w, s, "other")
     greedy.add_entries(520, 16)  # 1.7 MiB, and more than one page of a sync
-    cap_memory(s, 300 << 20)
+    # The stacks of the waiting calls take up to 240 MiB of address space, and malloc reserves 64 MiB at a time.
+    # The check of the peak memory below is the tighter one.
+    cap_memory(s, 450 << 20)
     all_ids = {"ids": ["%d" % i for i in range(100)]}  # so many make the handler load all entries
 
     def unread(client, n=1000):
