@@ -97,7 +97,9 @@ def faults_at_one_node(w, agent_binary):
         until("status reports no fault", lambda: not problems(cluster.nodes[0], "signing_stalled"), 60)
     signs_itself(sick, own[1])
     same("the node's authorities", authorities(sick), own)
-    same("the agent's errors", re.findall(r".*level=error (?!msg=.No identity issued).*", workload.agent.log()), [])
+    # The workload causes these two: it polls for a new entry, and disconnects after the first response.
+    expected = "No identity issued|Failed to send X.509 SVID response.*transport is closing"
+    same("the agent's errors", re.findall(r".*level=error (?!msg=.(?:%s)).*" % expected, workload.agent.log()), [])
 
 
 @test("cloud-one-node-fails", limit=240, needs=NEEDS)
