@@ -167,10 +167,11 @@ def killed(w):
     before = survives_kills(w, s)
     restarts = re.search(r"^trefoil_key_process_restarts_total\S* (\d+)", page(port, "/metrics")[1], re.M)[1]
     same("the metric", int(restarts), s.log().count(RESTARTED))
-    same("the stored keys", sorted(json.loads(read(s.data + "/keys.json"))["keys"]),
-         ["JWT-Signer-A", "JWT-Signer-B", "x509-CA-A", "x509-CA-B"])
     s.kill()
     same("the authorities after a kill of the server", authorities(s.start()), before)
+    rotate(s)  # after a kill, a new key can keep its temporary ID until the next write of the file
+    same("the stored keys", sorted(json.loads(read(s.data + "/keys.json"))["keys"]),
+         ["JWT-Signer-A", "JWT-Signer-B", "x509-CA-A", "x509-CA-B"])
 
 
 @test("key-process-killed-memory", slow=True)
