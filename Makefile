@@ -24,13 +24,19 @@ ifneq ($(filter libfuzzer coverage,$(MODE)),)
 override CC := $(CLANG)
 endif
 
+# What not every compiler, machine and C library has: $(1), if a file compiles with it.
+takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /dev/null 2> /dev/null && echo '$(1)')
+
 PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c libcurl yaml-0.1 libseccomp zlib
 AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c libseccomp zlib
 # pkg-config prints nothing if one package is missing, and `make agent` must work without the server's libraries.
 override PKGS := $(shell pkg-config --exists $(PKGS) && echo $(PKGS) || echo $(AGENT_PKGS))
-LANGUAGE_FLAGS := -std=gnu11 -iquote src -iquote $(GEN)
+# Debian 12's compilers know C23 only by the name of its draft.
+LANGUAGE_FLAGS := $(or $(call takes,-std=gnu23),-std=gnu2x) -iquote src -iquote $(GEN)
 WARNINGS := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wno-missing-field-initializers
 CFLAGS  += $(LANGUAGE_FLAGS) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread $(WARNINGS)
+# Without this flag, GCC 15 and later clear only the first member of a union that is initialized with { 0 }.
+CFLAGS  += $(call takes,-fzero-init-padding-bits=all)
 PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS))
 PKG_LIBS   := $(shell pkg-config --libs $(PKGS))
 DEFINES := -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -D_GNU_SOURCE $(PKG_CFLAGS)
@@ -55,8 +61,6 @@ endif
 LIBRAFT := $(shell pkg-config --silence-errors --variable=libdir raft)/libraft.a
 LDLIBS  += $(LIBRAFT)
 
-# What not every compiler, machine and C library has: $(1), if a file compiles with it.
-takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /dev/null 2> /dev/null && echo '$(1)')
 # Some compilers turn on -fcf-protection by default. It promises shadow stacks, which base/stack.c does not switch, and
 # marks branch targets, which Linux does not check in programs. The test files-binary checks the effect of these flags.
 HARDEN  := $(call takes,-fcf-protection=none) $(or $(call takes,-D_FORTIFY_SOURCE=3),-D_FORTIFY_SOURCE=2)
@@ -299,7 +303,9 @@ $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h: %.proto
 		> $(GEN)/$*.proto.d
 
 # Editors and clang-tidy need the language, the search paths and the warnings, but not the flags of a mode.
-EDITOR_FLAGS = $(LANGUAGE_FLAGS) -iquote tests $(WARNINGS) $(DEFINES) $(shell pkg-config --cflags p11-kit-1)
+# Their clang may be older than the compiler.
+EDITOR_FLAGS = $(LANGUAGE_FLAGS:-std=gnu23=-std=gnu2x) -iquote tests $(WARNINGS) $(DEFINES) \
+	$(shell pkg-config --cflags p11-kit-1)
 json_text = $(subst ",\",$(subst \,\\,$(1)))
 compile_commands.json: gen
 	$(Q)find src tests -name '*.c' | sort | while read -r file; do \

@@ -156,7 +156,7 @@ static enum code outcome_unpack(struct apply *a, struct span kept, struct err *e
 enum code request_recall(struct apply *a, bool *known, struct err *err)
 {
 	uint8_t digest[32];
-	struct span kept, outcome;
+	struct span kept = {}, outcome = {};
 	bool room;
 
 	*known = a->command->request_until_ms != 0 && a->store->now_ms > a->command->request_until_ms;

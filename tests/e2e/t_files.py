@@ -207,7 +207,7 @@ def check_hardening(program):
     if "X86-64" not in elf:
         return
     with open(program, "rb") as f:
-        probe = re.search(rb"\x48\x81\xec\x00\x10\x00\x00\x48(\x83\x0c|\xc7\x04)\x24", f.read())
+        probe = re.search(rb"\x48\x81\xec\x00\x10\x00\x00(\x80\x0c|\x48\x83\x0c|\x48\xc7\x04)\x24", f.read())
     check(probe, program + " does not touch each page of a large stack frame")  # sub $4096,%rsp; write to (%rsp)
     code = tool("objdump", "-d", "--no-show-raw-insn", "--disassemble=main", program)
     check("<main>:" in code and "endbr64" not in code, program + " marks branch targets, which Linux does not check")
