@@ -534,10 +534,10 @@ def go_version(w):
     """deploy/plugins checks the version of Go before the build."""
     os.chmod(w.write("go", FAKE_GO), 0o755)
     for installed, in_module, spire, status, phrase in (
-            ("1.19.8", "1.19.8", "", 1, "needs Go 1.26.6 or later, but %s/go is go1.19.8" % w.dir),
-            ("1.26.5", "", "", 1, "is go1.26.5"),  # the download of the toolchain has failed
-            ("1.24.4", "1.26.6", "", 3, "begins with go 1.26.6"),  # Go has downloaded the toolchain
-            ("1.26.10", "1.26.10", "", 3, "begins with go 1.26.6"),
+            ("1.19.8", "1.19.8", "", 1, "needs Go 1.26.10 or later, but %s/go is go1.19.8" % w.dir),
+            ("1.26.9", "", "", 1, "is go1.26.9"),  # the download of the toolchain has failed
+            ("1.24.4", "1.26.10", "", 3, "begins with go 1.26.10"),  # Go has downloaded the toolchain
+            ("1.27.5", "1.27.5", "", 3, "begins with go 1.26.10"),
             ("1.25.3", "1.25.3", "v1.13.3", 3, "begins with go 1.25.3"),
             ("1.19.8", "1.19.8", "v1.13.3", 1, "needs Go 1.25.3")):
         env = outside_pod(PATH=w.dir + ":" + os.environ["PATH"], INSTALLED=installed, IN_MODULE=in_module, SPIRE=spire)
