@@ -30,25 +30,25 @@ record Consumer(WorkloadApiClient client, X509Source x509, JwtSource jwt) {
     }
 
     String execute(List<String> words) throws Exception {
-        switch (words.get(0)) {
-            case "svid":
-                return Base64.getEncoder().encodeToString(x509.getX509Svid().getLeaf().getEncoded());
-            case "verify":
+        return switch (words.getFirst()) {
+            case "svid" -> Base64.getEncoder().encodeToString(x509.getX509Svid().getLeaf().getEncoded());
+            case "token" -> jwt.fetchJwtSvid(words.get(1)).getToken();
+            case "verify" -> {
                 verify(words.subList(2, words.size()));
-                return "";
-            case "token":
-                return jwt.fetchJwtSvid(words.get(1)).getToken();
-            case "validate":
+                yield "";
+            }
+            case "validate" -> {
                 JwtSvid.parseAndValidate(words.get(3), jwt, Set.of(words.get(2)));
-                return "";
-            case "fetch":
+                yield "";
+            }
+            case "fetch" -> {
                 for (int left = Integer.parseInt(words.get(1)); left > 0; left--) {
                     client.fetchX509Context();
                 }
-                return "";
-            default:
-                throw new AssertionError("unknown command " + words.get(0));
-        }
+                yield "";
+            }
+            default -> throw new AssertionError("unknown command " + words.getFirst());
+        };
     }
 
     public static void main(String[] arguments) throws Exception {
