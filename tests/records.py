@@ -10,6 +10,8 @@ import json
 import os
 import pathlib
 import re
+import subprocess
+import sys
 
 import sources
 
@@ -59,7 +61,8 @@ class Records:
     def __init__(self, env, trusted):
         self.tree, self.trusted = Tree(), trusted
         self.machine = digest(os.getuid(), os.uname().release, sources.text("/var/lib/dpkg/status"),
-                              [env.get(name) for name in VARIABLES])
+                              [env.get(name) for name in VARIABLES], sys.version,
+                              subprocess.getoutput(env.get("CC", "cc") + " --version"))
         try:
             self.passed = json.loads(pathlib.Path(PATH).read_text())  # step: {item: [key, number of tests]}
         except (OSError, ValueError):

@@ -71,11 +71,11 @@ def get_peers(name, peers):
 RELEASE, ASAN, TSAN = build("release"), build("asan"), build("tsan")
 PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
 KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-scheduler kubectl kubelet trust " \
-                "spire 0.3.0 0.3.0-agent vm"
+                "spire 0.3.0 0.3.0-agent vm python-tools"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
         "0.5.0 glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider " \
-        "actionlint cosign java-spiffe rust-spiffe trivy haproxy"
+        "actionlint cosign java-spiffe rust-spiffe trivy haproxy python-tools"
 GET_PEERS = get_peers("peers", PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
 
@@ -135,12 +135,13 @@ GOLDEN_FILES = PRODUCT + "|tests/golden/"
 SCENARIO_FILES = HARNESS + "|tests/(sim|crash)/|tests/e2e/(?!t_)"
 
 SCRIPTS = r"(.*/)?[^./]+$"  # their names have no extension
+PYTHON_TOOLS = "tests/peer/pins/python-tools"
 # They start at once, beside the build. The end-to-end tests wait for them, and would otherwise leave them little CPU.
 QUICK_LINT = [
     *map(lint, "format json columns confined fuzzed map cited planted".split()),
-    lint("python", SCRIPTS + r"|.*\.py$"),
+    lint("python", SCRIPTS + r"|.*\.py$|" + PYTHON_TOOLS),
     lint("shell", r"(?!.*\.([ch]|py|md|go)$)"),
-    lint("types", r"(?!tests/)(%s|.*\.py$)" % SCRIPTS),
+    lint("types", r"(?!tests/)(%s|.*\.py$)|%s" % (SCRIPTS, PYTHON_TOOLS)),
     lint("actions", r"\.github/|tests/peer/pins/"),
 ]
 # These check what differs from the commit of tests/base. They run make or a compiler, so they use the builds' lane.
@@ -218,7 +219,7 @@ CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rot
 CI_CLOUD = "docs-cloud-kms cloud-one-node-fails"
 # The same holds for Helm and Chromium. An edit to the manual or to a help text can break these two tests.
 CI_GENERATED = "helm-generated docs-site"
-CI_ALL_PEERS = CI_PEERS + " moto helm helm3"
+CI_ALL_PEERS = CI_PEERS + " moto helm helm3 python-tools"
 GET_CI_PEERS = get_peers("peers-ci", CI_ALL_PEERS)
 WITH_CI_PEERS = (RELEASE.name, GET_CI_PEERS.name)
 CI = [

@@ -34,9 +34,12 @@ jobs:
         with: { fetch-depth: 0, persist-credentials: false }
       - run: git config --system safe.directory '*'
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
-        with: { go-version: '1.26', check-latest: true, cache: false }
+        with: { go-version: '1.27', check-latest: true, cache: false }
       - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         with: { init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba }
+      - run: |
+          micromamba create -q -y -p /opt/python -c conda-forge "python=$(cat .python-version)"
+          mkdir /opt/bin && ln -s /opt/python/bin/python3 /opt/bin && echo /opt/bin >> "$GITHUB_PATH"
       - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache
@@ -64,7 +67,7 @@ jobs:
         run: deploy/dist/release-notes "$GITHUB_REF_NAME" > /dev/null
       - if: github.ref_type == 'tag'
         uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
-        with: { go-version: '1.26', check-latest: true, cache: false }
+        with: { go-version: '1.27', check-latest: true, cache: false }
       - run: deploy/deps --dist && make dist
         env:
           WITH_PLUGINS: ${{ github.ref_type == 'tag' && '1' || '' }}

@@ -22,9 +22,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { tier: interop, image: 'debian:12', runner: ubuntu-24.04 }
+          - { tier: interop, image: 'rust:1.100-bookworm', runner: ubuntu-24.04 }
           - { tier: tsan, image: 'debian:12', runner: ubuntu-24.04 }
           - { tier: release, image: 'debian:12', runner: ubuntu-24.04 }
+          - { tier: own, image: 'gcc:16', runner: ubuntu-24.04 }
           - { tier: own, image: 'debian:13', runner: ubuntu-24.04 }
           - { tier: own, image: 'debian:13', runner: ubuntu-24.04-arm }
     container:
@@ -38,15 +39,21 @@ jobs:
       - run: git config --system safe.directory '*'
       - if: matrix.tier != 'own'
         uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
-        with: { go-version: '1.26', check-latest: true, cache: false }
+        with: { go-version: '1.27', check-latest: true, cache: false }
       - if: matrix.tier != 'own'
         uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         with: { init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba }
+      - if: matrix.tier != 'own'
+        run: |
+          micromamba create -q -y -p /opt/python -c conda-forge "python=$(cat .python-version)"
+          mkdir /opt/bin && ln -s /opt/python/bin/python3 /opt/bin && echo /opt/bin >> "$GITHUB_PATH"
       - if: matrix.tier == 'interop'
         run: |
           apt-get install -y --no-install-recommends maven
-          micromamba create -q -y -p /opt/rust -c conda-forge rust
-          mkdir /opt/cargo && ln -s /opt/rust/bin/{cargo,rustc} /opt/cargo && echo /opt/cargo >> "$GITHUB_PATH"
+          mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack -DoutputDirectory=/opt \
+            -DmarkersDirectory=/tmp -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin
+          micromamba create -q -y -p /opt/tools -c conda-forge openjdk=25 nodejs=26
+          ln -s /opt/apache-maven-3.10.3/bin/mvn /opt/tools/bin/{java,javac,keytool,node,npm} /opt/bin
       - run: tests/run ${{ matrix.tier }}
       - if: failure()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
@@ -62,7 +69,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { persist-credentials: false }
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
-        with: { go-version: '1.26', check-latest: true, cache: false }
+        with: { go-version: '1.27', check-latest: true, cache: false }
       - run: deploy/dist/plugins build/plugins amd64 arm64
 
   # SECURITY.md promises a release for each security update of a built-in library.

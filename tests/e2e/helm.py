@@ -3,7 +3,7 @@
 import json
 import os
 
-from lib import ROOT, TD, check, has, peer_tool, run, tool
+from lib import ROOT, TD, check, has, load_pyyaml, peer_tool, run, tool
 
 CHART = ROOT + "/deploy/helm/trefoil"
 VERSIONS = "helm", "helm3"
@@ -12,7 +12,7 @@ RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 
 def objects(text):
     """Returns the objects of a manifest by kind and name."""
-    import yaml  # only the interop tier installs it, but every tier imports this file
+    yaml = load_pyyaml()
     return {(o["kind"], o["metadata"]["name"]): o for o in yaml.load_all(text, yaml.CSafeLoader) if o}
 
 

@@ -80,6 +80,15 @@ def peer_tool(name):
     return out.strip()
 
 
+def load_pyyaml():
+    """Returns the module yaml. Call this inside a test: the default tier imports every file, but downloads nothing."""
+    if "yaml" not in sys.modules:
+        root = os.path.dirname(os.path.dirname(peer_tool("python-tools")))
+        sys.path.append("%s/lib/python%d.%d/site-packages" % (root, *sys.version_info[:2]))
+    import yaml
+    return yaml
+
+
 # --- checks and waits -------------------------------------------------------
 def check(condition, text):
     if not condition:

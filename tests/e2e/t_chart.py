@@ -1,10 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """SPIRE's Helm chart with our values and our server: deploy/kubernetes/chart. SPIRE_CHART: the folder charts/spire of helm-charts-hardened, which is
 rendered then, and a stock spire-controller-manager runs beside a server; without it what it makes of these values stands in for it, as far as the servers go."""
-try:
-    import yaml
-except ImportError:  # only the interop tier runs these tests, but every tier imports this file
-    yaml = None
 
 from kubelet import Machine, StatefulSet
 from lib import *
@@ -58,6 +54,7 @@ def stand_in(values):
 def rendered():
     if REAL:
         return tool(peer_tool("helm"), "template", "spire", REAL, "-n", "spire", "--no-hooks", "-f", CHART + "/values.yaml")
+    yaml = load_pyyaml()
     with open(CHART + "/values.yaml") as f:
         return yaml.safe_dump_all(stand_in(yaml.safe_load(f)))
 

@@ -10,7 +10,7 @@ from cluster import Cluster
 from issuers import AUDIENCE, OWNER, b64url, csr_pem, endpoint, exchange_server, rule, web_files, x509
 from jobs import JOB, ci_job, entry_file, give_role, web_url
 from kube import Kube
-from lib import SERVER, Process, check, claims, free_port, has, peer_tool, run, same, test, tool, until
+from lib import SERVER, Process, check, claims, free_port, has, load_pyyaml, peer_tool, run, same, test, tool, until
 from page_text import compare
 from pages import TYPED, Page
 from t_vault import Vault
@@ -278,7 +278,7 @@ class Shell:
 
 @test("docs-token-exchange", needs="oidc-provider actionlint", limit=240)
 def manual(w):
-    import yaml  # only the interop tier installs it
+    yaml = load_pyyaml()
     page, github, gitlab, port = Page(PAGE), Provider(w), Provider(w, "gitlab"), free_port()
     s = w.server(env={"SSL_CERT_FILE": web_files(w)[0]}).start()
     s.web_port = port

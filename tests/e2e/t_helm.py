@@ -7,7 +7,7 @@ from cluster import LONG
 from helm import RECIPIENT, VERSIONS, Helm, old_deploy
 from kube import CORE, Kube
 from kubelet import SETS
-from lib import ROOT, TD, check, has, same, test, until
+from lib import ROOT, TD, check, has, load_pyyaml, same, test, until
 from page_text import PageText, commands
 from t_kubernetes import MANIFESTS
 
@@ -114,7 +114,7 @@ def page_commands(path, heading):
 @test("helm-adopts-manifests", needs="kube kubectl helm", limit=300, soak=True)
 def adopts(w):
     """An installation of 0.2.0 accepts each later release's manifests. Helm then takes it over, as the page says."""
-    import yaml
+    yaml = load_pyyaml()
     kube, path = Kube(w), SETS % "spire" + "statefulsets/trefoil"
     for manifests in *(old_deploy(w, commit) + "/kubernetes" for commit in RELEASES), MANIFESTS:
         for directory in manifests, manifests + "/agents":

@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 
 from helm import CHART, RECIPIENT, VERSIONS, Helm, objects
-from lib import OUR_AGENT, ROOT, SERVER, TD, VERSION, Server, check, has, peer_tool, run, same, test, tool
+from lib import OUR_AGENT, ROOT, SERVER, TD, VERSION, Server, check, has, load_pyyaml, peer_tool, run, same, test, tool
 from page_text import PageText
 
 MONITORING = ["--api-versions=monitoring.coreos.com/v1/" + kind for kind in ("PodMonitor", "PrometheusRule")]
@@ -47,7 +47,7 @@ initialEntries: |
 
 
 def load(path):
-    import yaml  # only the interop tier installs it, but every tier imports this file
+    yaml = load_pyyaml()
     return yaml.safe_load(Path(path).read_text())
 
 
@@ -98,7 +98,7 @@ def generated(w):
                 check(" # " in lines[line] or lines[line - 1].lstrip().startswith("# "),
                       "%s%s has no comment in values.yaml" % (prefix, name))
 
-    import yaml
+    yaml = load_pyyaml()
     check_comments(schema, yaml.compose(text))
 
 
@@ -173,7 +173,7 @@ def bad_values(w):
 @test("helm-variants", needs="helm helm3 plugins")
 def variants(w):
     """The examples of the manual give valid configurations, and each Kubernetes version gets its objects."""
-    import yaml
+    yaml = load_pyyaml()
     helm = Helm(w)
     tool(SERVER, "upstreamauthority", "init", "-trustDomain", TD, w.dir + "/pki")
     os.makedirs(w.dir + "/pod/config")

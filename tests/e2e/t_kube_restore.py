@@ -8,7 +8,7 @@ import shutil
 from cluster import entries, one_cluster
 from kube import CORE
 from kubelet import HERE, Machine, StatefulSet
-from lib import ROOT, SERVER, check, create_entry, has, peer_tool, run, same, test, tool, until
+from lib import ROOT, SERVER, check, create_entry, has, load_pyyaml, peer_tool, run, same, test, tool, until
 from page_text import PageText
 from s3_mock import KEY, QUIET, REGION, SECRET, S3Mock
 from t_chart import CHART, rendered
@@ -68,7 +68,7 @@ class Site:
 
 def kustomization(site):
     """The page's kustomization.yaml with both backup components. Returns a function that applies it."""
-    import yaml  # only the interop tier installs it, but every tier imports this file
+    yaml = load_pyyaml()
     directory = overlay(site.world)
     with open(directory + "/kustomization.yaml") as f:
         content = yaml.safe_load(f)

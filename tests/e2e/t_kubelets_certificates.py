@@ -2,7 +2,7 @@
 """Pod Certificates on real kubelets, with the samples of the manual."""
 import json
 
-from lib import ROOT, TD, check, has, until
+from lib import ROOT, TD, check, has, load_pyyaml, until
 from page_text import PageText
 from real_cluster import SOCKET, scenario, workload
 
@@ -16,7 +16,7 @@ http {
 @scenario("kubelets-pod-certificates")
 def nginx_and_agent(cluster):
     """An unprivileged nginx with a Pod Certificate completes mutual TLS with a workload that uses the agent."""
-    import yaml  # only the interop tier installs it
+    yaml = load_pyyaml()
     samples = PageText(ROOT + "/docs/kubernetes/pod-certificates.md").samples
     volume, tls = samples["Mount the certificate"]
     folders = " ".join("%s_temp_path /tmp;" % name for name in "client_body proxy fastcgi uwsgi scgi".split())

@@ -7,7 +7,7 @@ import time
 
 import dist
 from helm import CHART
-from lib import ROOT, VERSION, Fail, check, peer_tool, same, until
+from lib import ROOT, VERSION, Fail, check, load_pyyaml, peer_tool, same, until
 from pages import READS, TYPED, Page
 from page_text import compare
 from real_cluster import NODES, SOCKET, Probers, Writer, scenario
@@ -56,7 +56,7 @@ def install(c, page):
 @scenario("kubelets-install")
 def guide(c):
     """The pod of the guide gets its SVIDs through the CSI driver."""
-    import yaml  # only the interop tier installs it, but every tier imports this file
+    yaml = load_pyyaml()
     page, heading = Page(INSTALL), "Give a pod an identity"
     terminal = install(c, page)
     pod = yaml.safe_load(next(sample for sample in page.samples[heading] if "kind: Pod" in sample))

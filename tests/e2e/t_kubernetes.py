@@ -128,7 +128,7 @@ def three(w):
         listed = json.loads(nodes.pods[1].cli("agent", "list", "-output", "json"))["agents"]
         same("agents", [(a["id"]["trust_domain"], a["id"]["path"]) for a in listed],
              [("prod.example.com", "/spire/agent/k8s_psat/eu-1/" + machine.kube.uid("nodes/node-1"))])
-        import yaml  # only the interop tier installs it, but every tier imports this file
+        yaml = load_pyyaml()
         pod = yaml.safe_load(shown("Give a pod an identity"))
         pod["spec"]["nodeName"] = "node-1"
         pod["metadata"]["annotations"] = {"spiffe.io/spiffe-id": "ns/production/sa/web"}  # no identity_namespaces

@@ -10,7 +10,7 @@ import time
 from cluster import Node, entries, one_cluster
 from helm import Helm
 from kube import CORE, Kube
-from lib import ROOT, TD, check, create_entry, free_port, has, peer_tool, same, test, tool, until
+from lib import ROOT, TD, check, create_entry, free_port, has, load_pyyaml, peer_tool, same, test, tool, until
 from t_kubernetes import MANIFESTS, SET
 from t_pod_stop import DELAYS, HEALTH, OWNER, is_ready
 
@@ -220,7 +220,7 @@ def rules(objects, account):
 @test("kubernetes-least-privilege", needs="kubectl helm")
 def least_privilege(w):
     """The manifests grant exactly the requests that the programs send, also with the overlays for old versions."""
-    import yaml  # only the interop tier installs it, but every tier imports this file
+    yaml = load_pyyaml()
     shutil.copytree(ROOT + "/deploy/kubernetes", w.dir + "/own/k")
 
     def render(resources=(), components=()):

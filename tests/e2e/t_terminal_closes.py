@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """SIGHUP from a terminal that closes stops the server and the agent. SIGHUP from an operator only reloads."""
 import contextlib
+import ctypes
 import os
 import pathlib
 import select
@@ -11,6 +12,15 @@ import subprocess
 from lib import OUR_AGENT, accepts, check, has, same, test, until
 
 CLOSED, RELOADED = "Shutting down because the terminal was closed", "Configuration reloaded"
+# A Python that was built for old kernels has no functions for these calls.
+PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434
+
+
+def system_call(*arguments):
+    result = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
 
 
 class Terminal:
@@ -48,7 +58,7 @@ class Job:
         self.terminal = Terminal(w, "bash", "--norc", "--noprofile", "--noediting", "-i")
         self.terminal.type(line % shlex.join(command))
         pid = until("the job starts", lambda: pid_file.exists() and pid_file.read_text(), 20)
-        self.process = os.pidfd_open(int(pid))
+        self.process = system_call(PIDFD_OPEN, int(pid), 0)
 
     def has_exited(self):
         return bool(select.select([self.process], [], [], 0)[0])
@@ -58,7 +68,7 @@ class Job:
 
     def close(self):
         if not self.has_exited():
-            signal.pidfd_send_signal(self.process, signal.SIGKILL)
+            system_call(PIDFD_SEND_SIGNAL, self.process, signal.SIGKILL, 0, 0)
         os.close(self.process)
 
 
