@@ -304,7 +304,7 @@ $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h: %.proto
 
 # Editors and clang-tidy need the language, the search paths and the warnings, but not the flags of a mode.
 # Their clang may be older than the compiler.
-EDITOR_FLAGS = $(LANGUAGE_FLAGS:-std=gnu23=-std=gnu2x) -iquote tests $(WARNINGS) $(DEFINES) \
+EDITOR_FLAGS = $(subst gnu23,gnu2x,$(LANGUAGE_FLAGS)) -iquote tests $(WARNINGS) $(DEFINES) \
 	$(shell pkg-config --cflags p11-kit-1)
 json_text = $(subst ",\",$(subst \,\\,$(1)))
 compile_commands.json: gen
