@@ -192,3 +192,13 @@ int __poll_chk(struct pollfd *fds, nfds_t n, int timeout, size_t room)
 {
 	return n <= room / sizeof *fds ? poll(fds, n, timeout) : (abort(), 0);
 }
+
+/* Python 3.15 implements select.poll with this function. No simulated program passes a signal mask. */
+int ppoll(struct pollfd *fds, nfds_t n, const struct timespec *timeout, const sigset_t *mask)
+{
+	if (!simulated())
+		return REAL(ppoll)(fds, n, timeout, mask);
+	if (timeout == NULL)
+		return poll(fds, n, -1);
+	return poll(fds, n, (int)(timeout->tv_sec * 1000 + (timeout->tv_nsec + 999999) / 1000000));
+}

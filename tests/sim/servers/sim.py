@@ -39,6 +39,8 @@ class Popen(subprocess.Popen):
 
 
 subprocess.Popen = Popen
+# The world simulates waitpid, but no process descriptors, which Python 3.15 prefers for a wait with a timeout.
+subprocess._CAN_USE_PIDFD_OPEN = False
 
 
 def read_schema():
@@ -364,3 +366,14 @@ class Sim(lib.World):
 world.sim_seed_openssl()
 lib.SLOW = 1
 read_schema()
+
+
+def urandom(size):
+    buffer = ctypes.create_string_buffer(size)
+    world.getrandom(buffer, ctypes.c_size_t(size), 0)
+    return buffer.raw
+
+
+# A Python that was built for an old glibc makes the system call itself, so the world would not supply the bytes.
+os.urandom = urandom
+random.seed(urandom(16))
