@@ -156,7 +156,8 @@ static void forget(struct stack *stack)
 static _Thread_local struct stack *here; /* the one that runs, if any was entered yet */
 static _Thread_local struct stack *left; /* the one that ran before it */
 
-static void leave(struct stack *from, struct stack *to, bool ends)
+/* This function must be inlined. Otherwise TSan counts its return on the call stack of `to`, which may be empty. */
+static inline __attribute__((always_inline)) void leave(struct stack *from, struct stack *to, bool ends)
 {
 	left = from;
 	here = to;
