@@ -122,6 +122,10 @@ class Host(Machine):
         other = Process(self.world, name, self.inside("bash", "-c", script)).spawn()
         self.shells.append(other)
         until(command, lambda: any(words in other.log() for words in UP), 90, (lambda: not other.alive(), other.log))
+        if command.startswith("trefoil-agent run "):
+            # The agent opens its socket before its first sync, and until then the server calls it not connected.
+            healthcheck = "bash", "-c", shell + "trefoil-agent healthcheck"
+            until("the agent has synced", lambda: self.command(*healthcheck)[0] == 0, 30)
         return other.log()
 
     def end_running(self):
