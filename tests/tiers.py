@@ -74,7 +74,7 @@ KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-schedule
                 "spire 0.3.0 0.3.0-agent vm python-tools"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
-        "0.5.0 glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider " \
+        "0.5.0 0.6.0 glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider " \
         "actionlint cosign java-spiffe rust-spiffe trivy haproxy python-tools"
 GET_PEERS = get_peers("peers", PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
@@ -211,7 +211,7 @@ INTEROP = [
 ]
 
 # CI must finish within 70 minutes on two cores with empty caches. Stock SPIRE's build alone takes 11 of them.
-CI_PEERS = "spire plugins trust py-spiffe envoy trivy promtool 0.5.0"
+CI_PEERS = "spire plugins trust py-spiffe envoy trivy promtool 0.6.0"
 CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh-keygen nginx shipped "
                      "system-libcurl").split())
 CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rotation force-rotation-jwt-authority"

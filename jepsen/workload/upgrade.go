@@ -14,7 +14,7 @@ import (
 )
 
 // releases are the versions that an upgrade can start from. tests/peer/tool builds them.
-var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"}
+var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
 
 // upgrade: a cluster of the released version becomes one of this version, node by node, while entries are made, and agents come, ask and are
 // thrown out. Members of both versions have to come to the same state.

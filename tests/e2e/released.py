@@ -7,7 +7,7 @@ from lib import *
 
 HOME = os.path.join(ROOT, "tests", "released")
 RELEASES = {"0.1.0": "0bd362a", "0.2.0": "b9c9b0e", "0.3.0": "90cc74f9", "0.4.0": "b5ef2465",
-            "0.5.0": "531b2957"}  # version: commit
+            "0.5.0": "531b2957", "0.6.0": "5b06e9fb"}  # version: commit
 BEFORE_HISTORY = ("0.1.0", "0.2.0")  # these also lack atomic changes, roles and logins
 BEFORE_SETTINGS = (*BEFORE_HISTORY, "0.3.0")  # these also lack -may-stop and the leader's quorum check
 DENIED = {7: "denied", 16: "unauthenticated"}

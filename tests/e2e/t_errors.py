@@ -77,7 +77,7 @@ snapshot backup, snapshot save FILE, status, token generate, upstreamauthority t
 x509 mint -spiffeID ID"""
 
 
-@for_each_release(test, "errors-as-in", releases=["0.3.0", "0.4.0", "0.5.0"])
+@for_each_release(test, "errors-as-in", releases=["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
 def as_in_release(w, release):
     """A script finds each line of the release's errors, with or without a gRPC code, in this version's errors."""
     s, compared = w.server().start(), 0

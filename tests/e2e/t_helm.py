@@ -12,7 +12,7 @@ from page_text import PageText, commands
 from t_kubernetes import MANIFESTS
 
 UPGRADE = "upgrade --install --create-namespace"
-RELEASES = "b9c9b0e", "90cc74f9", "b5ef2465", "531b2957"  # 0.2.0 to 0.5.0
+RELEASES = "b9c9b0e", "90cc74f9", "b5ef2465", "531b2957", "5b06e9fb"  # 0.2.0 to 0.6.0
 
 
 def versions(kube, space):
