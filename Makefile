@@ -10,7 +10,7 @@
 # V=1 shows the commands, and WERROR=1 makes warnings errors. What the build needs: deploy/deps installs it.
 
 NAME    := trefoil
-VERSION := 0.6.0
+VERSION := 0.7.0
 MODE    ?= release
 PREFIX  ?= /usr/local
 B       := build/$(MODE)

@@ -230,7 +230,7 @@ spec:
           labelSelector: { matchLabels: { app: trefoil } }
       containers:
         - name: spire-server
-          image: trefoil:0.6.0
+          image: trefoil:0.7.0
           args: [-expandEnv, -config, /run/spire/config/server.conf]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }

@@ -2,8 +2,8 @@ apiVersion: v2
 name: trefoil
 description: Highly available SPIFFE identities without a database, as a drop-in replacement for SPIRE
 type: application
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0
+appVersion: 0.7.0
 kubeVersion: ">=1.29.0-0"
 keywords: [spiffe, spire, identity, mtls]
 annotations:

@@ -95,7 +95,7 @@ spec:
       securityContext: { runAsUser: 0, runAsGroup: 0, seccompProfile: { type: RuntimeDefault } }
       containers:
         - name: spire-agent
-          image: trefoil:0.6.0
+          image: trefoil:0.7.0
           command: [/opt/spire/bin/spire-agent, run]
           args: [-expandEnv, -config, /run/spire/config/agent.conf, -handover]
           env:

@@ -4,7 +4,7 @@ spire-server:
   image:
     registry: "" # Set this to your registry.
     repository: trefoil
-    tag: 0.6.0
+    tag: 0.7.0
   replicaCount: 3
   # The chart allows several replicas only with an external database. Trefoil never connects to this database.
   dataStore:
