@@ -172,7 +172,7 @@ static const struct option agent_options[] = {
 	    "delegate can get the SVIDs and private keys of all workloads of this agent"),
 	OPT(STRINGS, raw_agent, log_selectors, "log_selectors", NULL,
 	    "Kinds of selectors, such as `k8s:ns` or `unix`, that may appear in the log line for a rejected caller. "
-	    "Log level `DEBUG` shows all selectors. Default: all kinds (SPIRE 1.15)"),
+	    "Log level `DEBUG` shows all kinds. Default: all kinds (SPIRE 1.15)"),
 	OPT(BOOL, raw_agent, no_workload_api, "disable_workload_api", "false",
 	    "Do not serve the Workload API. With `disable_sds_api` as well, the agent does not create `socket_path` "
 	    "(SPIRE 1.15)"),

@@ -91,9 +91,9 @@ def token(s):
     return s.cli("token", "generate").split()[1]
 
 
-def call(w):
-    """A file with the bytes of a FetchX509SVID."""
-    fields = h2.Peer.fields(types.SimpleNamespace(secure=False), "/SpiffeWorkloadAPI/FetchX509SVID", **{"workload.spiffe.io": "true"})
+def call(w, method="/SpiffeWorkloadAPI/FetchX509SVID"):
+    """A file with the bytes of a call whose request is empty."""
+    fields = h2.Peer.fields(types.SimpleNamespace(secure=False), method, **{"workload.spiffe.io": "true"})
     return w.write("call-%d" % threading.get_ident(), h2.PREFACE + h2.settings() + h2.frame(h2.HEADERS, h2.END_HEADERS, 1, fields) +
                    h2.frame(h2.DATA, h2.END_STREAM, 1, h2.message(b"")), "wb")
 
@@ -128,7 +128,8 @@ def fails(a, before, phrase):
 
 def alike(ours, stock, before, wanted):
     got = selectors(ours, before)
-    same("the selectors of %s" % before[-1:], got, selectors(stock, before))
+    same("the selectors of %s" % before[-1:], got,  # our log hides the values of the environment
+         [re.sub("^(docker:env:[^=]*=).+", r"\1[redacted]", selector) for selector in selectors(stock, before)])
     check(wanted in got if wanted else not got, "%s: %s, want %s" % (before[-1:], got, wanted))
 
 
@@ -288,7 +289,7 @@ def docker(w):
         s, mock, data = w.server().start(), daemon(w, "docker", 1, 2), 'docker_socket_path = "unix://%s/docker.sock" ' % w.dir
         both = [started(w, s, "docker", data, b) for b in (OUR_AGENT, None)]
         for path in ("/docker/%s", "/system.slice/docker-%s.scope", "/machine.slice/libpod-%s.scope/container"):
-            alike(*both, inside(path % cid(1)), "docker:env:A=b c")
+            alike(*both, inside(path % cid(1)), "docker:env:A=[redacted]")
         for path, wanted in (("/docker/" + cid(2), "docker:image_id:docker:2"), ("/docker/" + cid(3), None), ("/plain", None)):
             alike(*both, inside(path), wanted)
         same("tries of both for one that is unknown", sum(cid(3) in path for path, _ in mock.asked), 8)

@@ -183,7 +183,7 @@ def report_limits(w):
         same("no SVIDs", ask(agent, DELEGATED + "SubscribeToX509SVIDs", request, path=admin), b"")
 
     refuse("docker:env:DB=hunter2", "docker:label:basicAuth.users:hunter2", "docker:label:db:pg://a:hunter2@db/",
-           "docker:label:app:\x1b[2Jweb", "unix:user:hunter2", "docker:label:long:" + "x" * 400)
+           "docker:image_id:\x1b[2Jweb", "unix:user:hunter2", "docker:label:long:" + "x" * 400)
     same("the omitted selectors", refusals(s, 1)[0]["selectors_omitted"], 2)
     text = s.cli("agent", "refusals")
     has("the list", text, "docker:env:DB=[redacted]", "[2Jweb")

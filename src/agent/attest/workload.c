@@ -3,6 +3,7 @@
 
 #include "agent/attest/caller_log.h"
 #include "agent/attest/probes.h"
+#include "agent/attest/selector_filter.h"
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/offload.h"
@@ -63,11 +64,16 @@ static void count_all(const char *selectors, int64_t began_us)
 
 static void log_selectors(pid_t pid, const char *selectors)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF list = { 0 };
 
 	buf_put(&list, '[');
-	TEXTS_FOR (at, selectors)
-		buf_printf(&list, "%stype:\"%.*s\" value:\"%s\"", at == selectors ? "" : " ", (int)strcspn(at, ":"), at, strchr(at, ':') + 1);
+	TEXTS_FOR (at, selectors) {
+		const char *shown = selector_filter(at, (struct strings){ 0 }, arena), *colon = strchrnul(shown, ':');
+
+		buf_printf(&list, "%stype:\"%.*s\" value:\"%s\"", at == selectors ? "" : " ", (int)(colon - shown),
+			   shown, colon + (*colon == ':'));
+	}
 	buf_put(&list, ']');
 	log_debug("PID attested to have selectors", SUBSYSTEM, KV_NUM("pid", pid), KV("selectors", buf_text(&list)));
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/serve/selectors_log.h"
 
+#include "agent/attest/selector_filter.h"
 #include "agent/cache/texts.h"
-#include "agent/sync/report.h"
 #include "base/json_writer.h"
 
 enum {
@@ -12,12 +12,16 @@ enum {
 	SYNTAX_MIN = 16,        /* less than what JSON adds to a selector */
 };
 
-static bool append_selector(struct buf *list, const char *selector)
+static bool append_selector(struct buf *list, const char *selector, struct strings kinds, struct arena *arena)
 {
-	size_t before = list->len, type_len = strcspn(selector, ":");
+	size_t before = list->len, type_len;
 
 	if (strlen(selector) > SELECTOR_MAX || before + strlen(selector) + SYNTAX_MIN > LIST_MAX)
 		return false;
+	selector = selector_filter(selector, kinds, arena);
+	if (selector == NULL)
+		return false;
+	type_len = strcspn(selector, ":");
 	json_write_object(list, J_STRN("type", selector, type_len),
 			  J_STR("value", selector + type_len + (selector[type_len] == ':')));
 	if (list->len <= LIST_MAX)
@@ -33,7 +37,7 @@ struct logged_selectors selectors_for_log(const struct config_agent *config, con
 	int64_t omitted = 0;
 
 	TEXTS_FOR (selector, selectors)
-		omitted += !selector_may_be_shown(config, selector) || !append_selector(&list, selector);
+		omitted += !append_selector(&list, selector, config->log_selectors, arena);
 	out.json = json_text(arena, J_ARRAY(NULL, J_FROM(&list)));
 	if (omitted > 0)
 		out.omitted = (struct log_pair)KV_NUM("selectors_omitted", omitted);

@@ -13,7 +13,7 @@ struct logged_selectors {
 	struct log_pair omitted; /* has no value if all fit */
 };
 
-/* `selectors`: as in agent/cache/texts.h. If log_selectors is set, other kinds of selectors are left out. */
+/* `selectors`: as in agent/cache/texts.h. Each passes selector_filter, with the kinds of log_selectors. */
 struct logged_selectors selectors_for_log(const struct config_agent *config, const char *selectors,
 					  struct arena *arena);
 

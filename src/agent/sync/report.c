@@ -2,11 +2,11 @@
 /* A workload chooses some of its selectors and the rate of its calls, so the report's size and rate are bounded. */
 #include "agent/sync/report.h"
 
+#include "agent/attest/selector_filter.h"
 #include "agent/attest/workload.h"
 #include "agent/sync/holdings.h"
 #include "agent/sync/inside.h"
 #include "base/clock.h"
-#include "base/redact.h"
 #include "base/sum.h"
 #include "base/utf8.h"
 #include "contacts.pb-c.h"
@@ -109,37 +109,6 @@ void report_free(struct agent *agent)
 		agent->delivery_problems = at->next;
 }
 
-bool selector_may_be_shown(const struct config_agent *config, const char *selector)
-{
-	const struct strings *kinds = &config->log_selectors;
-
-	for (size_t i = 0; i < kinds->n; i++) {
-		size_t len = strlen(kinds->items[i]);
-
-		if (strncmp(selector, kinds->items[i], len) == 0 && (selector[len] == '\0' || selector[len] == ':'))
-			return true;
-	}
-	return kinds->items == NULL;
-}
-
-/* Hides the value of each environment variable, and of each label or other key whose name suggests a secret. */
-static const char *without_secrets(const char *selector, struct arena *arena)
-{
-	static const char *const words[] = { ":env:", "pass", "secret", "token", "key", "auth", "credential" };
-	size_t shown = strlen(selector);
-
-	for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
-		const char *word = strcasestr(strchrnul(selector, ':'), words[i]);
-		const char *end = word != NULL ? strpbrk(word + strlen(words[i]), ":=") : NULL;
-
-		if (end != NULL && (size_t)(end + 1 - selector) < shown)
-			shown = (size_t)(end + 1 - selector);
-	}
-	if (selector[shown] != '\0')
-		selector = arena_printf(arena, "%.*s" REDACTED, (int)shown, selector);
-	return redact_string(&(struct redactor){ 0 }, selector, arena);
-}
-
 static Pb__Refusal *describe(const struct agent *agent, const struct refusal *refusal, struct arena *arena)
 {
 	Pb__Refusal *out = pb_new(&pb__refusal__descriptor, arena);
@@ -151,23 +120,26 @@ static Pb__Refusal *describe(const struct agent *agent, const struct refusal *re
 	if (refusal->failed != 0)
 		out->failed_attestor = workload_failed_attestor(agent->config, refusal->failed);
 	TEXTS_FOR (selector, refusal->selectors) {
-		if (bytes >= SENT_BYTES || strlen(selector) > SELECTOR_MAX || !utf8_valid(selector, strlen(selector)) ||
-		    !selector_may_be_shown(agent->config->agent, selector)) {
+		const char *shown = NULL;
+
+		if (bytes < SENT_BYTES && strlen(selector) <= SELECTOR_MAX && utf8_valid(selector, strlen(selector)))
+			shown = selector_filter(selector, agent->config->agent->log_selectors, arena);
+		if (shown == NULL) {
 			out->selectors_omitted++;
 			continue;
 		}
-		out->selectors = arena_grow(arena, out->selectors, out->n_selectors, sizeof *out->selectors);
-		out->selectors[out->n_selectors] = without_secrets(selector, arena);
-		bytes += strlen(out->selectors[out->n_selectors++]) + 2;
+		ARENA_PUSH(arena, out->selectors, out->n_selectors, shown);
+		bytes += strlen(shown) + 2;
 	}
 	return out;
 }
 
 static ProtobufCBinaryData encode(const ProtobufCMessage *message, struct arena *arena)
 {
-	uint8_t *data = arena_alloc(arena, protobuf_c_message_get_packed_size(message));
+	OWN_BUF bytes = { 0 };
 
-	return (ProtobufCBinaryData){ protobuf_c_message_pack(message, data), data };
+	pb_encode(message, &bytes);
+	return (ProtobufCBinaryData){ bytes.len, arena_memdup(arena, buf_text(&bytes), bytes.len + 1) };
 }
 
 void report_soon(struct agent *agent)

@@ -17,7 +17,4 @@ void report_problems(struct agent *agent); /* soon, if the problems of the jobs 
 void report_add(struct agent *agent, Pb__AgentSyncRequest *request, struct arena *arena);
 void report_free(struct agent *agent);
 
-/* Whether log_selectors permits the selector in log lines and reports. */
-bool selector_may_be_shown(const struct config_agent *config, const char *selector);
-
 #endif
