@@ -80,8 +80,12 @@ void channel_stream_send(struct channel_stream *stream, const void *message)
 {
 	OWN_BUF bytes = { 0 };
 
-	pb_encode(message, &bytes);
-	channel_stream_send_bytes(stream, buf_span(&bytes));
+	if (pb_encode(message, &bytes)) {
+		channel_stream_send_bytes(stream, buf_span(&bytes));
+	} else if (!stream->ended) {
+		err_set(&stream->status, CODE_INTERNAL, PB_NOT_ENCODED);
+		transport_end_stream(stream, false);
+	}
 }
 
 void channel_stream_close_send(struct channel_stream *stream)

@@ -328,8 +328,8 @@ static enum code call(struct external_stream *stream, const void *request, const
 	enum code rc;
 
 	stream->unary = true;
-	pb_encode(request, &stream->request);
-	rc = trip(stream, open_stream, stream->deadline_ms, &message, &has, err);
+	rc = pb_encode(request, &stream->request) ? trip(stream, open_stream, stream->deadline_ms, &message, &has, err)
+						  : err_set(err, CODE_INTERNAL, "%s" PB_NOT_ENCODED, plugin->prefix);
 	external_stream_close(stream);
 	TRY(rc);
 	if (!has)

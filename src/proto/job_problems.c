@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "proto/job_problems.h"
 
-#include "base/utf8.h"
 #include "proto/pb.h"
 
 #include <string.h>
@@ -9,14 +8,13 @@
 enum { DECODED_MAX = 256 << 10, FIELD_BYTES = 4 };
 #define TIME_MAX_S INT64_C(253402300799) /* the end of the year 9999 */
 
-/* A cause can quote a file or a response, and one invalid byte would make the whole report unreadable. */
+/* A cause can quote a file or a response, but must stay one line. */
 static const char *clean(const char *text, struct arena *arena)
 {
-	bool is_utf8 = utf8_valid(text, strlen(text));
 	char *copy = arena_strdup(arena, text);
 
 	for (unsigned char *c = (unsigned char *)copy; *c != '\0'; c++)
-		if (*c < ' ' || (*c > '~' && !is_utf8))
+		if (*c < ' ')
 			*c = ' ';
 	return copy;
 }

@@ -311,6 +311,46 @@ static enum code get_message(struct reader *r, const ProtobufCMessageDescriptor 
 	return CODE_OK;
 }
 
+/* --- encoding --- */
+
+/* These two work on the encoded bytes, because a message's strings may be constant or shared with other threads. */
+static bool repair_text(char *text, size_t len)
+{
+	bool was_valid = true;
+
+	for (size_t at = 0, size; at < len; at += size ?: 1) {
+		uint32_t rune;
+
+		size = (uint8_t)text[at] < 0x80 ? 1 : utf8_next(text + at, len - at, &rune);
+		if (size == 0) {
+			text[at] = '?';
+			was_valid = false;
+		}
+	}
+	return was_valid;
+}
+
+static bool repair_texts(const ProtobufCMessageDescriptor *type, struct span message)
+{
+	struct reader r = { .at = message.data, .end = message.data + message.len };
+	bool was_valid = true;
+	uint32_t number;
+	enum wire wire;
+
+	while (r.at < r.end && get_key(&r, &number, &wire) == CODE_OK) {
+		const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field(type, number);
+		struct span bytes = { 0 };
+
+		if ((wire == WIRE_BYTES ? get_bytes(&r, &bytes) : skip(&r, number, wire)) != CODE_OK)
+			break;
+		if (bytes.len > 0 && field != NULL && field->type == PROTOBUF_C_TYPE_STRING)
+			was_valid &= repair_text((char *)bytes.data, bytes.len);
+		else if (bytes.len > 0 && field != NULL && field->type == PROTOBUF_C_TYPE_MESSAGE)
+			was_valid &= repair_texts(field->descriptor, bytes);
+	}
+	return was_valid;
+}
+
 /* --- the interface --- */
 
 void *pb_new(const ProtobufCMessageDescriptor *type, struct arena *arena)
@@ -348,10 +388,19 @@ enum code pb_decode(const ProtobufCMessageDescriptor *type, struct span bytes, s
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "grpc: error unmarshalling request");
 }
 
-void pb_encode(const void *message, struct buf *out)
+void pb_encode_exact(const void *message, struct buf *out)
 {
 	size_t size = protobuf_c_message_get_packed_size(message);
 
 	buf_reserve(out, size);
 	out->len += protobuf_c_message_pack(message, out->data + out->len);
+}
+
+bool pb_encode(const void *message, struct buf *out)
+{
+	const ProtobufCMessageDescriptor *type = ((const ProtobufCMessage *)message)->descriptor;
+	size_t start = out->len;
+
+	pb_encode_exact(message, out);
+	return out->len == start || repair_texts(type, (struct span){ out->data + start, out->len - start });
 }

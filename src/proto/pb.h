@@ -28,7 +28,14 @@ enum code pb_parse_within(const ProtobufCMessageDescriptor *type, struct span by
 /* pb_parse with the prefix of grpc-go's unary calls: "grpc: error unmarshalling request: ...". */
 enum code pb_decode(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out, struct err *err);
 
-void pb_encode(const void *message, struct buf *out); /* appended */
+/* Appends a message that pb_parse accepts: in a string, each byte that is not UTF-8 becomes "?". Returns false if
+ * there was such a byte. A response or a report is sent anyway, so that one quoted text cannot hide all the rest. A
+ * request must fail with PB_NOT_ENCODED, because it would name something else than its sender meant. */
+bool pb_encode(const void *message, struct buf *out);
+#define PB_NOT_ENCODED "grpc: error while marshaling: string field contains invalid UTF-8"
+
+/* Changes no byte. Only for replicated and stored data, which all releases must encode alike. */
+void pb_encode_exact(const void *message, struct buf *out);
 
 /* A new message in the arena, as its *_INIT. */
 void *pb_new(const ProtobufCMessageDescriptor *type, struct arena *arena);

@@ -20,7 +20,7 @@
  * committed bytes, or members would diverge. pb_parse differs: it rejects invalid UTF-8, a NUL in a string and very
  * large messages, and it skips a field of the wrong wire type. */
 void *message_unpack(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena);
-/* As pb_encode, into the arena. */
+/* As pb_encode_exact, into the arena. */
 struct span message_pack_arena(const void *message, struct arena *arena);
 /* A copy that lives in the arena, strings and all. */
 void *message_copy(const void *message, struct arena *arena);

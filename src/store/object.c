@@ -93,7 +93,7 @@ ProtobufCBinaryData object_digest(const Pb__ObjectValue *value, struct arena *ar
 	}
 	if (value->bundle != NULL)
 		content.bundle = bundle_untainted(value->bundle, arena);
-	pb_encode(&content, &bytes);
+	pb_encode_exact(&content, &bytes);
 	SHA256(bytes.data, bytes.len, hash);
 	return (ProtobufCBinaryData){ OBJECT_DIGEST_LEN, arena_memdup(arena, hash, OBJECT_DIGEST_LEN) };
 }

@@ -76,7 +76,7 @@ static enum code put_message(struct writer *w, enum snapshot_kind kind, const vo
 {
 	OWN_BUF bytes = { 0 };
 
-	pb_encode(message, &bytes);
+	pb_encode_exact(message, &bytes);
 	return put(w, kind, (struct span){ bytes.data, bytes.len }, err);
 }
 

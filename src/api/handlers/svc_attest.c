@@ -12,6 +12,7 @@
 #include "authority/sign_stall.h"
 #include "availability/availability.h"
 #include "base/fault.h"
+#include "base/gotext.h"
 #include "base/id.h"
 #include "base/job.h"
 #include "base/metric.h"
@@ -316,6 +317,21 @@ static enum code await_rate_limit(struct call *call, const Pb__AttestAgentReques
 				      has_token);
 }
 
+/* No entry could name such a selector, and no response could show it unchanged. */
+static enum code check_selectors(struct call *call, const struct attested *who)
+{
+	for (size_t i = 0; i < who->n_selectors; i++) {
+		const char *text =
+			arena_printf(call->arena, "%s:%s", who->selectors[i]->type, who->selectors[i]->value);
+
+		if (!utf8_valid(text, strlen(text)))
+			return err_set(call->err, CODE_INVALID_ARGUMENT,
+				       "failed to attest: the selector %s of agent '%s' is not valid UTF-8",
+				       go_quoted(call->arena, text), who->id.text);
+	}
+	return CODE_OK;
+}
+
 /* All steps before the agent's record is written. */
 static enum code verify_and_sign(struct call *call, const Pb__AttestAgentRequest *request, struct attested *who,
 				 struct signed_x509 *svid)
@@ -327,6 +343,7 @@ static enum code verify_and_sign(struct call *call, const Pb__AttestAgentRequest
 	TRY(call_may_propose(call)); /* before anything is consumed */
 	TRY(run_attestor(call, request->params->data, who));
 	CALL_AUDIT_ADD(call, KV("agent_id", who->id.text));
+	TRY(check_selectors(call, who));
 	TRY(give_way_if_new(call, who));
 	rc = check_agent(call, who);
 	if (rc == CODE_OK)
