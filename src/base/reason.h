@@ -28,6 +28,7 @@ enum {
 	REASON_FILE_ACCESS,      /* a file cannot be read or written */
 	REASON_KEY_STORE,        /* the KeyManager has answered a request for a signature with an error */
 	REASON_PLUGIN_SERVICE,   /* a plugin's start failed or is slow, and the service behind it may be the cause */
+	REASON_SOCKET_OWNER,     /* any user could have created the socket's path (net/place.h) */
 	REASON_JSON_TRUNCATED,
 	REASON_JSON_STRING, /* a control character in a string */
 	REASON_JSON_ESCAPE,

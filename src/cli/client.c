@@ -5,7 +5,10 @@
 
 #include "base/clock.h"
 #include "base/foreign_text.h"
+#include "cli/flags.h"
+#include "cli/terminal.h"
 #include "grpc/metadata.h"
+#include "net/place.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -15,7 +18,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-enum { CONNECT_MS = 20 * 1000, WINDOW = 8 << 20, METADATA_MAX = 8 };
+enum { CONNECT_MS = 20 * 1000, PROBE_MS = 2000, WINDOW = 8 << 20, METADATA_MAX = 8 };
 /* The results of a batch, or one record of the history, can exceed gRPC's default limit. */
 enum { RESPONSE_MAX = 128 << 20 };
 
@@ -102,6 +105,7 @@ enum code client_open(const struct client_options *options, struct client **out,
 	const char *path = options->unix_path;
 	struct channel_options channel = {
 		.unix_path = path,
+		.is_default_path = options->is_default_path,
 		.addresses = &options->tcp,
 		.n_addresses = path == NULL,
 		.server = &client->server,
@@ -129,6 +133,33 @@ enum code client_open(const struct client_options *options, struct client **out,
 	TRY(client_run(client, connect_task, NULL, err));
 	*out = TAKE(client);
 	return CODE_OK;
+}
+
+static bool answers(const char *path)
+{
+	const struct client_options options = { .unix_path = path,
+						.is_default_path = true,
+						.connect_timeout_ms = PROBE_MS };
+	OWN_STRUCT(client) client = NULL;
+
+	return client_open(&options, &client, &(struct err){ 0 }) == CODE_OK;
+}
+
+const char *client_find_socket(const struct client_sockets *sockets, bool quiet)
+{
+	struct err why = { 0 };
+
+	if (access(sockets->service, F_OK) != 0 && errno != EACCES)
+		return sockets->spire;
+	if (place_check_owner(sockets->spire, &why) == CODE_PERMISSION_DENIED && !quiet)
+		terminal_say("Warning: using the %s at %s, and ignoring %s: %s", sockets->program, sockets->service,
+			     sockets->spire, why.text);
+	if (!answers(sockets->spire))
+		return sockets->service;
+	if (!flags_are_spires() && !quiet)
+		terminal_say("Warning: using the %s at %s, not the one at %s; set %s to choose", sockets->program,
+			     sockets->spire, sockets->service, sockets->variable);
+	return sockets->spire;
 }
 
 void client_close(struct client *client)

@@ -20,6 +20,7 @@ struct client_options {
 	size_t n_chain;
 	EVP_PKEY *key;
 
+	bool is_default_path;       /* as in grpc/channel.h */
 	bool plain_path;            /* errors name unix_path as spire-agent does, without the "//" of spire-server */
 	int64_t connect_timeout_ms; /* 0: 20 s, as in grpc-go */
 };
@@ -31,6 +32,16 @@ extern bool client_is_load;        /* set by a benchmark before it starts thread
 enum code client_open(const struct client_options *options, struct client **out, struct err *err);
 void client_close(struct client *client); /* NULL is fine */
 OWNABLE_STRUCT(client, client_close)
+
+/* Where a command looks for the server or the agent if nobody names a socket. */
+struct client_sockets {
+	const char *program; /* "server" or "agent" */
+	const char *spire, *service;
+	const char *variable; /* that names the socket */
+};
+/* SPIRE's path comes first, because scripts that name no socket have always meant it. Unless `quiet`, warns if both
+ * paths are in use. Open the result with is_default_path. */
+const char *client_find_socket(const struct client_sockets *sockets, bool quiet);
 
 /* Sets metadata for all later calls, or with `value` NULL removes it. The name is lowercase. Both are copied. */
 void client_metadata(struct client *client, const char *name, const char *value);

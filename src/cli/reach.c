@@ -11,6 +11,7 @@
 #include "cli/terminal.h"
 #include "grpc/frame.h"
 #include "grpc/metadata.h"
+#include "net/place.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -183,26 +184,12 @@ static enum code choose_credentials(struct reach *reach, const struct cli_flags 
 	return reach->n > 0 ? credentials_of_svid(flags, reach->arena, &reach->credentials, err) : CODE_OK;
 }
 
-static bool answers(const char *path)
-{
-	const struct client_options options = { .unix_path = path, .connect_timeout_ms = ATTEMPT_MIN_MS };
-	OWN_STRUCT(client) client = NULL;
-	struct err ignored;
-
-	return client_open(&options, &client, &ignored) == CODE_OK;
-}
-
-/* SPIRE's place comes first: scripts that name none have always meant it. */
 static const char *usual_socket(bool quiet)
 {
-	if (access(CLI_SERVICE_SOCKET, F_OK) != 0 && errno != EACCES)
-		return CLI_SOCKET_PATH;
-	if (!answers(CLI_SOCKET_PATH))
-		return CLI_SERVICE_SOCKET;
-	if (!flags_are_spires() && !quiet)
-		fprintf(stderr, "Warning: using the server at " CLI_SOCKET_PATH ", not the one at " CLI_SERVICE_SOCKET
-				"; set " CLI_OWN_SOCKET_VARIABLE " to choose\n");
-	return CLI_SOCKET_PATH;
+	static const struct client_sockets sockets = { "server", CLI_SOCKET_PATH, CLI_SERVICE_SOCKET,
+						       CLI_OWN_SOCKET_VARIABLE };
+
+	return client_find_socket(&sockets, quiet);
 }
 
 /* spire-operation.md 2.1. "": nobody names one. */
@@ -249,6 +236,7 @@ enum code reach_for_context(const struct cli_flags *flags, const struct context 
 	reach = *out;
 	reach->context = *context;
 	reach->socket = usual_socket(true);
+	reach->searched = true;
 	reach->warned = true;
 	reach->credentials.token_key = token_key;
 	use_servers(reach, context->addresses);
@@ -327,7 +315,10 @@ const char *reach_place(const struct reach *reach)
 
 const char *reach_socket(const struct reach *reach)
 {
-	return reach->socket;
+	/* The caller treats the path as named, and so does not check its owner. */
+	bool is_unsafe = reach->searched && place_check_owner(reach->socket, &(struct err){ 0 }) != CODE_OK;
+
+	return is_unsafe ? CLI_SERVICE_SOCKET : reach->socket;
 }
 
 #define OFFLINE_RESTORE                                                                                                \
@@ -413,7 +404,9 @@ void reach_set_timeout(struct reach *reach, int64_t ms)
 enum code reach_connect(const struct reach *reach, const char *address, int64_t timeout_ms, struct client **out,
 			struct err *err)
 {
-	const struct client_options local = { .unix_path = reach->socket, .connect_timeout_ms = timeout_ms };
+	const struct client_options local = { .unix_path = reach->socket,
+					      .is_default_path = reach->searched,
+					      .connect_timeout_ms = timeout_ms };
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__LoginFacts *facts;
 
@@ -472,7 +465,7 @@ static enum code open_client(struct reach *reach, int64_t wait_ms, struct client
 			reach->socket = usual_socket(false);
 		wait_ms = wait_ms > ATTEMPT_MIN_MS ? wait_ms : ATTEMPT_MIN_MS;
 		rc = reach_connect(reach, NULL, wait_ms < SOCKET_CONNECT_MS ? wait_ms : SOCKET_CONNECT_MS, out, err);
-		reach->failed = rc != CODE_OK;
+		reach->failed = rc != CODE_OK && err->reason != REASON_SOCKET_OWNER; /* that error has its remedy */
 		reach->hung = reach->failed && err->reason == REASON_NO_HANDSHAKE;
 		return rc;
 	}

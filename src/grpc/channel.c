@@ -20,6 +20,7 @@
 #include "base/urgency.h"
 #include "net/dialing.h"
 #include "net/lookup.h"
+#include "net/place.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -181,6 +182,13 @@ static enum code dial(struct channel *channel, const char *address, int64_t time
 		return dialing_connect_small(address, timeout_ms, fd, &channel->error);
 	if (channel->options.unix_path == NULL)
 		return dialing_connect(address, timeout_ms, fd, &channel->error);
+	if (channel->options.is_default_path && place_check_owner(address, &channel->error) != CODE_OK) {
+		if (channel->error.reason == REASON_SOCKET_OWNER)
+			err_because(&channel->error, CODE_UNAVAILABLE, REASON_SOCKET_OWNER,
+				    "%s; only if you trust that user, name the socket with -socketPath",
+				    channel->error.text);
+		return err_wrap(&channel->error, CODE_UNAVAILABLE, "dial unix %s", channel->options.unix_name);
+	}
 	number = dialing_connect_unix(address, timeout_ms, fd);
 	if (number == 0)
 		return CODE_OK;

@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/place.h"
 
+#include "base/blocking.h"
 #include "base/buf.h"
 #include "base/file_access.h"
 #include "base/log.h"
+#include "base/reason.h"
+#include "base/string_list.h"
 
 #include <errno.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,12 +38,53 @@ static void warn_of_others(const char *directory, const struct stat *st)
 		 KV("subsystem_name", "endpoints"));
 }
 
+/* A pod's volumes are open to all, and nobody else is there. */
+static bool has_other_users(void)
+{
+	return getenv("KUBERNETES_SERVICE_HOST") == NULL;
+}
+
+/* Only root can create the service accounts. In a user namespace, root's files have the same owner as "/". */
+static bool is_trusted_user(uid_t uid)
+{
+	struct passwd user, *found;
+	char texts[2048];
+	struct stat root;
+
+	if (uid == 0 || uid == geteuid() || (stat("/", &root) == 0 && uid == root.st_uid))
+		return true;
+	return getpwuid_r(uid, &user, texts, sizeof texts, &found) == 0 && found != NULL &&
+	       names_have("spire spire-agent spire-server " NAME " " NAME "-agent", found->pw_name);
+}
+
+enum code place_check_owner(const char *path, struct err *err)
+{
+	BLOCKING_ALLOWED; /* connecting and binding look up the same path */
+	bool is_shared = false;
+	OWN_BUF level = { 0 };
+
+	for (const char *end = path; *end != '\0' && has_other_users();) {
+		struct stat st;
+
+		end = strchrnul(end + 1, '/');
+		level.len = 0;
+		buf_append(&level, path, (size_t)(end - path));
+		if (lstat(buf_text(&level), &st) != 0) /* in a shared directory, anybody could create it next */
+			return is_shared ? err_errno(err, CODE_NOT_FOUND, errno, "connect", NULL) : CODE_OK;
+		if (is_shared && !is_trusted_user(st.st_uid))
+			return err_because(err, CODE_PERMISSION_DENIED, REASON_SOCKET_OWNER,
+					   "%s belongs to another user (uid %u), and any user could have created it",
+					   buf_text(&level), (unsigned)st.st_uid);
+		is_shared = stat(buf_text(&level), &st) == 0 && (st.st_mode & S_IWOTH) != 0;
+	}
+	return CODE_OK;
+}
+
 /* Each level above the socket: who can replace one of them can replace the socket. */
 enum code place_make_parents(const char *path, bool strict, struct err *err)
 {
 	OWN_BUF level = { 0 };
-	bool has_strangers = getenv("KUBERNETES_SERVICE_HOST") == NULL; /* a pod's volumes are open to all, and nobody else is there */
-	bool warned = false;
+	bool has_strangers = has_other_users(), warned = false;
 
 	for (const char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
 		struct stat st;
@@ -49,6 +94,11 @@ enum code place_make_parents(const char *path, bool strict, struct err *err)
 		if (mkdir(buf_text(&level), 0750) != 0 && errno != EEXIST)
 			return file_access_error(err, CODE_UNAVAILABLE, errno, "create socket directory: mkdir",
 						 buf_text(&level));
+		if (place_check_owner(buf_text(&level), err) != CODE_OK)
+			return err_set(err, CODE_UNAVAILABLE,
+				       "%s, so that user could replace the socket %s; remove the directory, or set "
+				       "another socket path",
+				       err->text, path);
 		if (has_strangers && !warned && stat(buf_text(&level), &st) == 0 && S_ISDIR(st.st_mode) && is_open_to_others(&st)) {
 			if (strict)
 				return err_set(err, CODE_UNAVAILABLE, "other users can write to %s", buf_text(&level));

@@ -17,6 +17,12 @@
  * Helm chart puts the socket into one. */
 enum code place_prepare(const char *path, struct err *err);
 
+/* Any user can create a name in a directory such as /tmp, and could pose as the server or the agent there. So on the
+ * way to a socket, each name in a world-writable directory must belong to root, the current user, or an account named
+ * after SPIRE or Trefoil. Otherwise: PERMISSION_DENIED with REASON_SOCKET_OWNER, or NOT_FOUND if the name is missing.
+ * place_prepare applies this to the directories. A client applies it to a default path, right before it connects. */
+enum code place_check_owner(const char *path, struct err *err);
+
 /* What of it can be known without changing anything. */
 enum code place_check(const char *path, struct err *err);
 

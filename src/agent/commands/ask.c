@@ -6,25 +6,22 @@
 #include "cli/client.h"
 #include "cli/terminal.h"
 #include "grpc/workload.h"
+#include "net/place.h"
 #include "setup/unit.h"
 
 #include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-#define SPIRE_DIRECTORY "/tmp/spire-agent" /* of CONFIG_AGENT_SOCKET */
 #define NO_AGENT "No agent is listening at " CONFIG_AGENT_SOCKET " or " ASK_SERVICE_SOCKET ".\n"
-
-enum { PROBE_MS = 2000 };
 
 const char ask_default_socket[] = CONFIG_AGENT_SOCKET;
 
 static struct {
 	const char *named; /* by the flag or the variable; "": by neither; NULL: not determined yet */
-	bool warned;
+	bool has_searched;
 	bool misses_service;         /* the last call found no Workload API where the service has it */
 	char advice[PATH_MAX + 256]; /* for the last call; empty: none */
 } discovery;
@@ -47,40 +44,27 @@ static const char *named_socket(struct cli *cli)
 	return "";
 }
 
-static bool answers(const char *path)
-{
-	const struct client_options options = { .unix_path = path, .connect_timeout_ms = PROBE_MS };
-	OWN_STRUCT(client) client = NULL;
-	struct err ignored;
-
-	return client_open(&options, &client, &ignored) == CODE_OK;
-}
-
-/* SPIRE's path comes first, because scripts that name no socket have always meant it. */
 static const char *usual_socket(void)
 {
-	if (access(ASK_SERVICE_SOCKET, F_OK) != 0 && errno != EACCES)
-		return CONFIG_AGENT_SOCKET;
-	if (!answers(CONFIG_AGENT_SOCKET))
-		return ASK_SERVICE_SOCKET;
-	if (!flags_are_spires() && !discovery.warned)
-		terminal_say("Warning: using the agent at " CONFIG_AGENT_SOCKET ", not the one at " ASK_SERVICE_SOCKET
-			     "; set " ASK_SOCKET_VARIABLE " to choose");
-	discovery.warned = true;
-	return CONFIG_AGENT_SOCKET;
+	static const struct client_sockets sockets = { "agent", CONFIG_AGENT_SOCKET, ASK_SERVICE_SOCKET,
+						       ASK_SOCKET_VARIABLE };
+	const char *path = client_find_socket(&sockets, discovery.has_searched);
+
+	discovery.has_searched = true;
+	return path;
 }
 
 const char *ask_trusted_socket(struct cli *cli)
 {
 	BLOCKING_ALLOWED; /* connecting looks up the same paths */
-	struct stat st;
 
 	if (discovery.named == NULL)
 		discovery.named = named_socket(cli);
 	if (discovery.named[0] != '\0')
 		return discovery.named;
-	if (access(ASK_SERVICE_SOCKET, F_OK) != 0 && lstat(SPIRE_DIRECTORY, &st) == 0 &&
-	    (st.st_uid == 0 || st.st_uid == geteuid()))
+	if (access(ASK_SERVICE_SOCKET, F_OK) != 0 &&
+	    place_check_owner(CONFIG_AGENT_SOCKET, &(struct err){ 0 }) == CODE_OK &&
+	    access(CONFIG_AGENT_SOCKET, F_OK) == 0)
 		return CONFIG_AGENT_SOCKET;
 	return ASK_SERVICE_SOCKET;
 }
@@ -88,6 +72,8 @@ const char *ask_trusted_socket(struct cli *cli)
 /* `is_early`: the command has also tried the socket that an agent opens before it has attested. */
 static void note_advice(const char *path, bool is_early, const struct err *err)
 {
+	if (err->reason == REASON_SOCKET_OWNER) /* that error has its remedy */
+		return;
 	if (err->reason == REASON_NO_HANDSHAKE)
 		snprintf(discovery.advice, sizeof discovery.advice,
 			 "The agent at %s does not answer. Check whether its process is stopped or hung",
@@ -143,6 +129,7 @@ static enum code connect_to_agent(struct cli *cli, const char *fallback, int64_t
 		discovery.named = named_socket(cli);
 	searches = discovery.named[0] == '\0';
 	options.unix_path = searches ? usual_socket() : discovery.named;
+	options.is_default_path = searches;
 	discovery.advice[0] = '\0';
 	discovery.misses_service = false;
 	rc = client_open(&options, &cli->client, err);

@@ -33,8 +33,8 @@ enum code ask_or_fall_back(struct cli *cli, const char *fallback, struct rpc rpc
 /* The next one of that call. Its end is an error, too. */
 enum code ask_next(struct cli *cli, struct rpc rpc, struct err *err);
 
-/* The socket for a command that runs unattended. Any user can create SPIRE's default path in /tmp, and could serve a
- * trust bundle there. So that path counts only if root or the current user owns it. */
+/* The socket for a command that runs unattended. SPIRE's default path counts only if the service has no socket, and
+ * if no other user can have created that path (net/place.h). */
 const char *ask_trusted_socket(struct cli *cli);
 
 /* After an error has been printed: prints the remedy for a failed connection or a refusal, without repeating it. */

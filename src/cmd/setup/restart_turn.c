@@ -45,6 +45,7 @@ static enum code connect_to_service(const struct restart_turn *turn, pid_t pid, 
 		if (paths[i] == NULL)
 			continue;
 		options.unix_path = arena_printf(arena, "/proc/%d/root%s", (int)pid, paths[i]);
+		options.is_default_path = i > 0;
 		if (access(options.unix_path, F_OK) == 0)
 			return client_open(&options, out, err);
 	}
