@@ -283,9 +283,10 @@ static const struct command commands[] = {
 		      "# For PostgreSQL\n"
 		      "export spire -config /opt/spire/conf/server/server.conf -sql postgres > rollback.sql" },
 	{ "federation add", "Trusts a partner, or repairs that trust", &cmd_federation_add, .ours = true,
-	  .description = "Stores the relationship and the bundle from a partner's `federation export`, and fetches the "
-			 "current bundle; FILE may be - for standard input. It exits with 2 if that fetch fails. If "
-			 "the endpoint serves no keys, or the bundle of another trust domain, it reverts the change.",
+	  .description = "Fetches the partner's current bundle, and stores it with the relationship. FILE is from the "
+			 "partner's `federation export`, or - for standard input. If the endpoint serves no keys, or "
+			 "the bundle of another trust domain, nothing is stored. If the fetch fails, the command "
+			 "stores the file's bundle, and exits with 2.",
 	  .examples = "federation add partner.example partner.json -entry /web" },
 	{ "federation create", "Creates a federation relationship", &cmd_federation_create,
 	  .description = "Creates a federation relationship with another trust domain. The servers then fetch that "

@@ -222,6 +222,8 @@ const struct route routes[] = {
 	      cluster_waited),
 	UNARY(CLUSTER, "Federation", ONLOOKERS | ROLE(CLUSTER_READ) | ROLE(FEDERATION_READ), TCP, AUDIT_NOT,
 	      cluster_federation, cluster_federation_request, cluster_federation),
+	UNARY(CLUSTER, "CheckEndpoint", ADMINS | ROLE(FEDERATION_WRITE), TCP, AUDIT_CALL, cluster_check_endpoint,
+	      federation_relationship, endpoint_check),
 	UNARY(CLUSTER, "Pods", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_pods, cluster_pods_request,
 	      cluster_pods),
 	UNARY(CLUSTER, "Token", OPERATORS, TCP, AUDIT_CALL, cluster_token, cluster_token_request, cluster_token_answer),

@@ -92,6 +92,12 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"federation", JOB_RETRIED, "federation with",
 		"Run `" NAME " federation status`, which has the remedy for each trust domain.",
 	},
+	[JOB_UNUSABLE_CA] = {
+		"unusable_ca", JOB_CONDITION, "programs in Go cannot parse a part of the trust bundle",
+		"Agents get that authority only if it is the root of a node's CA. In that case, move to another root "
+		"(docs/deploy/upstream-ca.md). Otherwise, `" NAME " ca rotate -foreign` removes it, together with all "
+		"other appended CAs.",
+	},
 	[JOB_ACME] = {
 		"acme_failing", JOB_RETRIED, "ACME certificate for",
 		"Check that the ACME CA can reach port 443 of this name. The node keeps retrying,"

@@ -5,6 +5,7 @@
 #include "base/string_list.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
+#include "ca/trust_check.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
 
@@ -28,6 +29,8 @@ enum code x509_authorities_from_proto(struct arena *arena, Pb__X509Certificate *
 
 		if (bytes.len > 0 || !empty_passes) {
 			TRY(x509_split(bytes, arena, &parts[i], &counts[i], err));
+			for (size_t j = 0; j < counts[i]; j++)
+				TRY(trust_check_cert(parts[i][j], err));
 		} else {
 			parts[i] = arena_zalloc(arena, sizeof **parts);
 			counts[i] = 1;
@@ -47,7 +50,7 @@ enum code jwt_authority_from_proto(struct arena *arena, const Pb__JWTKey *from, 
 {
 	Pb__JWTKey *key;
 
-	TRY(key_check_pkix((struct span){ from->public_key.data, from->public_key.len }, err));
+	TRY(trust_check_key(pb_span(from->public_key), err));
 	if (from->key_id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "missing key ID");
 	key = pb_new(&pb__jwtkey__descriptor, arena);

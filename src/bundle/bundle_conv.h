@@ -10,7 +10,7 @@
 #include <stdbool.h>
 
 /* Bundles and authorities as clients send them (spire-api.md 4.4). `tainted` is dropped: it is ours to say.
- */
+ * Each authority must pass ca/trust_check.h. */
 
 /* A federated bundle, the trust domain as a plain name. INVALID_ARGUMENT "invalid trust domain: ...", "unable to parse
  * X.509 authority: ...", "unable to parse JWT authority: ...". */

@@ -18,6 +18,11 @@ struct bundle_facts {
 /* If several other trust domains are named, `own_td` is preferred. It may be NULL. */
 struct bundle_facts bundle_facts(const Pb__Bundle *bundle, const char *td, const char *own_td, struct arena *arena);
 
+/* The trust domain to which a bundle evidently belongs instead of `td`, or NULL. A trust domain that the CAs of the
+ * `confirmed` bundle name is no evidence. `own` is the local bundle. Both may be NULL. */
+const char *bundle_other_owner(const Pb__Bundle *bundle, const char *td, const Pb__Bundle *confirmed,
+			       const Pb__Bundle *own, struct arena *arena);
+
 bool bundle_has_keys(const Pb__Bundle *bundle); /* of either kind */
 
 #endif

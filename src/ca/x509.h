@@ -116,6 +116,7 @@ enum code x509_read(struct span cert, struct arena *arena, struct x509_facts *ou
 
 /* The subject of a certificate that OpenSSL has read before: its Name, DER, inside `cert`. */
 enum code x509_find_subject(struct span cert, struct span *out, struct err *err);
+enum code x509_find_issuer(struct span cert, struct span *out, struct err *err); /* likewise */
 
 /* As Go's pkix.Name prints it: RFC 2253 with the serial number's name in capitals. */
 const char *x509_subject_text(struct span der, struct arena *arena);
@@ -124,7 +125,7 @@ const char *x509_subject_text(struct span der, struct arena *arena);
  */
 enum code x509_split(struct span certs, struct arena *arena, struct span **out, size_t *n, struct err *err);
 
-/* Checks that `der` is a PKIX public key (JWTKey.public_key). */
+/* Checks that `der` is a PKIX public key. */
 enum code key_check_pkix(struct span der, struct err *err);
 
 #endif

@@ -116,7 +116,7 @@ enum code x509_read(struct span der, struct arena *arena, struct x509_facts *out
 	return CODE_OK;
 }
 
-enum code x509_find_subject(struct span cert, struct span *out, struct err *err)
+static enum code find_names(struct span cert, struct span *issuer, struct span *subject, struct err *err)
 {
 	struct der_item certificate, tbs, item;
 	struct span in;
@@ -129,10 +129,21 @@ enum code x509_find_subject(struct span cert, struct span *out, struct err *err)
 	TRY(der_expect(&in, DER_INTEGER, "serial", &item, err));
 	TRY(der_expect(&in, DER_SEQUENCE, "signature", &item, err));
 	TRY(der_expect(&in, DER_SEQUENCE, "issuer", &item, err));
+	*issuer = item.whole;
 	TRY(der_expect(&in, DER_SEQUENCE, "validity", &item, err));
 	TRY(der_expect(&in, DER_SEQUENCE, "subject", &item, err));
-	*out = item.whole;
+	*subject = item.whole;
 	return CODE_OK;
+}
+
+enum code x509_find_subject(struct span cert, struct span *out, struct err *err)
+{
+	return find_names(cert, &(struct span){ 0 }, out, err);
+}
+
+enum code x509_find_issuer(struct span cert, struct span *out, struct err *err)
+{
+	return find_names(cert, out, &(struct span){ 0 }, err);
 }
 
 enum code x509_split(struct span certs, struct arena *arena, struct span **out, size_t *n, struct err *err)

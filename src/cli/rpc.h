@@ -144,6 +144,7 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_RetireAuthorities CLUSTER_API, RetireAuthoritiesRequest, AuthoritiesRetired, authorities_retired
 #define RPC_Wait CLUSTER_API, ClusterWaitRequest, ClusterWaited, cluster_waited
 #define RPC_Federation CLUSTER_API, ClusterFederationRequest, ClusterFederation, cluster_federation
+#define RPC_CheckEndpoint CLUSTER_API, FederationRelationship, EndpointCheck, endpoint_check
 #define RPC_Pods CLUSTER_API, ClusterPodsRequest, ClusterPods, cluster_pods
 #define RPC_Token CLUSTER_API, ClusterTokenRequest, ClusterTokenAnswer, cluster_token_answer
 #define RPC_Remove CLUSTER_API, ClusterRemoveRequest, ClusterRemoved, cluster_removed

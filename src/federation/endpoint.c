@@ -23,6 +23,7 @@
 #include "net/listener.h"
 #include "net/webcert.h"
 #include "server/server_identity.h"
+#include "store/served_bundle.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -115,7 +116,7 @@ static enum code make_body(struct endpoint *e, struct view *view, uint64_t versi
 	Pb__Bundle *bundle;
 	enum code rc;
 
-	TRY(view_bundle(view, e->server->td, arena, &bundle, err));
+	TRY(view_served_bundle(view, e->server->td, arena, &bundle, err));
 	bundle->refresh_hint = e->server->config->bundle_endpoint.refresh_hint_s;
 	document->until_s = document == &e->keys ? remove_expired_keys(e, bundle) : INT64_MAX;
 	for (size_t i = 0; document == &e->roots && i < bundle->n_x509_authorities; i++) {

@@ -12,6 +12,7 @@
 #include "federation/refresh.h"
 #include "proto/pb.h"
 #include "raft/replica.h"
+#include "store/served_bundle.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -26,6 +27,10 @@ static const char *describe(Pb__ClusterFederation *d, int64_t now_s, struct aren
 
 	go_time_rfc3339(d->expires_at, time);
 	err_shorten(error, sizeof error, d->error);
+	if (d->related && d->failed_at != 0 && d->other_bundle) {
+		d->state = "foreign";
+		return arena_printf(arena, "the URL is probably wrong: %s", error);
+	}
 	if (!d->has_bundle) {
 		d->state = "missing";
 		return arena_printf(arena, "no bundle is stored%s%s", d->failed_at != 0 ? ": " : "", error);
@@ -50,6 +55,11 @@ static const char *describe(Pb__ClusterFederation *d, int64_t now_s, struct aren
 		d->state = "foreign";
 		return arena_printf(arena, "the stored bundle has only CAs of %s, so the URL is probably wrong",
 				    d->other_trust_domain);
+	}
+	if (d->withheld[0] != '\0' || d->skipped[0] != '\0') {
+		d->state = "incomplete";
+		return arena_printf(arena, "workloads do not get all of the partner's keys: %s",
+				    d->withheld[0] != '\0' ? d->withheld : d->skipped);
 	}
 	d->state = !d->related ? "manual" : d->current_at == 0 ? "unknown" : "ok";
 	if (!d->related && d->expires_at != 0 && d->expires_at - now_s < EXPIRES_SOON_S)
@@ -81,6 +91,14 @@ static const char *remedy(const Pb__ClusterFederation *d, struct arena *arena)
 				    "Another server answers at %s. If a proxy terminates TLS there, make the proxy "
 				    "pass TLS through, and %s. If the URL or the endpoint's SPIFFE ID is wrong, %s",
 				    d->url, refresh, url_remedy(d, arena));
+	if (strcmp(d->state, "incomplete") == 0)
+		return arena_printf(arena, "Ask the partner to replace that key. Then %s",
+				    d->related ? refresh : "store the new bundle with `bundle set`");
+	if (d->failed_at != 0 && d->other_bundle)
+		return arena_printf(arena,
+				    "If the URL is not the partner's endpoint, %s. If the partner uses that CA on "
+				    "purpose, get its bundle over a trusted channel, and store it with `bundle set`",
+				    url_remedy(d, arena));
 	if (strcmp(d->state, "foreign") == 0)
 		return arena_printf(arena,
 				    "If %s is not the partner's endpoint, %s. If the partner uses that CA on purpose, "
@@ -137,22 +155,14 @@ enum code federation_add_names(const struct config *config, struct view *view, s
 	return CODE_OK;
 }
 
-static bool share_a_ca(const Pb__Bundle *a, const Pb__Bundle *b)
-{
-	for (size_t i = 0; i < a->n_x509_authorities; i++)
-		for (size_t k = 0; k < b->n_x509_authorities; k++)
-			if (span_equal(pb_span(a->x509_authorities[i]->asn1), pb_span(b->x509_authorities[k]->asn1)))
-				return true;
-	return false;
-}
-
 static enum code read_stored(const struct server *server, struct view *view, struct arena *arena,
 			     Pb__ClusterFederation *d, struct err *err)
 {
 	OWN_STRUCT(arena) scratch = arena_new();
 	struct poll_facts facts;
 	struct bundle_facts cas;
-	Pb__Bundle *bundle, *own;
+	Pb__Bundle *bundle, *own = NULL;
+	const char *owner;
 
 	TRY(poll_read_facts(server->config, view, d->trust_domain, scratch, &facts, err));
 	d->configured = facts.configured != NULL;
@@ -169,11 +179,11 @@ static enum code read_stored(const struct server *server, struct view *view, str
 	d->sequence_number = bundle->sequence_number;
 	cas = bundle_facts(bundle, d->trust_domain, server->td, scratch);
 	d->expires_at = cas.expires_at_s;
-	d->other_trust_domain = arena_strdup(arena, cas.other_td ?: "");
-	/* Two trust domains may share an upstream root, which can name only one trust domain. */
-	if (cas.is_foreign && view_bundle(view, server->td, scratch, &own, &(struct err){ 0 }) == CODE_OK)
-		d->is_foreign = !share_a_ca(bundle, own);
-	return CODE_OK;
+	view_bundle(view, server->td, scratch, &own, &(struct err){ 0 });
+	owner = bundle_other_owner(bundle, d->trust_domain, NULL, own, scratch);
+	d->is_foreign = owner != NULL;
+	d->other_trust_domain = arena_strdup(arena, owner ?: cas.other_td ?: "");
+	return view_unusable_authority(view, d->trust_domain, arena, &d->withheld, err);
 }
 
 bool federation_is_same_source(const Pb__ClusterFederation *domain, const char *source)
@@ -195,7 +205,9 @@ void federation_read_fetches(const struct server *server, struct arena *arena, P
 	domain->failing_since = status.failing_ms;
 	domain->failed_at = status.failed_ms;
 	domain->error = status.error;
-	domain->untrusted = status.distrust != DISTRUST_NONE;
+	domain->skipped = status.skipped;
+	domain->other_bundle = status.distrust == DISTRUST_OTHER_BUNDLE;
+	domain->untrusted = status.distrust != DISTRUST_NONE && !domain->other_bundle;
 	domain->other_server = status.distrust == DISTRUST_OTHER_SERVER;
 	domain->configured = poll_configured(server->config, domain->trust_domain) != NULL;
 	if (!replica_leads(server->replica))
@@ -256,11 +268,14 @@ static enum code report(void *arg, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(view) view = NULL;
 	struct reporter *r = arg;
+	const char *unusable = "";
 
 	if (replica_leads(r->server->replica)) {
 		TRY(view_open(r->reader, &view, err));
 		TRY(federation_list(r->server, view, NULL, arena, &all, err));
+		view_unusable_authority(view, r->server->td, arena, &unusable, &(struct err){ 0 });
 	}
+	job_report(JOB_UNUSABLE_CA, NULL, unusable[0] != '\0' ? CODE_FAILED_PRECONDITION : CODE_OK, unusable);
 	for (size_t i = 0; i < r->last.n_domains; i++)
 		if (federation_find(&all, r->last.domains[i]->trust_domain) == NULL)
 			job_forget(JOB_FEDERATION, r->last.domains[i]->trust_domain);

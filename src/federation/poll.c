@@ -12,6 +12,7 @@
 #include "base/text_file.h"
 #include "bundle/bundle_conv.h"
 #include "bundle/bundle_facts.h"
+#include "bundle/bundle_filter.h"
 #include "bundle/consul.h"
 #include "ca/svid.h"
 #include "proto/pb.h"
@@ -67,17 +68,16 @@ static enum code read_bundle(struct view *view, const char *td, struct arena *ar
 	return *version == 0 ? CODE_OK : view_bundle(view, td, arena, bundle, err);
 }
 
-enum code poll_read_facts(const struct config *config, struct view *view, const char *td, struct arena *arena,
-			  struct poll_facts *out, struct err *err)
+/* `relationship` may be NULL. */
+static enum code read_facts(const struct config *config, struct view *view, const char *td,
+			    Pb__FederationRelationship *relationship, struct arena *arena, struct poll_facts *out,
+			    struct err *err)
 {
 	const struct config_federates_with *with = poll_configured(config, td);
-	enum code rc;
 	struct spiffe_id id;
 
 	*out = (struct poll_facts){ .td = arena_strdup(arena, td), .source = "", .configured = with };
-	rc = view_relationship(view, td, arena, &out->relationship, err);
-	if (rc != CODE_OK && rc != CODE_NOT_FOUND)
-		return rc;
+	out->relationship = relationship;
 	if (with != NULL) {
 		out->url = with->bundle_endpoint_url;
 		out->endpoint_id = with->profile == ENDPOINT_HTTPS_SPIFFE ? with->endpoint_spiffe_id : NULL;
@@ -95,6 +95,35 @@ enum code poll_read_facts(const struct config *config, struct view *view, const 
 		TRY(read_bundle(view, id.td, arena, &out->endpoint_bundle, &out->endpoint_version, err));
 	}
 	return read_bundle(view, td, arena, &out->bundle, &out->bundle_version, err);
+}
+
+enum code poll_read_facts(const struct config *config, struct view *view, const char *td, struct arena *arena,
+			  struct poll_facts *out, struct err *err)
+{
+	Pb__FederationRelationship *stored = NULL;
+	enum code rc = view_relationship(view, td, arena, &stored, err);
+
+	if (rc != CODE_OK && rc != CODE_NOT_FOUND)
+		return rc;
+	return read_facts(config, view, td, stored, arena, out, err);
+}
+
+enum code poll_plan_facts(const struct config *config, struct view *view, Pb__FederationRelationship *planned,
+			  struct arena *arena, struct poll_facts *out, struct err *err)
+{
+	TRY(read_facts(config, view, planned->trust_domain, planned, arena, out, err));
+	out->bundle = planned->trust_domain_bundle ?: out->bundle;
+	if (same_text(out->endpoint_td, out->td))
+		out->endpoint_bundle = out->bundle;
+	return CODE_OK;
+}
+
+static enum code read_own(struct poll *poll, struct reader *reader, struct err *err)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(view_open(reader, &view, err));
+	return read_bundle(view, poll->server->td, poll->arena, &poll->own, &(uint64_t){ 0 }, err);
 }
 
 /* --- fetching --- */
@@ -258,18 +287,8 @@ static enum code decode_document(const struct poll *poll, const struct fetch_ans
 	return jwks_read_json(doc, JWKS_FETCHED, poll->facts.td, poll->arena, out, passed, err);
 }
 
-/* The sequence numbers of two trust domains are unrelated, so a wrong URL can give a lower number too. */
-static enum code refuse_older(const struct poll *poll, const Pb__Bundle *fetched, const Pb__Bundle *stored,
-			      struct err *err)
+static enum code refuse_older(const char *td, const Pb__Bundle *fetched, const Pb__Bundle *stored, struct err *err)
 {
-	const char *td = poll->facts.td;
-	const struct bundle_facts facts = bundle_facts(fetched, td, NULL, poll->arena);
-
-	if (facts.is_foreign && !same_text(facts.other_td, bundle_facts(stored, td, NULL, poll->arena).other_td))
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "the fetched bundle has only CAs of %s, and its sequence number is lower than the "
-			       "stored bundle's; check the URL",
-			       facts.other_td);
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "the fetched bundle has sequence number %" PRIu64
 		       ", which is lower than the stored bundle's (%" PRIu64
@@ -278,16 +297,35 @@ static enum code refuse_older(const struct poll *poll, const Pb__Bundle *fetched
 		       fetched->sequence_number, stored->sequence_number, td);
 }
 
-static enum code read_document(const struct poll *poll, const struct fetch_answer *answer, const Pb__Bundle *stored,
-			       struct jwks_passed *passed, Pb__Bundle **out, struct err *err)
+/* An unusable key must not hold back the other keys, nor a revocation. */
+static void skip_unusable(struct poll *poll, Pb__Bundle *bundle)
 {
+	const struct unusable unusable = bundle_filter(bundle, NULL, 0, poll->arena);
+
+	if (poll->skipped.n_damaged == 0)
+		poll->skipped.why = unusable.cause;
+	poll->skipped.n_damaged += unusable.n;
+}
+
+static enum code read_document(struct poll *poll, const struct fetch_answer *answer, enum poll_distrust *distrust,
+			       Pb__Bundle **out, struct err *err)
+{
+	const Pb__Bundle *stored = poll->facts.bundle;
+	const char *td = poll->facts.td, *owner;
 	Pb__Bundle *bundle;
 
-	TRY(decode_document(poll, answer, passed, &bundle, err));
+	poll->skipped = (struct jwks_passed){ .why = "", .warnings = "" };
+	TRY(decode_document(poll, answer, &poll->skipped, &bundle, err));
+	skip_unusable(poll, bundle);
 	if (!bundle_has_keys(bundle))
-		TRY(check_empty(stored, passed, err));
+		TRY(check_empty(stored, &poll->skipped, err));
+	owner = bundle_other_owner(bundle, td, stored, poll->own, poll->arena);
+	if (owner != NULL) {
+		*distrust = DISTRUST_OTHER_BUNDLE;
+		return err_set(err, CODE_FAILED_PRECONDITION, "the endpoint serves only CAs of %s", owner);
+	}
 	if (stored != NULL && bundle->sequence_number > 0 && bundle->sequence_number < stored->sequence_number)
-		return refuse_older(poll, bundle, stored, err);
+		return refuse_older(td, bundle, stored, err);
 	*out = bundle;
 	return CODE_OK;
 }
@@ -328,7 +366,7 @@ static enum code fetch_at(struct poll *poll, struct svid_trust *trust, struct at
 	attempt->address = attempt->address ?: arena_strdup(poll->arena, answer.peer);
 	attempt->has_connected = answer.peer[0] != '\0';
 	attempt->distrust = distrust_of(poll, &answer);
-	return rc ?: read_document(poll, &answer, poll->facts.bundle, &poll->skipped, out, err);
+	return rc ?: read_document(poll, &answer, &attempt->distrust, out, err);
 }
 
 /* One node of the partner may be frozen, outdated or too new. The error is that of the first node that connects. */
@@ -367,12 +405,12 @@ static enum code fetch_bundle(struct poll *poll, struct svid_trust *trust, Pb__B
 	return rc;
 }
 
-enum code poll_fetch(struct poll *poll, struct err *err)
+enum code poll_fetch(struct poll *poll, struct reader *reader, struct err *err)
 {
 	struct svid_trust trust = { 0 };
 	Pb__Bundle *bundle;
 
-	poll->skipped = (struct jwks_passed){ .why = "", .warnings = "" };
+	TRY(read_own(poll, reader, err));
 	TRY(choose_trust(poll, &trust, err));
 	if (fetch_bundle(poll, &trust, &bundle, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to fetch federated bundle from endpoint");

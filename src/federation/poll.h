@@ -24,14 +24,18 @@ struct poll_facts {
 
 enum code poll_read_facts(const struct config *config, struct view *view, const char *td, struct arena *arena,
 			  struct poll_facts *out, struct err *err);
+/* The facts as they would be after storing the relationship, and its bundle if it has one. */
+enum code poll_plan_facts(const struct config *config, struct view *view, Pb__FederationRelationship *planned,
+			  struct arena *arena, struct poll_facts *out, struct err *err);
 const struct config_federates_with *poll_configured(const struct config *config, const char *td); /* or NULL */
 const char *poll_profile(const struct poll_facts *facts);
 
-/* Why an endpoint failed authentication. */
+/* Why an endpoint is not taken for the partner's. */
 enum poll_distrust {
 	DISTRUST_NONE,
 	DISTRUST_CERTIFICATE,
 	DISTRUST_OTHER_SERVER, /* its certificate lacks the expected SPIFFE ID, so no newer bundle can help */
+	DISTRUST_OTHER_BUNDLE, /* it is authentic, but serves the bundle of another trust domain */
 };
 
 struct poll {
@@ -42,15 +46,16 @@ struct poll {
 	char address[IP_PORT_TEXT]; /* the address to try first, or ""; poll_fetch sets it for the next poll */
 
 	/* results */
+	Pb__Bundle *own;    /* the local bundle */
 	Pb__Bundle *update; /* NULL: the stored bundle is current */
 	enum poll_distrust distrust;
 	struct jwks_passed skipped; /* the keys of the document that are not in the bundle */
 };
 
-/* Accepts only a document that is authentic, undamaged, and not older than the stored bundle. A document without any
- * usable key revokes all keys (SPIFFE Trust Domain and Bundle 4.1.3), unless it has only OIDC keys. Errors have SPIRE's
- * texts. From a task. */
-enum code poll_fetch(struct poll *poll, struct err *err);
+/* Accepts only a document that is authentic, the partner's, and not older than the stored bundle. It leaves out the
+ * unusable keys. A document without any SVID key revokes all keys (SPIFFE Trust Domain and Bundle 4.1.3), unless it has
+ * only OIDC keys. Errors have SPIRE's texts. From a task, with no view open. */
+enum code poll_fetch(struct poll *poll, struct reader *reader, struct err *err);
 /* Stores `update`, unless the relationship or one of the two bundles has changed since the facts were read. */
 enum code poll_store(const struct poll *poll, struct err *err);
 

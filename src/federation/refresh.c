@@ -62,7 +62,7 @@ struct partner {
 	double jitter;     /* stretches the delay, so that the polls of many partners drift apart */
 	unsigned failures; /* in a row */
 	struct refresh_status status;
-	struct err error;
+	struct err error, skipped;
 	char address[IP_PORT_TEXT];
 	char *skipped_keys; /* what the last warning about skipped keys said; NULL: there was none */
 
@@ -306,6 +306,7 @@ static void record_result(struct partner *partner, const struct poll *poll, enum
 	pthread_mutex_lock(&partner->refresher->lock);
 	if (rc == CODE_OK) {
 		*status = (struct refresh_status){ .current_ms = now_ms };
+		err_set(&partner->skipped, CODE_INVALID_ARGUMENT, "%s", poll->skipped.why);
 	} else {
 		status->failing_ms = status->failing_ms ?: now_ms;
 		status->failed_ms = now_ms;
@@ -369,7 +370,7 @@ static void run_poll(void *arg)
 	enum code rc;
 
 	log_debug("Polling for bundle update", SUBSYSTEM, KV("trust_domain", task->poll.facts.td));
-	rc = poll_fetch(&task->poll, &err);
+	rc = poll_fetch(&task->poll, r->reader, &err);
 	if (task->partner != NULL && (task_cancelled() || !is_wanted(task->partner, replica_leads(r->server->replica))))
 		drop_poll(task->partner);
 	task->is_storing = task->partner != NULL && rc == CODE_OK && task->poll.update != NULL;
@@ -527,6 +528,7 @@ bool refresher_status(struct refresher *r, const char *td, struct arena *arena, 
 		*out = partner->status;
 		out->source = arena_strdup(arena, partner->source);
 		out->error = out->failed_ms == 0 ? "" : arena_strdup(arena, partner->error.text);
+		out->skipped = out->current_ms == 0 ? "" : arena_strdup(arena, partner->skipped.text);
 	}
 	pthread_mutex_unlock(&r->lock);
 	return partner != NULL;

@@ -30,6 +30,7 @@ struct refresh_status {
 	int64_t failing_ms, failed_ms; /* the first and the last failure since then */
 	const char *error;             /* of the last failure; "": there is none */
 	enum poll_distrust distrust;   /* of the last failure */
+	const char *skipped;           /* why the last success left an SVID key out; "": it left none out */
 	int64_t next_ms;               /* when the next poll is due if this node leads; 0: now */
 };
 

@@ -15,6 +15,7 @@
 #include "bundle/bundle_facts.h"
 #include "ca/placeholder.h"
 #include "ca/x509.h"
+#include "store/served_bundle.h"
 
 #include <string.h>
 
@@ -80,7 +81,7 @@ static enum code read_bundle(struct call *call, const char *trust_domain, struct
 	enum code rc;
 
 	TRY(call_view(call, &view));
-	rc = view_bundle(view, trust_domain, call->arena, &bundle, call->err);
+	rc = view_served_bundle(view, trust_domain, call->arena, &bundle, call->err);
 	if (rc != CODE_OK && rc != CODE_NOT_FOUND)
 		return rc;
 	if (rc == CODE_OK &&

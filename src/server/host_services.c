@@ -8,6 +8,7 @@
 #include "plugin_host/inside.h"
 #include "proto/pb.h"
 #include "server/server.h"
+#include "store/served_bundle.h"
 #include "store/view.h"
 
 #include <openssl/x509.h>
@@ -48,7 +49,7 @@ static enum code fetch_identity(struct host_question *q)
 	if (keyring == NULL || keyring->n_server_chain == 0)
 		return not_yet(q, "IdentityProvider");
 	TRY(view_open(reader, &view, q->err));
-	TRY(view_bundle(view, server->td, q->arena, &out->bundle, q->err));
+	TRY(view_served_bundle(view, server->td, q->arena, &out->bundle, q->err));
 	identity->cert_chain = arena_alloc(q->arena, keyring->n_server_chain * sizeof *identity->cert_chain);
 	for (size_t i = 0; i < keyring->n_server_chain; i++) {
 		const struct span *cert = &keyring->server_chain[i];

@@ -14,6 +14,7 @@
 #include "proto/entry_fields.h"
 #include "proto/pb_wire.h"
 #include "store/reader.h"
+#include "store/served_bundle.h"
 #include "store/state.h"
 #include "store/topics.h"
 
@@ -300,7 +301,7 @@ enum code cached_bundle_blob(struct reader *reader, struct view **view, const ch
 		return CODE_OK;
 	}
 	TRY(ensure_view(reader, view, err));
-	TRY(view_bundle_blob(*view, td, arena, out, err));
+	TRY(view_served_blob(*view, td, arena, out, err));
 	buf_done(&cache->bundle);
 	buf_append(&cache->bundle, out->data, out->len);
 	cache->bundle_moment = (*view)->moment;

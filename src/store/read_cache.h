@@ -28,7 +28,7 @@ enum code cached_authorized_entry(struct reader *reader, struct view **view, str
  * or two, while each lookup by ID reads other pages of the index. */
 void cache_listed_entries(struct view *view, size_t n);
 
-/* Like view_bundle_blob. A reader caches one bundle, so always pass the same `td`.
+/* Like view_served_blob. A reader caches one bundle, so always pass the same `td`.
  * *out is valid until the next call. */
 enum code cached_bundle_blob(struct reader *reader, struct view **view, const char *td, struct arena *arena,
 			     struct span *out, struct err *err);

@@ -28,6 +28,7 @@ struct reader {
 	struct view view;
 	bool open;
 	struct reader_cache *cache; /* read_cache.c; NULL until its first use */
+	void *verdicts;             /* served_bundle.c */
 
 	/* One that follows the seat of the state (current_file.c); else seat is NULL. */
 	struct seat *seat;

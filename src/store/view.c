@@ -4,6 +4,7 @@
 #include "store/reader.h"
 #include "store/role.h"
 #include "store/selector_index.h"
+#include "store/served_bundle.h"
 #include "store/snapshot_token.h"
 #include "store/state.h"
 #include "store/topics.h"
@@ -39,6 +40,7 @@ void reader_close(struct reader *reader)
 		return;
 	reader_unfollow(reader);
 	reader_cache_free(reader->cache);
+	served_bundles_free(reader->verdicts);
 	db_close(reader->db);
 	free(reader);
 }

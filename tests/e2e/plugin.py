@@ -11,6 +11,7 @@ AgentStore about the agent, and IdentityProvider who the server is. AgentNodeAtt
 AgentWorkloadAttestor gives each process "uid:" and its user.
 KeyManager and UpstreamAuthority keep P-256 keys in FOLDER. If FOLDER has `roots`, the UpstreamAuthority streams the PEM
 files that `roots` names as its bundle.
+CredentialComposer adds the extension in FOLDER/extension to a CA, if that file exists.
 BundlePublisher and Notifier post each request to the HOST:PORT in FOLDER/destination, if that file exists.
 """
 import base64, http.client, json, os, signal, socket, struct, subprocess, sys, threading, time
@@ -305,7 +306,8 @@ class Plugin:
 
     def ComposeServerX509CA(call):
         attributes = call.recv()["attributes"]
-        call.send({"attributes": dict(attributes, names=["1.2.3.7"])})
+        extra = [json.load(open(FOLDER + "/extension"))] if os.path.exists(FOLDER + "/extension") else []
+        call.send({"attributes": dict(attributes, names=["1.2.3.7"], extra_extensions=extra)})
 
     def ComposeWorkloadX509SVID(call):
         attributes = call.recv()["attributes"]

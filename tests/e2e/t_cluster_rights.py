@@ -13,7 +13,8 @@ ALLOWED = {
     "socket login admin operator": "Status BackupOverview ApiAddresses AgentContacts ChangeCounts ListAuthorities Wait "
                                    "Federation Pods CallerRoles",
     "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords RoleSet "
-                          "RoleDelete RoleList RoleCheck ExplainToken FindClashes Usage Holders CheckParent",
+                          "RoleDelete RoleList RoleCheck ExplainToken FindClashes Usage Holders CheckParent "
+                          "CheckEndpoint",
     "socket login operator": "Diagnostics Token Remove Leave Promote Demote Replace PauseAutopilot Transfer Tasks "
                              "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke Settings "
                              "SettingsChange Isolate",

@@ -7,7 +7,7 @@ import shlex
 
 from cluster import Cluster
 from fleet import Balancer
-from lib import OUR_AGENT, check, has, peer_tool, run, same, test, tool, until
+from lib import OUR_AGENT, SERVER, check, has, peer_tool, run, same, test, tool, until
 from logins import Laptop
 from roles import set_role
 from sites import WITH_WEB, Address, Site, authority, relate, web_pair
@@ -100,7 +100,7 @@ def oidc(w):
 
 @test("partner-wrong-endpoint", slow=True)
 def wrong_endpoint(w):
-    """`add` reverts its change if the endpoint serves no keys or foreign CAs, but never reverts a revocation."""
+    """`add` changes nothing if the endpoint serves no keys or foreign CAs, and never reverts a revocation."""
     b, staging = WebPartner(w), Site(w, "staging").start().own()
     a = Site(w, "a", env=b.env).start()
     web_entry(a)
@@ -121,13 +121,11 @@ def wrong_endpoint(w):
 
     b.web.serve("/older", staging | {"spiffe_sequence": 1})
     older = b.file("/older", b.bundle | {"spiffe_sequence": 2})
-    advice = said(a, "federation", "add", b.td, older, "-yes", "-replace", code=2)
-    has("a lower sequence number", advice, "only CAs of staging.test")
-    b.web.serve("/", b.bundle | {"spiffe_sequence": 2})
-    follow(a, advice, "federation add", FILE=b.file())
+    has("a lower sequence number", said(a, "federation", "add", b.td, older, "-yes", "-replace", code=1),
+        "only CAs of staging.test")
 
     b.web.serve("/", {"keys": []})
-    for flags in ["-replace"], []:
+    for flags in [], ["-replace"]:
         b.add(a, "/", "-entry", "/web", *flags, code=1)
         same("after a revocation", (states(a), stored()[2]), ({b.td: "revoked"}, []))
 
@@ -145,14 +143,14 @@ def foreign_ca(w):
     relate(node, b.td, b.web.base + "/staging")
     for member in c.nodes:
         until("the state is foreign", lambda: states(member) == {b.td: "foreign"}, 20)
-        same("the other trust domain", status(member, b.td)["other_trust_domain"], "staging.test")
+        same("the stored bundle", member.cli("bundle", "list"), "")
     advice = said(node, "federation", "status", "-check", code=3)
     has("status", advice, "only CAs of staging.test", "/staging")
     follow(node, advice, "federation add", FILE=b.file())
     same("the state", states(node), {b.td: "ok"})
 
     relate(node, b.td, b.web.base + "/staging")
-    node.cli("federation", "refresh", "-id", b.td)
+    node.cli("federation", "refresh", "-id", b.td, code=1)
     node.cli("federation", "update", "-trustDomain", b.td, "-bundleEndpointURL", b.web.base, "-bundleEndpointProfile",
              "https_web", "-trustDomainBundlePath", b.site.save())
     until("the remedy without a file works", lambda: states(node) == {b.td: "ok"}, 20)
@@ -170,11 +168,10 @@ def foreign_ca_configured(w):
     a = Site(w, "a", [WITH_WEB % dict(td=b.td, url=b.web.base + "/staging")], env=b.env).start()
     until("the state is foreign", lambda: states(a) == {b.td: "foreign"}, 20)
     advice = status(a, b.td)["remedy"]
-    has("the remedy", advice, "correct federates_with", "bundle set -id b.test")
+    has("the remedy", advice, "correct federates_with")
     a.stop()
     a.configure(WITH_WEB % dict(td=b.td, url=b.web.base + "/"))
-    a.start().cli("bundle", "set", "-id", b.td, stdin=json.dumps(b.bundle))
-    a.refresh(b.td)
+    a.start().refresh(b.td)
     same("the state", states(a), {b.td: "ok"})
 
 
@@ -304,13 +301,18 @@ def copied_file(w):
     has("a large file", adds(w.write("large.json", json.dumps(large)), fingerprint, 1), "larger than 2097152 bytes")
 
 
-@test("partner-release-0.5.0", needs="0.5.0")
+@test("partner-release-0.6.0", needs="0.6.0")
 def older_server(w):
-    """That release counts no entries, and takes OIDC keys for a revocation."""
+    """That release has stored another trust domain's bundle, and cannot check an endpoint without storing it."""
     b = WebPartner(w)
-    a = Site(w, "a", env=b.env, binary=peer_tool("0.5.0")).start()
-    b.web.serve("/keys", {"keys": oidc_keys(b.site)})
-    has("add", b.add(a, "/keys", code=1), "nothing was added")
-    same("the states", states(a), {})
-    check("no entry" not in b.add(a) + said(a, "federation", "status"), "a warning without a count")
-    check("entries" not in status(a, b.td), "a count that the server has not made")
+    a = Site(w, "a", env=b.env, binary=peer_tool("0.6.0")).start()
+    has("add", b.add(a, code=1), "needs a server of Trefoil 0.7.0", "nothing was added")
+    b.web.serve("/own", a.own() | {"spiffe_sequence": 100})
+    relate(a, b.td, b.web.base + "/own")
+    until("the old release has stored our own bundle", lambda: a.roots(b.td) == a.own_roots(), 20)
+    a.stop()
+    a.argv[0] = SERVER
+    advice = said(a.start(), "federation", "status", "-check", code=3)
+    has("status", advice, "foreign", "only CAs of a.test")
+    follow(a, advice, "federation add", FILE=b.file())
+    same("the roots", a.roots(b.td), b.roots)

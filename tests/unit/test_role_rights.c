@@ -27,7 +27,7 @@ static const struct {
 			      "GetFederationRelationship" },
 	{ "federation:write", "BatchCreateFederatedBundle BatchUpdateFederatedBundle BatchSetFederatedBundle "
 			      "BatchDeleteFederatedBundle BatchCreateFederationRelationship RefreshBundle "
-			      "BatchUpdateFederationRelationship BatchDeleteFederationRelationship" },
+			      "BatchUpdateFederationRelationship BatchDeleteFederationRelationship CheckEndpoint" },
 	{ "read cluster:read", "GetJWTAuthorityState GetX509AuthorityState Status BackupOverview ListAuthorities Wait "
 			       "Pods" },
 	{ FEDERATION_READERS " cluster:read", "Federation" },

@@ -112,9 +112,11 @@ TEST(the_agent)
 	check_client(connect_agent, NULL, true);
 }
 
+static struct reader *poll_reader;
+
 static void poll_task(void *poll)
 {
-	poll_fetch(poll, &err);
+	poll_fetch(poll, poll_reader, &err);
 }
 
 static void connect_federation(void *arg)
@@ -130,6 +132,7 @@ static void connect_federation(void *arg)
 					.endpoint_id = ID,
 					.endpoint_bundle = (Pb__Bundle *)fake_bundle() } };
 
+	poll_reader = h->api->reader;
 	CHECK(loop_run_task(loop, poll_task, &poll));
 	loop_free(loop);
 	fetcher_free(poll.fetcher);

@@ -30,6 +30,7 @@ static const struct {
 	{ ".TrustDomain", "BatchUpdateFederationRelationship", CONFIG_SIGNER_FEDERATION },
 	{ ".TrustDomain", "BatchDeleteFederationRelationship", CONFIG_SIGNER_FEDERATION },
 	{ ".TrustDomain", "RefreshBundle", CONFIG_SIGNER_FEDERATION },
+	{ ".Cluster", "CheckEndpoint", CONFIG_SIGNER_FEDERATION },
 	{ ".Cluster", "BeginRotation", MEMBERS },
 	{ ".Cluster", "RetireAuthorities", MEMBERS },
 	{ ".Cluster", "Token", MEMBERS },

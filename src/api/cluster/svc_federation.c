@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster.Federation: any member reports the fetches of all members. */
+/* Cluster.Federation: any member reports the fetches of all members. Cluster.CheckEndpoint: a trial fetch. */
 #include "federation/federation.h"
 
+#include "api/attest/attest.h"
 #include "api/auth/auth_role.h"
 #include "api/cluster/ask_members.h"
+#include "api/handlers/relationship_check.h"
 #include "api/handlers/svc.h"
 #include "authority/slots.h"
 #include "base/clock.h"
@@ -68,8 +70,10 @@ void federation_add(Pb__ClusterFederation *all, const Pb__ClusterFederation *one
 		all->looks = one->looks;
 		all->next_at = one->next_at;
 	}
-	if (one->current_at > all->current_at)
+	if (one->current_at > all->current_at) {
 		all->current_at = one->current_at;
+		all->skipped = one->skipped;
+	}
 	if (one->failing_since != 0 && (all->failing_since == 0 || one->failing_since < all->failing_since))
 		all->failing_since = one->failing_since;
 	if (one->failed_at > all->failed_at) {
@@ -77,6 +81,7 @@ void federation_add(Pb__ClusterFederation *all, const Pb__ClusterFederation *one
 		all->error = one->error;
 		all->untrusted = one->untrusted;
 		all->other_server = one->other_server;
+		all->other_bundle = one->other_bundle;
 	}
 }
 
@@ -180,5 +185,27 @@ enum code cluster_federation(struct call *call, const void *request, void *reply
 	*out = in.all || n == 0 ? all : *all.domains[0];
 	out->silent = all.silent;
 	out->n_silent = all.n_silent;
+	return CODE_OK;
+}
+
+enum code cluster_check_endpoint(struct call *call, const void *request, void *reply)
+{
+	struct poll poll = { call->server, attest_fetcher(call), call->arena };
+	struct err *why = arena_zalloc(call->arena, sizeof *why);
+	Pb__FederationRelationship *planned;
+	Pb__EndpointCheck *out = reply;
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(relationship_from_proto(call, request, &planned, call->err));
+	CALL_AUDIT_ADD(call, KV("trust_domain_id", planned->trust_domain),
+		       KV("bundle_endpoint_url", planned->bundle_endpoint_url));
+	TRY(auth_role_require(call, &(struct role_request){ PERMIT_FEDERATION_WRITE, .name = planned->trust_domain }));
+	TRY(call_view(call, &view));
+	TRY(poll_plan_facts(call->server->config, view, planned, call->arena, &poll.facts, call->err));
+	view_close(TAKE(view));
+	if (poll_fetch(&poll, call->api->reader, why) == CODE_OK)
+		out->bundle = poll.update ?: poll.facts.bundle;
+	else if (poll.distrust == DISTRUST_OTHER_BUNDLE)
+		out->fault = why->text;
 	return CODE_OK;
 }

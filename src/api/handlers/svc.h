@@ -86,7 +86,7 @@ unary_handler cluster_settings, cluster_settings_change;
 unary_handler cluster_tasks;
 
 /* svc_federation.c */
-unary_handler cluster_federation;
+unary_handler cluster_federation, cluster_check_endpoint;
 
 /* svc_pods.c */
 unary_handler cluster_pods;

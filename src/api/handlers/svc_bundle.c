@@ -18,6 +18,7 @@
 #include "server/server.h"
 #include "store/read_cache.h"
 #include "store/role.h"
+#include "store/served_bundle.h"
 
 #include <string.h>
 
@@ -69,7 +70,7 @@ static bool is_gone(struct call *call, struct view *view, const char *td, struct
 	uint64_t version;
 
 	if (call->caller->as != WHO_AGENT || blob.len > strlen(td) + 64 || /* an authority takes more */
-	    view_bundle(view, td, call->arena, &bundle, call->err) != CODE_OK ||
+	    view_served_bundle(view, td, call->arena, &bundle, call->err) != CODE_OK ||
 	    bundle->n_x509_authorities + bundle->n_jwt_authorities > 0)
 		return false;
 	return view_bundle_version(view, td, &version, call->err) == CODE_OK &&
@@ -83,7 +84,9 @@ static enum code read_bundle(struct call *call, struct view **view, const char *
 		return cached_bundle_blob(call->api->reader, view, td, call->arena, out, call->err);
 	if (*view == NULL)
 		TRY(call_view(call, view));
-	return view_bundle_blob(*view, td, call->arena, out, call->err);
+	if (call->caller->as == WHO_AGENT)
+		return view_served_blob(*view, td, call->arena, out, call->err);
+	return view_bundle_blob(*view, td, call->arena, out, call->err); /* a conditional write compares with this */
 }
 
 /* The row's own bytes, masked, as the answer. */
@@ -274,7 +277,7 @@ static enum code append_missing_keys(struct call *call, Pb__BundleAppend *what, 
 
 	TRY(call_confirm(call, NULL));
 	TRY(call_view(call, &view));
-	TRY(view_bundle(view, call->server->td, call->arena, out, call->err));
+	TRY(view_served_bundle(view, call->server->td, call->arena, out, call->err));
 	view_close(TAKE(view));
 	jwt_keys_missing(*out, what->jwt_authorities, what->n_jwt_authorities, call->arena, &n_missing);
 	if (n_missing == 0)

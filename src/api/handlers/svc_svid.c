@@ -17,6 +17,7 @@
 #include "server/holder_table.h"
 #include "server/server.h"
 #include "store/agent_name.h"
+#include "store/served_bundle.h"
 #include "svid.pb-c.h"
 
 #include <sys/param.h>
@@ -488,7 +489,7 @@ enum code svid_new_downstream_ca(struct call *call, const void *request, void *r
 			    call->err) != CODE_OK)
 		return call_sign_failed(call, "failed to sign downstream X.509 CA");
 	TRY(call_view(call, &view));
-	TRY(view_bundle(view, call->server->td, call->arena, &bundle, call->err));
+	TRY(view_served_bundle(view, call->server->td, call->arena, &bundle, call->err));
 	downstream_chain(call, &ca, out);
 	out->x509_authorities =
 		arena_alloc(call->arena, (bundle->n_x509_authorities + 1) * sizeof *out->x509_authorities);

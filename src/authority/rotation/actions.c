@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/metric.h"
 #include "ca/jwt.h"
+#include "ca/trust_check.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
 
@@ -156,6 +157,9 @@ static enum code self_sign(struct rotation *r, const struct key *key, int64_t no
 	struct x509_svid cert;
 
 	TRY(x509_self_sign(key, &subject, r->server->td, config->ca_ttl_s, now_s, arena, &cert, err));
+	if (trust_check_cert(cert.cert, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT,
+				"the new CA is unusable; check ca_subject and any CredentialComposer");
 	*root = pb_new(&pb__x509_certificate__descriptor, arena);
 	(*root)->asn1 = (ProtobufCBinaryData){ cert.cert.len, (uint8_t *)cert.cert.data };
 	return x509_authority_new(key, cert.cert, NULL, 0, out, err);

@@ -10,6 +10,7 @@
 #include "base/fault.h"
 #include "base/log.h"
 #include "bundle/bundle_conv.h"
+#include "ca/trust_check.h"
 #include "ca/upstream.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
@@ -144,9 +145,10 @@ static bool has_left(struct rotation *r, const char *id, struct arena *arena)
 	return false;
 }
 
-/* The mirror of an upstream server adds the roots that are tainted there. */
-static enum code add_roots(struct rotation *r, const struct upstream_minted *minted, struct arena *arena,
-			   struct err *err)
+/* The mirror of an upstream server adds the roots that are tainted there. An unusable root is left out, and is an
+ * error only if it is the `needed` one, to which the new CA chains. */
+static enum code add_roots(struct rotation *r, const struct upstream_minted *minted, const struct anchor *needed,
+			   struct arena *arena, struct err *err)
 {
 	Pb__Command *command = rotate_append_command(r, arena);
 	Pb__BundleAppend *append = command->bundle_append;
@@ -162,8 +164,15 @@ static enum code add_roots(struct rotation *r, const struct upstream_minted *min
 
 		x509_read(pb_span(root->asn1), arena, &cert, NULL);
 		facts.has_left = has_left(r, cert.subject_key_id, arena);
-		if (root_decide(&facts) == MIRROR_ADD)
+		if (root_decide(&facts) != MIRROR_ADD)
+			continue;
+		if (trust_check_cert(pb_span(root->asn1), err) == CODE_OK)
 			ARENA_PUSH(arena, append->x509_authorities, append->n_x509_authorities, root);
+		else if (needed != NULL && needed->cert == root)
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "the upstream root %s is unusable", needed->id);
+		else
+			log_warn("Left an unusable upstream root out of the trust bundle", CA_MANAGER,
+				 KV("subject_key_id", cert.subject_key_id), KV("error", err->text));
 	}
 	if (append->n_x509_authorities > 0 && fault_at("rotate.roots"))
 		return err_set(err, CODE_INTERNAL, "fault rotate.roots");
@@ -199,7 +208,7 @@ enum code rotate_take_roots(struct rotation *r, const struct upstream_minted *mi
 	const struct anchor *given = anchors_of_chain(&named, minted->chain, minted->n_chain), *known;
 
 	TRY(rotate_mirror_additions(r, minted->bundle, err));
-	TRY(add_roots(r, minted, arena, err));
+	TRY(add_roots(r, minted, given, arena, err));
 	known = anchors_of_chain(&r->anchors, minted->chain, minted->n_chain);
 	if (known == NULL || known->trust != TRUST_GOOD)
 		return err_set(err, CODE_UNAVAILABLE, "the upstream CA chains to the root %s, which is %s; %s",

@@ -13,6 +13,7 @@
 #include "base/job.h"
 #include "base/string_list.h"
 #include "bundle/bundle_conv.h"
+#include "ca/trust_check.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
 #include "store/codec.h"
@@ -47,6 +48,7 @@ struct plan {
 	struct strings leaving;
 	int64_t expires_at_s;
 	const char *refused_id, *kept_id; /* authorities in which the list and the bundle still differ, or NULL */
+	const char *unusable;             /* why an authority of the list may not enter the bundle, or NULL */
 };
 
 static const char *root_in_use(struct rotation *r)
@@ -221,7 +223,8 @@ static bool plan_missing(struct plan *plan, enum authority_kind kind, const stru
 					    .is_refused = (revoked != NULL && !revoked->mirrored) ||
 							  theirs->expires_at_s <= rotate_now_s(plan->r) };
 	Pb__BundleAppend *append = plan->commands[0]->bundle_append;
-	Pb__JWTKey *key;
+	Pb__JWTKey *key = NULL;
+	struct err why = { 0 };
 
 	if (mirror_decide(&facts) != MIRROR_ADD)
 		return false;
@@ -229,9 +232,14 @@ static bool plan_missing(struct plan *plan, enum authority_kind kind, const stru
 		plan->refused_id = theirs->id;
 		return false;
 	}
+	if ((kind == AUTHORITY_X509 ? trust_check_cert(pb_span(theirs->cert->asn1), &why)
+				    : jwt_authority_from_proto(plan->arena, theirs->key, &key, &why)) != CODE_OK) {
+		plan->unusable = arena_printf(plan->arena, "its authority %s is unusable: %s", theirs->id, why.text);
+		return false;
+	}
 	if (kind == AUTHORITY_X509)
 		ARENA_PUSH(plan->arena, append->x509_authorities, append->n_x509_authorities, theirs->cert);
-	else if (jwt_authority_from_proto(plan->arena, theirs->key, &key, NULL) == CODE_OK)
+	else
 		ARENA_PUSH(plan->arena, append->jwt_authorities, append->n_jwt_authorities, key);
 	if (revoked != NULL)
 		append->reinstates = PB__BUNDLE_APPEND__REINSTATES__MIRRORED;
@@ -451,5 +459,7 @@ void rotate_mirror(struct rotation *r)
 			  KV("error", err.text));
 	if (rc == CODE_OK)
 		warn_of_differences(&plan);
+	if (rc == CODE_OK && plan.unusable != NULL)
+		rc = err_set(&err, CODE_INVALID_ARGUMENT, "%s", plan.unusable);
 	job_report(JOB_MAINTENANCE, "apply the upstream bundle", rc, err.text);
 }

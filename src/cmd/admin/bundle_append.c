@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `bundle append`. The owner of an appended CA can issue any identity, so the command checks the whole file before it
- * adds anything. The checks are here and not in AppendBundle, which accepts any certificate, as in SPIRE. */
+ * adds anything. The checks are here and not in AppendBundle, which accepts what SPIRE accepts. */
 #include "authority/slots.h"
 #include "base/clock.h"
 #include "base/gotext.h"
@@ -8,6 +8,7 @@
 #include "base/id.h"
 #include "base/limits.h"
 #include "ca/chain.h"
+#include "ca/trust_check.h"
 #include "ca/x509.h"
 #include "cli/cli.h"
 #include "cli/listing.h"
@@ -41,7 +42,7 @@ struct ca {
 	Pb__X509Certificate *message;
 	struct x509_facts facts;
 	struct span key;
-	bool is_valid_ca;
+	bool is_valid_ca, is_root;
 	bool is_revoked;     /* according to the list that the user has seen */
 	const char *partner; /* the federated bundle that has it */
 	const char *doubt;   /* why it needs a confirmation; NULL: it needs none */
@@ -74,6 +75,7 @@ static enum code read_ca(Pb__X509Certificate *message, struct arena *arena, stru
 	ca.key.len = (size_t)ASN1_STRING_length(key);
 	ca.key.data = arena_memdup(arena, ASN1_STRING_get0_data(key), ca.key.len);
 	ca.is_valid_ca = X509_check_ca(cert) == 1; /* CA:TRUE, and no key usage that forbids signing certificates */
+	ca.is_root = (X509_get_extension_flags(cert) & EXFLAG_SS) != 0;
 	*out = ca;
 	return CODE_OK;
 }
@@ -179,7 +181,10 @@ static const char *why_not_removable(const struct trust *trust, const struct ca 
 static const char *why_refused(const struct trust *trust, const struct ca *ca, struct arena *arena)
 {
 	char when[GO_TIME_MAX];
+	struct err why = { 0 };
 
+	if (trust_check_cert(pb_span(ca->message->asn1), &why) != CODE_OK)
+		return arena_printf(arena, "programs in Go could not use the trust bundle any more: %s", why.text);
 	if (!ca->is_valid_ca)
 		return "it is not a CA that may sign certificates; pass the root CA that issued it";
 	if (ca->facts.not_after_s <= (trust->authorities->now ?: clock_wall_s()))
@@ -213,6 +218,8 @@ static const char *doubt_about(const struct trust *trust, const struct ca *ca, s
 				    "It belongs to the trust domain %s. To trust only that domain's identities, "
 				    "use `" NAME " federation add`.",
 				    other);
+	if (!ca->is_root)
+		return "It is an intermediate CA. As a root, it stays trusted after its issuer is revoked.";
 	return NULL;
 }
 
@@ -274,7 +281,7 @@ static enum code confirm(struct cli *cli, const struct append_options *options, 
 
 	for (size_t i = 0; i < added->n; i++)
 		if (added->items[i].doubt != NULL)
-			cause = "has a CA that is revoked or belongs to another trust domain";
+			cause = "has a CA that is revoked, is not a root, or belongs to another trust domain";
 	if (cause == NULL || options->yes)
 		return CODE_OK;
 	if (isatty(STDIN_FILENO))
@@ -347,7 +354,7 @@ static const struct flag flags[] = {
 	CLI_CHANGE_FLAGS(struct append_options),
 	FLAG_STRING(struct append_options, path, "path", "", "PEM file with the root CAs"),
 	FLAG_BOOL(struct append_options, yes, "yes",
-		  "Confirm a revoked CA, another trust domain's CA, or more than three new CAs"),
+		  "Confirm a revoked CA, an intermediate CA, another trust domain's CA, or more than three new CAs"),
 	FLAG_END,
 };
 

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores a partner's relationship and bundle, and changes entries, in one atomic change. Then checks the first fetch.
- * A server fetches only from a stored relationship, so a second change reverts the first if the endpoint is wrong. */
+/* Has the server check the partner's endpoint. Then stores the relationship and the bundle, and changes entries, in one
+ * atomic change. */
 #include "base/clock.h"
-#include "base/span_text.h"
 #include "base/string_list.h"
 #include "bundle/bundle_facts.h"
 #include "cli/terminal.h"
@@ -40,8 +39,7 @@ struct addition {
 	const Pb__FederationRelationship *relationship;
 	struct strings ids; /* of -entry, each once */
 	struct plan plan;
-	Pb__Bundle *old_bundle;       /* before the plan; NULL: none was stored */
-	const Pb__Bundle *new_bundle; /* after the plan, and before the first fetch */
+	Pb__Bundle *old_bundle; /* before the plan; NULL: none was stored */
 };
 
 /* People copy a fingerprint with other separators, or with none. */
@@ -151,8 +149,8 @@ static enum code read_bundle(const struct addition *a, Pb__Bundle **out, struct 
 	return cli_call(a->cli, RPC(GetFederatedBundle, &request, out), err);
 }
 
-/* An old file must not bring a revoked CA back. */
-static enum code plan_bundle(struct addition *a, const Pb__ClusterFederation *state, struct err *err)
+/* Whether the file's bundle takes the place of the stored one. An old file must not bring a revoked CA back. */
+static enum code choose_bundle(struct addition *a, const Pb__ClusterFederation *state, bool *uses_file, struct err *err)
 {
 	bool is_current = false;
 
@@ -161,17 +159,49 @@ static enum code plan_bundle(struct addition *a, const Pb__ClusterFederation *st
 		a->cli->exit_code = 0;
 		TRY(read_bundle(a, &a->old_bundle, err));
 	}
-	a->new_bundle = a->old_bundle;
-	if (is_current)
-		return CODE_OK;
-	if (a->old_bundle != NULL && !a->o->replace &&
+	*uses_file = !is_current;
+	if (!is_current && a->old_bundle != NULL && !a->o->replace &&
 	    a->partner.bundle->sequence_number < a->old_bundle->sequence_number) {
 		terminal_say("Note: the stored bundle stays, because the file is older. If the partner was "
 			     "reinstalled or impersonated, pass -replace.");
-		return CODE_OK;
+		*uses_file = false;
 	}
-	a->new_bundle = a->partner.bundle;
-	add_step(&a->plan, PB__OBJECT_KIND__BUNDLE, a->partner.td, a->old_bundle, a->new_bundle);
+	return CODE_OK;
+}
+
+/* *fetched is NULL if the endpoint does not work yet. Later fetches get the same checks, so that is no reason to stop. */
+static enum code check_endpoint(struct addition *a, bool uses_file, const Pb__Bundle **fetched, struct err *err)
+{
+	Pb__FederationRelationship planned = *a->relationship;
+	Pb__EndpointCheck *check;
+	const char *fault;
+	enum code rc;
+
+	planned.trust_domain_bundle = uses_file ? (Pb__Bundle *)a->partner.bundle : NULL;
+	rc = cli_call(a->cli, RPC(CheckEndpoint, &planned, &check), err);
+	a->cli->exit_code = 0;
+	*fetched = rc == CODE_OK ? check->bundle : NULL;
+	if (rc == CODE_UNIMPLEMENTED)
+		return err_set(err, rc, "this command needs a server of Trefoil 0.7.0 or later; nothing was added");
+	if (rc != CODE_OK)
+		return rc == CODE_DEADLINE_EXCEEDED ? CODE_OK : rc;
+	fault = check->bundle != NULL && !bundle_has_keys(check->bundle) ? "the endpoint serves a bundle without keys"
+									 : check->fault;
+	if (fault[0] == '\0')
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "%s, so nothing was added; ask the partner to check the URL and to export a new file", fault);
+}
+
+static enum code plan_bundle(struct addition *a, const Pb__ClusterFederation *state, struct err *err)
+{
+	const Pb__Bundle *fetched;
+	bool uses_file;
+
+	TRY(choose_bundle(a, state, &uses_file, err));
+	TRY(check_endpoint(a, uses_file, &fetched, err));
+	if (uses_file)
+		add_step(&a->plan, PB__OBJECT_KIND__BUNDLE, a->partner.td, a->old_bundle, fetched ?: a->partner.bundle);
 	return CODE_OK;
 }
 
@@ -188,17 +218,10 @@ static enum code plan_relationship(struct addition *a, const Pb__ClusterFederati
 	request.trust_domain = a->partner.td;
 	if (state != NULL && state->related) {
 		TRY(cli_call(a->cli, RPC(GetFederationRelationship, &request, &stored), err));
-		stored->trust_domain_bundle = NULL; /* `revert` writes this value, and the bundle has its own step */
+		stored->trust_domain_bundle = NULL; /* the bundle has its own step */
 	}
 	add_step(&a->plan, PB__OBJECT_KIND__RELATIONSHIP, a->partner.td, stored, a->relationship);
 	return CODE_OK;
-}
-
-static enum code write_plan(struct cli *cli, struct plan *plan, struct err *err)
-{
-	TRY(plan_check(cli, plan, err));
-	TRY(plan_refuse_problems(plan, err));
-	return plan_write(cli, plan, err);
 }
 
 static enum code store(struct addition *a, struct err *err)
@@ -211,54 +234,12 @@ static enum code store(struct addition *a, struct err *err)
 	TRY(partner_states(a->cli, false, &all, err));
 	TRY(plan_bundle(a, federation_find(all, a->partner.td), err));
 	TRY(plan_relationship(a, federation_find(all, a->partner.td), err));
-	return write_plan(a->cli, &a->plan, err);
+	TRY(plan_check(a->cli, &a->plan, err));
+	TRY(plan_refuse_problems(&a->plan, err));
+	return plan_write(a->cli, &a->plan, err);
 }
 
 /* --- the first fetch --- */
-
-/* Why a bundle cannot be the partner's, or NULL. The operator has confirmed the trust domain of the file's CAs. */
-static const char *bundle_fault(const struct addition *a, const Pb__Bundle *bundle)
-{
-	const struct bundle_facts facts = bundle_facts(bundle, a->partner.td, NULL, a->cli->arena);
-	const struct bundle_facts confirmed = bundle_facts(a->partner.bundle, a->partner.td, NULL, a->cli->arena);
-
-	if (!bundle_has_keys(bundle))
-		return "the endpoint serves a bundle without keys";
-	if (facts.is_foreign && !same_text(facts.other_td, confirmed.other_td))
-		return arena_printf(a->cli->arena, "the endpoint serves only CAs of %s", facts.other_td);
-	return NULL;
-}
-
-/* If the relationship has not changed, the fetched bundle stays: the partner may have revoked its keys. */
-static enum code revert(struct addition *a, const Pb__Bundle *fetched, struct err *err)
-{
-	struct plan plan = { a->cli->arena };
-
-	for (size_t i = 0; i < a->plan.n; i++) {
-		const struct plan_step *step = &a->plan.steps[i];
-
-		if (step->state != STEP_WRITTEN || step->kind == PB__OBJECT_KIND__BUNDLE)
-			continue;
-		plan_add(&plan, (struct plan_step){ step->kind, step->name, step->after, step->before });
-		if (step->kind == PB__OBJECT_KIND__RELATIONSHIP)
-			add_step(&plan, PB__OBJECT_KIND__BUNDLE, a->partner.td, fetched, a->old_bundle);
-	}
-	return write_plan(a->cli, &plan, err);
-}
-
-static enum code refuse_endpoint(struct addition *a, const Pb__Bundle *fetched, const char *fault, struct err *err)
-{
-	if (revert(a, fetched, err) != CODE_OK) {
-		a->cli->exit_code = EXIT_NOT_FETCHED;
-		return err_wrap(err, err->code,
-				"%s, but the relationship may still be stored; check `" NAME
-				" federation status`. The attempt to revert the change failed",
-				fault);
-	}
-	a->cli->exit_code = 0;
-	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "%s, so nothing was added; ask the partner to check the URL and to export a new file", fault);
-}
 
 /* The state according to this node, which has made the fetch. NULL if the server does not answer. */
 static const Pb__ClusterFederation *read_state(const struct addition *a)
@@ -321,16 +302,9 @@ static void print_result(const struct addition *a, const Pb__Bundle *bundle, con
 static enum code fetch_and_report(struct addition *a, struct err *err)
 {
 	enum code rc = refresh(a, err);
-	const char *fault = NULL;
-	Pb__Bundle *bundle;
+	Pb__Bundle *bundle = NULL;
 
-	/* Even if this node's fetch has failed, the leader may have stored a wrong bundle. */
-	if (read_bundle(a, &bundle, rc == CODE_OK ? err : &(struct err){ 0 }) != CODE_OK)
-		rc = err->code;
-	else if (rc == CODE_OK || bundle_fault(a, a->new_bundle) == NULL)
-		fault = bundle_fault(a, bundle);
-	if (fault != NULL)
-		return refuse_endpoint(a, bundle, fault, err);
+	rc = rc ?: read_bundle(a, &bundle, err);
 	for (size_t i = 0; i < a->ids.n && !cli_json(a->cli); i++)
 		printf("%s now receives this bundle.\n", printable(a->ids.items[i]));
 	if (rc != CODE_OK)

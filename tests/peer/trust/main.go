@@ -7,6 +7,7 @@
 //	workload.go  workloads that ask each other by mTLS, and what the Workload API tells them
 //	probe.go     a workload that keeps making new Workload API calls
 //	consumer.go  a workload that a test controls through its input
+//	authorities.go  generated CAs and keys, with Go's verdicts
 package main
 
 import (
@@ -29,7 +30,7 @@ var (
 	url     = fs.String("url", "", "fetch, watch: bundle endpoint; ask: whom (https with -workload; http without)")
 	spiffe  = fs.String("spiffe", "", "fetch, watch: SPIFFE ID of the endpoint (profile https_spiffe); ask: of who answers")
 	bundle  = fs.String("bundle", "", "fetch, watch: file with the bundle that -spiffe is verified with; serve: the bundle, read for each answer")
-	roots   = fs.String("roots", "", "fetch, watch: PEM file of the roots of profile https_web")
+	roots   = fs.String("roots", "", "fetch, watch: PEM file of the roots of profile https_web; authorities: CAs")
 	every   = fs.Duration("every", 100*time.Millisecond, "watch, ask, probe: interval")
 	addr    = fs.String("addr", "127.0.0.1:0", "serve, answer: where to listen")
 	cert    = fs.String("cert", "", "serve: PEM file of the certificate")
@@ -37,6 +38,8 @@ var (
 	socket  = fs.String("workload", "", "answer, ask, bundles, probe, consume: path of the Workload API's socket")
 	allow   = fs.String("allow", "", "answer: SPIFFE IDs and trust domains, with commas between, that are answered")
 	timeout = fs.Duration("timeout", 10*time.Second, "fetch, ask, probe: of one request")
+	seed    = fs.Uint64("seed", 1, "authorities: of the mutations")
+	count   = fs.Int("n", 1000, "authorities: how many mutations")
 )
 
 var commands = []struct {
@@ -51,6 +54,7 @@ var commands = []struct {
 	{"bundles", "follow the Workload API: a line for each set of X.509-SVIDs (their authorities) and bundles", bundles},
 	{"probe", "fetch an X509-SVID and a new JWT-SVID at each interval; a line for each round", probe},
 	{"consume", "hold an X.509 source and a JWT source, and answer the commands on the input", consume},
+	{"authorities", "print the CAs of -roots, and generated CAs and keys, each with Go's verdict", authorities},
 }
 
 func main() {

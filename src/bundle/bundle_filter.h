@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef BUNDLE_BUNDLE_FILTER_H
+#define BUNDLE_BUNDLE_FILTER_H
+
+#include "base/arena.h"
+#include "base/buf.h"
+
+#include "types.pb-c.h"
+
+#include <stdbool.h>
+
+/* For a bundle that cannot be refused as a whole: a partner's, which may also revoke keys, or one that is stored. */
+
+/* What bundle_filter has found. */
+struct unusable {
+	size_t n;          /* authorities that fail ca/trust_check.h */
+	const char *cause; /* names the first one, and says why; "": there is none */
+};
+
+/* Removes the authorities that fail the check. A CA stays if its subject is one of `needed`, which are DER names. */
+struct unusable bundle_filter(Pb__Bundle *bundle, const struct span *needed, size_t n_needed, struct arena *arena);
+
+#endif

@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Checking a CA costs far more than serving it, so each reader keeps the verdict on each bundle's current version. */
+#include "store/served_bundle.h"
+
+#include "bundle/bundle_filter.h"
+#include "ca/x509.h"
+#include "proto/pb.h"
+#include "store/reader.h"
+#include "store/state.h"
+
+#include <search.h>
+#include <stdlib.h>
+#include <string.h>
+
+struct verdict {
+	char *td;
+	uint64_t version;
+	struct buf cause; /* empty: the stored bundle is served */
+	struct buf blob;
+};
+
+static int by_trust_domain(const void *a, const void *b)
+{
+	return strcmp(((const struct verdict *)a)->td, ((const struct verdict *)b)->td);
+}
+
+static void verdict_free(void *arg)
+{
+	struct verdict *verdict = arg;
+
+	buf_done(&verdict->cause);
+	buf_done(&verdict->blob);
+	free(verdict->td);
+	free(verdict);
+}
+
+void served_bundles_free(void *tree)
+{
+	tdestroy(tree, verdict_free);
+}
+
+struct issuers {
+	struct span *names;
+	size_t n;
+};
+
+/* The issuers of the chains of all CAs that nodes use or have prepared. */
+static enum code read_issuers(struct view *view, struct arena *arena, struct issuers *out, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	TRY(query_open(view->db, SQL_JOURNAL_ALL, &q, err));
+	for (;;) {
+		Pb__Journal *journal;
+
+		TRY(query_step(&q, &row, err));
+		if (!row)
+			return CODE_OK;
+		journal = message_unpack(&pb__journal__descriptor, column_blob(&q, 1), arena);
+		for (size_t i = 0; journal != NULL && i < journal->n_x509; i++) {
+			const Pb__Journal__X509Authority *ca = journal->x509[i];
+			size_t n = ca->n_upstream_chain;
+			struct span name;
+
+			if (x509_find_issuer(pb_span(n > 0 ? ca->upstream_chain[n - 1] : ca->certificate), &name,
+					     NULL) == CODE_OK)
+				ARENA_PUSH(arena, out->names, out->n, name);
+		}
+	}
+}
+
+static enum code judge(struct view *view, struct verdict *verdict, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct issuers issuers = { 0 };
+	Pb__Bundle *bundle, copy;
+	OWN_QUERY meta = { 0 };
+	bool row;
+
+	TRY(view_bundle(view, verdict->td, arena, &bundle, err));
+	copy = *bundle;
+	verdict->cause.len = verdict->blob.len = 0;
+	if (bundle_filter(&copy, NULL, 0, arena).n == 0)
+		return CODE_OK;
+	TRY(query_first(view->db, SQL_META_GET, NULL, &meta, &row, err));
+	if (row && strcmp(verdict->td, column_text(&meta, 0)) == 0) /* the local trust domain */
+		TRY(read_issuers(view, arena, &issuers, err));
+	buf_puts(&verdict->cause, bundle_filter(bundle, issuers.names, issuers.n, arena).cause);
+	pb_encode(bundle, &verdict->blob);
+	return CODE_OK;
+}
+
+/* *out is valid while the view is open. */
+static enum code find_verdict(struct view *view, const char *td, struct verdict **out, struct err *err)
+{
+	struct verdict key = { .td = (char *)td }, **found = tfind(&key, &view->reader->verdicts, by_trust_domain);
+	uint64_t version;
+
+	TRY(view_bundle_version(view, td, &version, err));
+	if (version == 0)
+		return err_set(err, CODE_NOT_FOUND, "bundle not found");
+	if (found == NULL) {
+		key.td = xstrdup(td);
+		found = tsearch(xmemdup(&key, sizeof key), &view->reader->verdicts, by_trust_domain);
+		if (found == NULL)
+			abort(); /* out of memory */
+	}
+	if ((*found)->version != version)
+		TRY(judge(view, *found, err));
+	(*found)->version = version;
+	*out = *found;
+	return CODE_OK;
+}
+
+enum code view_served_blob(struct view *view, const char *td, struct arena *arena, struct span *out, struct err *err)
+{
+	struct verdict *verdict;
+
+	TRY(find_verdict(view, td, &verdict, err));
+	if (verdict->cause.len == 0)
+		return view_bundle_blob(view, td, arena, out, err);
+	*out = (struct span){ arena_memdup(arena, verdict->blob.data, verdict->blob.len), verdict->blob.len };
+	return CODE_OK;
+}
+
+enum code view_served_bundle(struct view *view, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err)
+{
+	struct verdict *verdict;
+
+	TRY(find_verdict(view, td, &verdict, err));
+	if (verdict->cause.len == 0)
+		return view_bundle(view, td, arena, out, err);
+	return pb_parse(&pb__bundle__descriptor, buf_span(&verdict->blob), arena, (void **)out, err);
+}
+
+enum code view_unusable_authority(struct view *view, const char *td, struct arena *arena, const char **out,
+				  struct err *err)
+{
+	struct verdict *verdict;
+
+	TRY(find_verdict(view, td, &verdict, err));
+	*out = arena_strdup(arena, buf_text(&verdict->cause));
+	return CODE_OK;
+}
