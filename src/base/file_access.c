@@ -6,6 +6,7 @@
 #include "base/crc.h"
 #include "base/log.h"
 #include "base/offload.h"
+#include "base/string_list.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -18,22 +19,6 @@
 #include <unistd.h>
 
 enum { WARNED_MAX = 64, PASSWD_BYTES = 2048 };
-
-/* Paths in a command are quoted, because the reader pastes it into a shell. */
-static void put_shell_word(struct buf *out, const char *word)
-{
-	if (word[strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./@+:,=")] == '\0') {
-		buf_puts(out, word);
-		return;
-	}
-	buf_put(out, '\'');
-	for (; *word != '\0'; word++)
-		if (*word == '\'')
-			buf_puts(out, "'\\''");
-		else
-			buf_put(out, (uint8_t)*word);
-	buf_put(out, '\'');
-}
 
 /* --- what others can access --- */
 
@@ -70,15 +55,16 @@ static const char *exposure(mode_t mode, enum file_role role)
 static void warn_if_exposed(const char *path, const struct stat *st, enum file_role role)
 {
 	const char *message = exposure(st->st_mode, role);
-	OWN_BUF remedy = { 0 };
+	OWN_STRUCT(arena) arena = NULL;
+	const char *remedy;
 	char mode[8];
 
 	if (message == NULL || !file_access_is_first_warning(path, st->st_mode))
 		return;
 	snprintf(mode, sizeof mode, "%04o", (unsigned)st->st_mode & 07777);
-	buf_puts(&remedy, role == FILE_SECRET ? "chmod o-rw " : "chmod o-w ");
-	put_shell_word(&remedy, path);
-	log_warn(message, KV("path", path), KV("mode", mode), KV("remedy", buf_text(&remedy)));
+	arena = arena_new();
+	remedy = arena_printf(arena, "chmod %s %s", role == FILE_SECRET ? "o-rw" : "o-w", shell_word(arena, path));
+	log_warn(message, KV("path", path), KV("mode", mode), KV("remedy", remedy));
 }
 
 /* Whoever can write a directory can replace the files in it, whatever their modes are. */
@@ -130,6 +116,8 @@ static void put_user(struct buf *out, uid_t uid, const char *number_prefix)
 
 void file_access_explain(struct buf *out, const char *path, uid_t owner, const char *remedy)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+
 	buf_printf(out, "\"%s\" is owned by ", path);
 	put_user(out, owner, "user ");
 	buf_puts(out, ", and this process (running as ");
@@ -141,9 +129,7 @@ void file_access_explain(struct buf *out, const char *path, uid_t owner, const c
 	}
 	buf_puts(out, "as root, run `chown ");
 	put_user(out, geteuid(), "");
-	buf_put(out, ' ');
-	put_shell_word(out, path);
-	buf_put(out, '`');
+	buf_printf(out, " %s`", shell_word(arena, path));
 }
 
 /* Nobody should be told to give away /, /run or /var/log. */

@@ -8,6 +8,7 @@
 #include "base/fault.h"
 #include "base/memory.h"
 #include "base/offload.h"
+#include "base/string_list.h"
 #include "config/settings.h"
 #include "daemon/backup_checks.h"
 #include "daemon/checks.h"
@@ -57,7 +58,8 @@ enum code settings_check_upstream(const struct preflight *preflight, struct err 
 			return err_set(err, CODE_INVALID_ARGUMENT,
 				       "the server cannot read %s; on the node, run `chgrp -R " NAME " %s` and "
 				       "`chmod -R g+rX %s`",
-				       path, directory, directory);
+				       path, shell_word(preflight->arena, directory),
+				       shell_word(preflight->arena, directory));
 		buf_printf(&missing, "%s%s", missing.len > 0 ? ", " : "", path);
 	}
 	if (directory == NULL)

@@ -7,6 +7,7 @@
 #include "base/arena.h"
 #include "base/file_access.h"
 #include "base/log.h"
+#include "base/string_list.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -112,12 +113,15 @@ void owner_give(const char *data_dir)
 static bool check(struct walk *walk, int folder, const char *name, const struct stat *st, const char *path)
 {
 	OWN_BUF text = { 0 }, remedy = { 0 };
+	OWN_STRUCT(arena) arena = NULL;
 
 	if (st->st_uid == geteuid() || S_ISLNK(st->st_mode) ||
 	    faccessat(folder, name, R_OK | W_OK | (S_ISDIR(st->st_mode) ? X_OK : 0), AT_EACCESS) == 0 ||
 	    (errno != EACCES && errno != EPERM))
 		return true;
-	buf_printf(&remedy, "as root, run `chown -R --reference=%s %s/*`", walk->data_dir, walk->data_dir);
+	arena = arena_new();
+	buf_printf(&remedy, "as root, run `chown -R --reference=%s %s/*`", shell_word(arena, walk->data_dir),
+		   shell_word(arena, walk->data_dir));
 	file_access_explain(&text, path, st->st_uid, buf_text(&remedy));
 	err_set(walk->err, CODE_FAILED_PRECONDITION, "%s", buf_text(&text));
 	return false;
