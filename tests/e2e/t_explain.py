@@ -71,7 +71,7 @@ def explained(w):
     has("for people", out, "  1. ok      entry ", "\n\nspiffe://example.org/service-a is issued\n")
     s.cli("agent", "ban", "-spiffeID", agent)
     steps, err = explain(s, "/service-a")
-    has("banned", err, "is not issued: agent %s is banned" % agent, "; run `trefoil agent evict -spiffeID %s`" % agent)
+    has("banned", err, "is not issued: agent %s is banned" % agent, "again, run `trefoil agent evict -spiffeID %s`" % agent)
     has("below it", explain(s, "/below")[0][0][1], "is banned")
     has("without an id", s.cli("explain", code=None)[2], "Error: a SPIFFE ID is required: -spiffeID")
 

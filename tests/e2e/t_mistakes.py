@@ -140,7 +140,7 @@ def refused_workloads(w):
         until(says, lambda: says in s.cli("agent", "refusals"), 20)
         same("the nearest entry", refusals(s, 1)[0]["nearest"]["entry_id"], name)
         if name == "uid":
-            has("the remedy", refusals(s, 1)[0]["remedy"], "entry edit -entryID uid -selector %s`" % OWN_UID)
+            check("entry edit" not in refusals(s, 1)[0]["remedy"], "a guess gets a command")
         until("explain shows the refusal only for the nearest entry",
               lambda: ("refused a workload that has " + OWN_UID in explain(s, "uid")[1]) == (name == "uid"), 20)
     check("nearest" not in refusals(role_caller(w, s, "all", "-allow", "agents:read", "-agent", "/spire/agent/"), 1)[0],
@@ -198,7 +198,7 @@ def report_limits(w):
     create(s, "shop", "/host", "unix:group:shop")
     refuse("unix:group:shop;id")
     remedy = until("the refusal", lambda: [r["remedy"] for r in refusals(s, 10) if ";id" in r["selectors"][0]], 20)[0]
-    has("a shell character stays out of the command", remedy, "entry edit -entryID shop -selector TYPE:VALUE`")
+    check(";id" not in remedy, "a workload's selector is in the remedy: " + remedy)
     agent.kill()
     refusals(s, 0)
 

@@ -74,7 +74,10 @@ static void check_agent(struct chain *chain, const Pb__Agent *agent)
 		SAY(chain, LINK_BROKEN, "agent %s is banned", name);
 		LABEL(chain, "agent banned");
 		MARK(chain, ABSENCE_BANNED);
-		ADVISE(chain, "run `" NAME " agent evict -spiffeID %s` so that it can attest again%s", id,
+		ADVISE(chain,
+		       "Only if you trust the machine again, run `" NAME
+		       " agent evict -spiffeID %s` so that it can attest again%s",
+		       id,
 		       strcmp(agent->attestation_type, "join_token") == 0
 			       ? " with a new join token, generated with the same -spiffeID as before"
 			       : "");

@@ -26,7 +26,6 @@ struct chain {
 	size_t n_needs;
 	const char *alias; /* the path that the present agent got from its token; NULL: none */
 	bool is_brief;     /* only problems get a text, and it names agents by their aliases */
-	const struct Pb__Coverage *coverage;
 	const char *use; /* of the present entry */
 };
 

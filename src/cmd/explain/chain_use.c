@@ -7,11 +7,14 @@
 #include "base/duration_text.h"
 #include "cmd/explain/chain_steps.h"
 #include "cmd/holders.h"
+#include "cmd/input/entry_set.h"
 #include "entry_checks.pb-c.h"
 
 #include <sys/param.h>
 
-enum { CLASHES_MS = 5000, USAGE_MAX = 5000, REMOVED_MAX = 10000 };
+#define NEW_ENTRY "If this workload needs its own entry, run `" NAME " entry create`"
+
+enum { CLASHES_MS = 5000, USAGE_MAX = 5000, REMOVED_MAX = 10000, ROUNDING_S = 1 };
 enum { USUAL_TTL_S = 3600 }; /* is not worth a call that asks all members */
 
 /* A new entry may have no ID yet. */
@@ -154,17 +157,68 @@ const char *explain_lifetime(struct lookups *lookups, const Pb__Entry *entry)
 	return NULL;
 }
 
-static void **use_slot(struct chain *chain, const char *entry_id)
+static void **use_slot(struct lookups *lookups, const char *entry_id)
 {
-	return lookup_slot(chain->lookups, arena_printf(chain->cli->arena, "use %s", entry_id));
+	return lookup_slot(lookups, arena_printf(lookups->cli->arena, "use %s", entry_id));
+}
+
+void explain_prepare_use(struct lookups *lookups, Pb__Entry *const *entries, size_t n)
+{
+	Pb__UsageRequest request = PB__USAGE_REQUEST__INIT;
+	const Pb__Usage *usage;
+
+	/* Without one member's answer no entry is unused, and each call would wait for that member. */
+	if (lookups->lacks_use || lookups->silent.n > 0)
+		return;
+	for (size_t i = 0; i < MIN(n, USAGE_MAX); i++)
+		if (*use_slot(lookups, entries[i]->id) == NULL)
+			ARENA_PUSH(lookups->cli->arena, request.entry_ids, request.n_entry_ids, entries[i]->id);
+	if (request.n_entry_ids == 0)
+		return;
+	if (cli_call(lookups->cli, RPC(Usage, &request, &usage), &(struct err){ 0 }) != CODE_OK ||
+	    usage->coverage == NULL) {
+		lookups->lacks_use = true;
+		return;
+	}
+	lookups->lacks_use = usage->coverage->n_silent > 0;
+	lookups->coverage = usage->coverage;
+	for (size_t i = 0; i < usage->n_entries; i++)
+		*use_slot(lookups, usage->entries[i]->entry_id) = usage->entries[i];
+}
+
+/* The state alone is not enough: it covers only a day, and a restart erases earlier fetches. */
+bool explain_is_unused(struct lookups *lookups, const Pb__Entry *entry)
+{
+	const Pb__EntryUsage *use = *use_slot(lookups, entry->id);
+
+	return use != NULL && strcmp(use->state, "unused") == 0 && use->fetched_at == 0 &&
+	       lookups->coverage->since <= entry->created_at + ROUNDING_S;
+}
+
+const char *explain_edit_remedy(struct lookups *lookups, const Pb__Entry *entry, const char *flags)
+{
+	struct arena *arena = lookups->cli->arena;
+	const char *set = set_of_id(entry->id, arena);
+
+	if (entry_is_generated(entry))
+		return "The entry was made for a pod; check the annotation of the workload's pod";
+	if (!explain_is_unused(lookups, entry))
+		return "The entry may be in use, and a change would take the identity from its workloads. " NEW_ENTRY;
+	if (flags == NULL)
+		return "The entry may be meant for another workload, so check it before you change it. " NEW_ENTRY;
+	if (set != NULL)
+		return arena_printf(arena, "If the entry is meant for this workload, correct the files of the set '%s'",
+				    set);
+	return arena_printf(arena,
+			    "If the entry is meant for this workload, run `" NAME " entry edit -entryID %s %s`. "
+			    "Every workload with these selectors then gets the identity",
+			    entry->id, flags);
 }
 
 void chain_prepare_use(struct chain *chain, const Pb__ListEntriesResponse *entries)
 {
-	Pb__UsageRequest request = PB__USAGE_REQUEST__INIT;
 	struct arena *arena = chain->cli->arena;
 	Pb__Entry **probes = arena_alloc(arena, entries->n_entries * sizeof *probes);
-	const Pb__Usage *usage;
 
 	for (size_t i = 0; i < entries->n_entries; i++) {
 		probes[i] = arena_memdup(arena, entries->entries[i], sizeof **probes);
@@ -172,22 +226,15 @@ void chain_prepare_use(struct chain *chain, const Pb__ListEntriesResponse *entri
 			probes[i]->selectors = chain->selectors;
 			probes[i]->n_selectors = chain->n_selectors;
 		}
-		if (i < USAGE_MAX)
-			ARENA_PUSH(arena, request.entry_ids, request.n_entry_ids, probes[i]->id);
 	}
 	explain_prepare_clashes(chain->lookups, probes, entries->n_entries);
-	if (entries->n_entries == 0 ||
-	    cli_call(chain->cli, RPC(Usage, &request, &usage), &(struct err){ 0 }) != CODE_OK ||
-	    usage->coverage == NULL)
-		return;
-	chain->coverage = usage->coverage;
-	for (size_t i = 0; i < usage->n_entries; i++)
-		*use_slot(chain, usage->entries[i]->entry_id) = usage->entries[i];
+	explain_prepare_use(chain->lookups, entries->entries, entries->n_entries);
 }
 
 const char *chain_add_use(struct chain *chain, const Pb__Entry *entry)
 {
-	const Pb__EntryUsage *use = *use_slot(chain, entry->id);
+	const Pb__EntryUsage *use = *use_slot(chain->lookups, entry->id);
+	const Pb__Coverage *coverage = chain->lookups->coverage;
 	struct arena *arena = chain->cli->arena;
 
 	if (use == NULL)
@@ -202,10 +249,10 @@ const char *chain_add_use(struct chain *chain, const Pb__Entry *entry)
 		SAY(chain, LINK_OK, "the entry's use is unknown, because a member or an agent does not report it");
 	} else if (use->fetched_at != 0) {
 		SAY(chain, LINK_OK, "the entry is %s; it was last fetched %s", use->state,
-		    holders_time(use->fetched_at, chain->coverage, arena));
+		    holders_time(use->fetched_at, coverage, arena));
 	} else {
 		SAY(chain, LINK_OK, "the entry is %s; the servers began to watch %s", use->state,
-		    holders_time(chain->coverage->since, chain->coverage, arena));
+		    holders_time(coverage->since, coverage, arena));
 	}
 	return use->state;
 }

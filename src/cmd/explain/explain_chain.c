@@ -212,8 +212,7 @@ static void look_at_selectors(struct chain *chain, const Pb__Entry *entry)
 		if (verdict.state == SELECTOR_FINE)
 			continue;
 		add(chain, verdict.state == SELECTOR_IMPOSSIBLE ? LINK_BROKEN : LINK_NOTE, verdict.finding);
-		/* A suggestion repeats the value, which must not look like a command that the console offers. */
-		if (strpbrk(entry->selectors[i]->value, "`\n") == NULL)
+		if (explain_may_repeat(entry->selectors[i]))
 			chain->steps[chain->n - 1].remedy = verdict.remedy;
 		if (verdict.state != SELECTOR_CONDITIONAL)
 			LABEL(chain, "invalid selector");
@@ -304,9 +303,7 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 		SAY(chain, LINK_BROKEN,
 		    "the agent receives the entry, but the workload lacks the selectors %s (it has %s)", missing,
 		    selectors_text(chain, chain->selectors, chain->n_selectors));
-		ADVISE(chain,
-		       "To replace the entry's selectors, run `" NAME " entry edit -entryID %s -selector TYPE:VALUE`",
-		       entry->id);
+		ADVISE(chain, "%s", explain_edit_remedy(chain->lookups, entry, "-selector TYPE:VALUE"));
 		return CODE_OK;
 	}
 	if (chain->n_selectors > 0)

@@ -90,6 +90,15 @@ const struct explain_chain *explain_clashes(struct lookups *lookups, const Pb__E
 const char *explain_lifetime(struct lookups *lookups, const Pb__Entry *entry);
 void explain_prepare_clashes(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
 
+/* Asks for the use of these entries, unless it is known. explain_is_unused makes no call, and is true only with
+ * evidence: the servers have watched the entry since its creation, and no workload has ever fetched it. */
+void explain_prepare_use(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
+bool explain_is_unused(struct lookups *lookups, const Pb__Entry *entry);
+/* How to give an existing entry to a workload that it does not match. All such advice comes from here, because an edit
+ * takes the identity from the entry's present workloads. `flags` are those of `entry edit`, quoted for a shell, or NULL
+ * if the entry or the change is a guess. */
+const char *explain_edit_remedy(struct lookups *lookups, const Pb__Entry *entry, const char *flags);
+
 enum explain_link explain_verdict(const struct explain_chain *chain); /* LINK_OK, LINK_BROKEN or LINK_UNKNOWN */
 const char *explain_link_name(enum explain_link link);                /* "ok", "note", "broken", "unknown" */
 /* The finding, its cause and the remedy. */

@@ -476,10 +476,13 @@ const char *lookup_similar_parent(struct lookups *lookups, const char *path)
 		if (++lookups->n_guesses > GUESSES_MAX)
 			return NULL;
 		guess_offer(&guess, basename(other));
-		if (guess.best[0] != '\0' && guess.distance < best_distance && strcmp(other, path) != 0) {
-			best_distance = guess.distance;
+		if (guess.best[0] == '\0' || guess.distance > best_distance || strcmp(other, path) == 0)
+			continue;
+		if (guess.distance < best_distance)
 			best = other;
-		}
+		else if (best != NULL && strcmp(best, other) != 0)
+			best = NULL;
+		best_distance = guess.distance;
 	}
 	return best;
 }

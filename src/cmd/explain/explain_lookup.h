@@ -25,7 +25,8 @@ struct lookups {
 	size_t calls_left;
 
 	/* Private. */
-	bool has_all_entries, has_all_agents, has_parents, has_token_agents, has_clashes;
+	bool has_all_entries, has_all_agents, has_parents, has_token_agents, has_clashes, lacks_use;
+	const struct Pb__Coverage *coverage; /* of the entries' use */
 	struct strings replaced; /* the IDs of the entries that lookups_plan has replaced */
 	int64_t clashes_ms;      /* the time that the search for clashes has taken */
 	struct strings parents; /* the paths of aliases */
@@ -78,7 +79,7 @@ const Pb__ListEntriesResponse *lookup_some(struct lookups *lookups, Pb__ListEntr
 /* Contacts among which this agent's is, if it has one. NULL: the server does not tell. */
 const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *agent_id);
 
-/* The path of the agent's alias or node entry that is nearest to a mistyped one, or NULL. */
+/* The path of the agent's alias or node entry that is nearest to a mistyped one. NULL: none, or a tie. */
 const char *lookup_similar_parent(struct lookups *lookups, const char *path);
 
 bool selectors_have(Pb__Selector *const *selectors, size_t n, const Pb__Selector *wanted);

@@ -6,6 +6,7 @@
 #include "cli/guess.h"
 #include "config/config.h"
 
+#include <ctype.h>
 #include <string.h>
 
 #define AGENT NAME "-agent"
@@ -56,6 +57,17 @@ static bool is_sigstore(const Pb__Selector *selector)
 size_t selector_kind_len(const Pb__Selector *selector)
 {
 	return strcspn(selector->value, ":");
+}
+
+bool explain_may_repeat(const Pb__Selector *selector)
+{
+	const char *const texts[] = { selector->type, selector->value };
+
+	for (size_t i = 0; i < 2; i++)
+		for (const char *at = texts[i]; *at != '\0'; at++)
+			if (*at == '`' || iscntrl((unsigned char)*at))
+				return false;
+	return true;
 }
 
 static bool is_kind(const Pb__Selector *selector, const char *type, const char *kinds)

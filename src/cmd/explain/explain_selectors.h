@@ -22,4 +22,7 @@ struct selector_verdict explain_selector_at(const Pb__Selector *selector, const 
 
 size_t selector_kind_len(const Pb__Selector *selector); /* of the "uid" in unix:uid:0 */
 
+/* Whether a remedy may contain the selector. Backticks and line breaks delimit the commands that the console offers. */
+bool explain_may_repeat(const Pb__Selector *selector);
+
 #endif

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Three kinds of entries compete for "nearest": the agent's own with similar selectors, other agents' with matching
- * selectors, and deleted ones. Any process can cause a refusal, so no remedy is a ready command that would give the
- * process an identity which it never had. */
+ * selectors, and deleted ones. Any process can cause a refusal, so the nearest entry is a guess. A remedy has a command
+ * that gives the process an identity only if no other entry is as near, and the entry was deleted or has an evident
+ * typing mistake. */
 #include "cmd/explain/refusals.h"
 
+#include "base/clock.h"
 #include "base/duration_text.h"
+#include "base/string_list.h"
 #include "cli/guess.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
@@ -15,6 +18,7 @@
 #include "cmd/input/entry_set.h"
 #include "proto/pb.h"
 #include "store/codec.h"
+#include "store/object.h"
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -26,6 +30,7 @@ enum score {
 	SCORE_NO_ATTESTOR = 45,
 	SCORE_OTHER_AGENT = 65,
 	SCORE_TYPO = 75,
+	SCORE_SWAPPED = 80,
 	SCORE_NO_PARENT = 96,
 	SCORE_DELETED = 98,
 	SCORE_EQUAL = 100,
@@ -38,7 +43,10 @@ struct search {
 	Pb__SelectorMatch selectors;        /* of the workload */
 	Pb__SPIFFEID *parents[PARENTS_MAX]; /* the agent's ID and its aliases */
 	size_t n_parents;
-	int best; /* the score of workload->nearest */
+	int best;         /* the score of workload->nearest */
+	Pb__Entry **ties; /* all entries with that score */
+	size_t n_ties;
+	bool has_rival; /* the nearest entry is at least as near to another refused workload */
 };
 
 /* --- the workload and its agent --- */
@@ -111,6 +119,15 @@ static const char *agent_text(const struct search *s)
 
 /* --- comparing selectors --- */
 
+/* Whether two different texts differ only in the order of two adjacent characters. No other difference separates a
+ * mistake from a neighbor, such as user 1001 from 1002, or web-a from web-b. */
+static bool is_swapped(const char *a, const char *b)
+{
+	for (; *a == *b; a++)
+		b++;
+	return *a != '\0' && *b != '\0' && a[0] == b[1] && a[1] == b[0] && strcmp(a + 2, b + 2) == 0;
+}
+
 static int compare_selectors(const Pb__Selector *wanted, const Pb__Selector *have)
 {
 	size_t len = selector_kind_len(wanted);
@@ -121,6 +138,8 @@ static int compare_selectors(const Pb__Selector *wanted, const Pb__Selector *hav
 		return value[0] != '\0' && strcmp(value, other) == 0 ? SCORE_TYPO - 1 : 0;
 	if (strcmp(wanted->value, have->value) == 0)
 		return SCORE_EQUAL;
+	if (is_swapped(wanted->value, have->value))
+		return SCORE_SWAPPED;
 	if (value[0] != '\0' && !isdigit((unsigned char)value[1])) /* neighboring user IDs are no typos */
 		guess_offer(&guess, other);
 	return guess.best[0] != '\0' ? SCORE_TYPO : SCORE_SAME_KIND;
@@ -166,15 +185,24 @@ static int similarity(const struct search *s, const Pb__Entry *entry, struct buf
 
 /* --- candidates --- */
 
-/* Of equal candidates the newest one counts, which comes last. */
-static void offer(struct search *s, const Pb__Entry *entry, int score, uint64_t deleted_by)
+/* Of equal candidates the newest one counts. Stored entries come oldest first, and deleted ones newest first. */
+static void offer(struct search *s, Pb__Entry *entry, int score, uint64_t deleted_by)
 {
 	if (score == 0 || score < s->best || entry_is_token_alias(entry) || entry_is_for_nodes(entry) ||
 	    entry->store_svid)
 		return;
+	if (score < SCORE_DELETED && entry_has_expired(entry, clock_wall_s())) /* its remedy would revive it */
+		return;
+	if (score > s->best)
+		s->n_ties = 0;
+	else if (strcmp(entry->id, s->workload->nearest->id) == 0)
+		return;
+	ARENA_PUSH(s->arena, s->ties, s->n_ties, entry);
 	s->best = score;
-	s->workload->nearest = entry;
-	s->workload->deleted_by = deleted_by;
+	if (deleted_by == 0 || s->n_ties == 1) {
+		s->workload->nearest = entry;
+		s->workload->deleted_by = deleted_by;
+	}
 }
 
 static const struct explain_step *problem_of(const struct search *s, const Pb__Entry *entry)
@@ -229,15 +257,26 @@ static void offer_deleted(struct search *s, const Pb__HistoryRecords *deletions)
 	Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
 	struct err ignored;
 
-	for (size_t i = deletions->n_records; i-- > 0 && s->best < SCORE_DELETED;) {
+	if (s->best >= SCORE_DELETED)
+		return;
+	for (size_t i = deletions->n_records; i-- > 0 && (s->best < SCORE_DELETED || s->n_ties == 1);) {
 		const Pb__HistoryRecord *record = deletions->records[i];
-		const Pb__Entry *entry = record->before != NULL ? record->before->entry : NULL;
+		Pb__Entry *entry = record->before != NULL ? record->before->entry : NULL;
 
 		request.id = record->name;
 		if (entry != NULL && is_at_agent(s, entry) && similarity(s, entry, NULL) == SCORE_EQUAL &&
 		    lookup_call(s->lookups, RPC(GetEntry, &request, NULL), &ignored) == CODE_NOT_FOUND)
 			offer(s, entry, SCORE_DELETED, record->change);
 	}
+}
+
+/* An entry that works for another workload is the least likely to be meant. */
+static void prefer_unused(const struct search *s)
+{
+	explain_prepare_use(s->lookups, s->ties, s->n_ties);
+	for (size_t i = 0; i < s->n_ties; i++)
+		if (explain_is_unused(s->lookups, s->ties[i]))
+			s->workload->nearest = s->ties[i];
 }
 
 /* Searches only once. */
@@ -251,6 +290,8 @@ static const Pb__Entry *find_nearest(struct search *s)
 		*deletions = fetch_deletions(s->lookups->cli) ?: pb_new(&pb__history_records__descriptor, s->arena);
 	offer_stored(s);
 	offer_deleted(s, *deletions);
+	if (s->workload->deleted_by == 0)
+		prefer_unused(s);
 	return s->workload->nearest;
 }
 
@@ -263,36 +304,22 @@ static void conclude(const struct search *s, const char *label, const char *find
 	s->workload->remedy = remedy;
 }
 
-static const char *edit_remedy(const struct search *s, const char *flag)
-{
-	const char *id = s->workload->nearest->id, *set = set_of_id(id, s->arena);
-
-	if (entry_is_generated(s->workload->nearest))
-		return "The entry was made for a pod; check the annotation of the refused pod";
-	if (set != NULL)
-		return arena_printf(s->arena,
-				    "If the entry is meant for this workload, correct the files of the set '%s'", set);
-	return arena_printf(
-		s->arena, "If the entry is meant for this workload, run `" NAME " entry edit -entryID %s %s", id, flag);
-}
-
-/* Operators paste the command, and an agent chose the selectors. So only plain ones appear in it. */
+/* The flags that make the entry match the workload. NULL: they would be a guess. */
 static const char *corrected_selectors(const struct search *s, const Pb__Entry *entry)
 {
-	static const char plain[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789:/._@-";
 	OWN_BUF flags = { 0 };
 
+	if (s->n_ties > 1 || s->has_rival)
+		return NULL;
 	for (size_t i = 0; i < entry->n_selectors; i++) {
-		const Pb__Selector *own = nearest_selector(s, entry->selectors[i], &(int){ 0 });
-		const char *text = own != NULL ? arena_printf(s->arena, "%s:%s", own->type, own->value) : NULL;
+		const Pb__Selector *own = nearest_selector(s, entry->selectors[i], &(int){ SCORE_SWAPPED - 1 });
 
-		if (text == NULL || text[strspn(text, plain)] != '\0')
-			return "-selector TYPE:VALUE`, which replaces all of its selectors";
-		buf_printf(&flags, "%s-selector %s", i > 0 ? " " : "", text);
+		if (own == NULL || !explain_may_repeat(own))
+			return NULL;
+		buf_printf(&flags, "%s-selector %s", i > 0 ? " " : "",
+			   shell_word(s->arena, arena_printf(s->arena, "%s:%s", own->type, own->value)));
 	}
-	return arena_printf(s->arena,
-			    "%s`. Every workload with these selectors then gets the identity, and all others lose it",
-			    buf_text(&flags));
+	return arena_strdup(s->arena, buf_text(&flags));
 }
 
 static void describe_stored(const struct search *s, const Pb__Entry *entry)
@@ -307,12 +334,22 @@ static void describe_stored(const struct search *s, const Pb__Entry *entry)
 		conclude(s, "other parent",
 			 arena_printf(s->arena, "the selectors match, but the entry's parent ID is %s, not agent %s",
 				      entry->parent_id->path, agent_text(s)),
-			 edit_remedy(s, "-parentID ID`"));
+			 explain_edit_remedy(s->lookups, entry, NULL));
 	else if (differences.len > 0)
-		conclude(s, "other selectors", arena_printf(s->arena, "the workload %s", buf_text(&differences)),
-			 edit_remedy(s, corrected_selectors(s, entry)));
+		conclude(s, "other selectors",
+			 arena_printf(s->arena, "the workload %s%s", buf_text(&differences),
+				      s->n_ties > 1 ? "; other entries are equally near" : ""),
+			 explain_edit_remedy(s->lookups, entry, corrected_selectors(s, entry)));
 	else
 		conclude(s, "matches now", "the entry matches, but the agent had not received it", NULL);
+}
+
+static const char *undo_remedy(const struct search *s)
+{
+	if (s->n_ties > 1)
+		return "Other deleted entries matched too; `" NAME " history -deleted` lists them";
+	return arena_printf(s->arena, "If that was a mistake, run `" NAME " history undo %" PRIu64 " -entryID %s`",
+			    s->workload->deleted_by, s->workload->nearest->id);
 }
 
 static void describe(const struct search *s)
@@ -332,9 +369,7 @@ static void describe(const struct search *s)
 	else if (w->deleted_by != 0)
 		conclude(s, "entry deleted",
 			 arena_printf(s->arena, "the entry matched, but change %" PRIu64 " deleted it", w->deleted_by),
-			 arena_printf(s->arena,
-				      "If that was a mistake, run `" NAME " history undo %" PRIu64 " -entryID %s`",
-				      w->deleted_by, w->nearest->id));
+			 undo_remedy(s));
 	else
 		describe_stored(s, w->nearest);
 }
@@ -381,16 +416,22 @@ static enum code list_refusals(struct lookups *lookups, const char *agent_id, si
 enum code refusals_fetch(struct cli *cli, const char *agent_id, size_t limit, struct refusals *out, struct err *err)
 {
 	OWN_LOOKUPS lookups = { cli };
+	struct search *searches;
 
 	TRY(list_refusals(&lookups, agent_id, limit, out, err));
 	if (out->n == 0)
 		return CODE_OK;
 	TRY(lookups_open(&lookups, err));
+	searches = arena_alloc(cli->arena, out->n * sizeof *searches);
 	for (size_t i = 0; i < out->n; i++) {
-		struct search s = begin_search(&lookups, &out->items[i]);
-
-		find_nearest(&s);
-		describe(&s);
+		searches[i] = begin_search(&lookups, &out->items[i]);
+		find_nearest(&searches[i]);
+	}
+	for (struct search *s = searches; s < searches + out->n; s++) {
+		for (const struct search *other = searches; other < searches + out->n && s->best > 0; other++)
+			s->has_rival |= other != s && other->best >= s->best &&
+					strcmp(other->workload->nearest->id, s->workload->nearest->id) == 0;
+		describe(s);
 	}
 	if (lookups.failure.code != CODE_OK) /* "no entry is similar" would be wrong */
 		*err = lookups.failure;
