@@ -82,31 +82,34 @@ static const char *url_remedy(const Pb__ClusterFederation *d, struct arena *aren
 			    td, d->is_foreign ? " -replace" : "");
 }
 
+/* The partner chooses the URL, so it stays out of the remedy. It could imitate a command that the console offers. */
 static const char *remedy(const Pb__ClusterFederation *d, struct arena *arena)
 {
 	const char *refresh = arena_printf(arena, "run `" NAME " federation refresh -id %s`", d->trust_domain);
+	const char *show = arena_printf(arena, "`" NAME " federation show -trustDomain %s`", d->trust_domain);
+	const char *url = arena_printf(arena, "the URL in %s", d->configured ? "federates_with" : show);
 
 	if (d->failed_at != 0 && d->other_server)
 		return arena_printf(arena,
 				    "Another server answers at %s. If a proxy terminates TLS there, make the proxy "
 				    "pass TLS through, and %s. If the URL or the endpoint's SPIFFE ID is wrong, %s",
-				    d->url, refresh, url_remedy(d, arena));
+				    url, refresh, url_remedy(d, arena));
 	if (strcmp(d->state, "incomplete") == 0)
 		return arena_printf(arena, "Ask the partner to replace that key. Then %s",
 				    d->related ? refresh : "store the new bundle with `bundle set`");
 	if (d->failed_at != 0 && d->other_bundle)
 		return arena_printf(arena,
-				    "If the URL is not the partner's endpoint, %s. If the partner uses that CA on "
-				    "purpose, get its bundle over a trusted channel, and store it with `bundle set`",
-				    url_remedy(d, arena));
+				    "If %s is not the partner's endpoint, %s. If the partner uses that CA on purpose, "
+				    "get its bundle over a trusted channel, and store it with `bundle set`",
+				    url, url_remedy(d, arena));
 	if (strcmp(d->state, "foreign") == 0)
 		return arena_printf(arena,
 				    "If %s is not the partner's endpoint, %s. If the partner uses that CA on purpose, "
 				    "federate with the profile https_spiffe",
-				    d->url, url_remedy(d, arena));
+				    url, url_remedy(d, arena));
 	if (d->is_web || strcmp(d->state, "failing") == 0)
-		return arena_printf(arena, "Check the partner's endpoint at %s, and %s. If the URL is wrong, %s",
-				    d->url, refresh, url_remedy(d, arena));
+		return arena_printf(arena, "Check the partner's endpoint at %s, and %s. If the URL is wrong, %s", url,
+				    refresh, url_remedy(d, arena));
 	return arena_printf(arena,
 			    "Get a current file from the partner over a trusted channel, and run `" NAME
 			    " federation add %s FILE`. For a plain bundle, use `bundle set`",

@@ -210,7 +210,7 @@ def other_server(w):
     for url in a.url.replace("127.0.0.1", "localhost"), proxy.base + "/":
         advice = said(a, "federation", "add", b.td, export(b, url=url)[0], "-yes", code=2)
         for out in advice, said(a, "federation", "status"):
-            has(url, out, "Another server answers at " + url, "proxy")
+            has(url, out, "Another server answers at the URL", "proxy")
         if url != proxy.base + "/":
             follow(a, advice, "federation add", FILE=export(b)[0])
     proxy.server.shutdown()

@@ -50,6 +50,8 @@ static void print_table(const Pb__ClusterFederation *all, struct arena *arena)
 			       printable(d->remedy));
 		else if (d->has_entry_count && d->entry_count == 0)
 			partner_warn_of_no_entry(d->trust_domain);
+		if (d->problem[0] != '\0' && d->url[0] != '\0')
+			printf("  URL: %s\n", printable(d->url));
 		if (d->other_trust_domain[0] != '\0')
 			partner_warn_of_other_ca(d->trust_domain, d->other_trust_domain);
 	}
