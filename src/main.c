@@ -847,6 +847,7 @@ int main(int argc, char **argv)
 		return 127;
 	}
 	cli_expand_ids = short_forms_expand;
+	console_commands = commands;
 	reach_explain_outage = unit_explain_outage;
 	credentials_exchange = token_exchange_credentials;
 	output_filter_install();

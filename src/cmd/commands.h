@@ -13,6 +13,7 @@ extern const struct cli_command cmd_apply, cmd_diff;
 extern const struct cli_command cmd_bench;
 extern const struct cli_command cmd_ca_list, cmd_ca_rotate;
 extern const struct cli_command cmd_console, cmd_doctor;
+extern const struct command *console_commands; /* the program's table, which the program sets */
 extern const struct cli_command cmd_init, cmd_join, cmd_reload, cmd_reset, cmd_restart;
 extern const struct cli_command cmd_bundle_append, cmd_bundle_count, cmd_bundle_delete, cmd_bundle_list, cmd_bundle_set,
 	cmd_bundle_show;

@@ -159,7 +159,8 @@ def page(w):
         browser.click("#2")
         browser.shows("Change 2", "trefoil history undo 2", "hint", "onerror", NOTE)
         browser.click("Copy")
-        same("the selection", browser.evaluate("getSelection().toString()"), "trefoil history undo 2")
+        same("the selection", browser.evaluate("getSelection().toString()"),
+             "trefoil history undo 2 -context local -socketPath " + server.sock)
         browser.click("web")
         browser.shows("Entry ID", "in change #1", "in change #2: " + NOTE)
         server.cli("entry", "delete", "-entryID", "web", "-note", NOTE)

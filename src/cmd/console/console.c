@@ -1,8 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `console`: serves a read-only web page on loopback (docs/operate/console.md). It changes and stores nothing, so a
  * signal needs no handler. It opens no browser, because the token would be visible in the arguments of that process. */
+#include "base/path.h"
 #include "base/rand.h"
+#include "base/string_list.h"
 #include "cli/client.h"
+#include "cli/command.h"
+#include "cli/context.h"
+#include "cli/credentials.h"
+#include "cli/reach.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/status_report.h"
 #include "cmd/commands.h"
@@ -11,7 +17,10 @@
 #include "cmd/console/routes.h"
 #include "cmd/console/sources.h"
 
+#include <limits.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
 
 #define ADDRESS "127.0.0.1"
 
@@ -21,6 +30,63 @@ struct console_options {
 	struct cli_flags cli;
 	int64_t port;
 };
+
+const struct command *console_commands;
+
+/* --- commands for the page --- */
+
+static void put_flag(struct buf *out, const char *name, const char *value, struct arena *arena)
+{
+	buf_printf(out, " -%s %s", name, shell_word(arena, value));
+}
+
+static void put_path_flag(struct buf *out, const char *name, const char *path, struct arena *arena)
+{
+	const char *base = path[0] == '/' ? "/" : getcwd(arena_alloc(arena, PATH_MAX), PATH_MAX);
+
+	if (path[0] != '\0')
+		put_flag(out, name, path_join(arena, base ?: ".", path), arena);
+}
+
+/* The flags that select this console's cluster, whatever the directory, environment and current context are. */
+static const char *connection_flags(const struct cli *cli)
+{
+	const struct context *context = reach_context(cli->reach);
+	const struct cli_flags *flags = cli->flags;
+	struct arena *arena = cli->arena;
+	OWN_BUF out = { 0 }, servers = { 0 };
+
+	put_flag(&out, "context", context != NULL ? context->name : CONTEXT_LOCAL, arena);
+	for (size_t i = 0; reach_server(cli->reach, i) != NULL; i++)
+		buf_printf(&servers, "%s%s", i > 0 ? "," : "", reach_server(cli->reach, i));
+	if (servers.len == 0)
+		put_path_flag(&out, "socketPath", reach_socket(cli->reach), arena);
+	else if (context == NULL || flags->servers[0] != '\0' || env_text(CLI_SERVERS_VARIABLE)[0] != '\0')
+		put_flag(&out, "server", buf_text(&servers), arena);
+	if (flags->workload_socket[0] != '\0') {
+		put_path_flag(&out, "workloadSocket", flags->workload_socket, arena);
+	} else if (servers.len > 0 && context == NULL && !credentials_use_exchange(flags)) {
+		put_path_flag(&out, "svid", flags->svid[0] != '\0' ? flags->svid : env_text(CLI_SVID_VARIABLE), arena);
+		put_path_flag(&out, "key", flags->key[0] != '\0' ? flags->key : env_text(CLI_KEY_VARIABLE), arena);
+		put_path_flag(&out, "bundle", flags->bundle[0] != '\0' ? flags->bundle : env_text(CLI_BUNDLE_VARIABLE),
+			      arena);
+	}
+	return arena_strdup(arena, buf_text(&out));
+}
+
+/* The flags, and the commands that can use them. The page offers no other command of this program for copying. */
+static const char *describe_connection(const struct cli *cli)
+{
+	OWN_BUF names = { 0 };
+
+	for (const struct command *command = console_commands; command->words != NULL; command++)
+		if (command->client != NULL && flags_find(&command->client->flags, "context", strlen("context")) &&
+		    (command->client->scope == SCOPE_CLUSTER || !reach_by_tcp(cli->reach)))
+			json_write(&names, J_STR(NULL, command->words));
+	return json_object_text(cli->arena, J_STR("flags", connection_flags(cli)), J_ARRAY("commands", J_FROM(&names)));
+}
+
+/* --- the command --- */
 
 static void start_feeds(struct console *console)
 {
@@ -65,6 +131,7 @@ static enum code run(struct cli *cli, const void *given, struct err *err)
 	}
 	rand_bytes(token, sizeof token);
 	console.token = arena_hex(cli->arena, token, sizeof token);
+	console.connection = describe_connection(cli);
 	console.servers = servers_new(cli);
 	servers_set_roles(console.servers, roles);
 	start_feeds(&console);

@@ -227,7 +227,7 @@ __attribute__((noinline)) static struct entry_checks *check_all(struct lookups *
 
 static bool is_listed(const struct feed_reading *reading, const struct feed_copy *next)
 {
-	return reading->copy != NULL && reading->copy->roles_version == next->roles_version;
+	return reading->copy != NULL && reading->copy->access_version == next->access_version;
 }
 
 static enum code fetch_checks(struct session *session, const struct feed_copy *last, struct feed_copy *next,

@@ -7,7 +7,8 @@
 #include <stdatomic.h>
 
 /* A feed keeps the newest copy of one kind of data. It has its own thread and connection, so a slow call delays only
- * its own feed. It calls the server only while a page reads it. Feeds run until the process exits. */
+ * its own feed. It calls the server only while a page reads it. Feeds run until the process exits.
+ * If a server refuses one feed what it has allowed before, all feeds drop their copies. */
 struct feed;
 
 /* Immutable once its feed has published it. */
@@ -18,12 +19,12 @@ struct feed_copy {
 	struct feed_copy *base; /* a reference to another feed's copy that `data` points into, or NULL */
 	uint64_t change_count;  /* of Cluster.ChangeCounts before `data` was listed, or a digest of its inputs */
 	int64_t listed_ms;
-	uint64_t roles_version; /* of the caller, whose roles have filtered `data` */
+	uint64_t access_version; /* servers_access_version before `data` was fetched */
 };
 
 struct feed_source {
 	/* Fills `next`, whose arena is also the session's. If `last` is still current, it leaves next->data NULL.
-	 * `last` is NULL at first, and after the caller's roles have changed. */
+	 * `last` is NULL at first, and after the caller's access has changed. */
 	enum code (*fetch)(struct session *session, const struct feed_copy *last, struct feed_copy *next,
 			   struct err *err);
 	int64_t interval_ms, timeout_ms;
@@ -34,10 +35,11 @@ struct feed_source {
 struct feed *feed_start(const struct feed_source *source, const struct console *console);
 
 struct feed_reading {
-	struct feed_copy *copy; /* NULL: no fetch has succeeded yet */
+	struct feed_copy *copy; /* NULL: none is fetched, or the caller may have lost the right to see it */
 	int64_t age_ms;         /* since the copy was last known to be current */
 	int64_t busy_ms;        /* the duration of the fetch in progress */
 	struct err failure;     /* of the last fetch */
+	uint64_t access_version;
 };
 
 /* Never waits for the server. Any thread may call it. */

@@ -7,6 +7,7 @@
 
 struct console {
 	const char *token;
+	const char *connection; /* a JSON object: see describe_connection */
 	struct servers *servers;
 	struct feed *status, *better_server, *connected, *authorities, *federation, *entries, *agents, *contacts;
 	struct feed *history, *entry_checks, *refusals, *doctor;

@@ -217,7 +217,7 @@ static void count_in_folder(struct folders *folders, const char *chosen, const c
 static const struct entry_checks *usable_checks(const struct feed_reading *checked, const struct feed_reading *entries)
 {
 	bool usable = checked->copy != NULL && entries->copy != NULL && checked->failure.code == CODE_OK &&
-		      checked->copy->base->roles_version == entries->copy->roles_version;
+		      checked->copy->base->access_version == entries->copy->access_version;
 
 	return usable ? feed_data(checked) : NULL;
 }

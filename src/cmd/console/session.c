@@ -10,10 +10,11 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { ADDRESSES_MAX = 128, CONNECT_MS = 3000 };
+enum { ADDRESSES_MAX = 128, CONNECT_MS = 3000, LOGIN_ID_MAX = 64 };
 /* A call that takes longer has waited for a leader or for a member, which is no load for the server. */
 enum { CALL_WORK_MAX_MS = 250 };
 
@@ -27,7 +28,8 @@ struct servers {
 	size_t n, chosen;
 	struct buf roles, roles_text; /* `roles` is encoded, and empty for an administrator */
 	unsigned permissions;
-	uint64_t roles_version;
+	_Atomic uint64_t access_version;
+	char login_id[LOGIN_ID_MAX]; /* only servers_check_login uses it */
 };
 
 /* --- servers --- */
@@ -49,6 +51,7 @@ struct servers *servers_new(struct cli *cli)
 	servers->flags = *cli->flags;
 	if (context != NULL) {
 		servers->flags.context = context->name;
+		snprintf(servers->login_id, sizeof servers->login_id, "%s", context->login_id);
 	} else if (servers->n == 0) {
 		servers->flags.context = CONTEXT_LOCAL;
 		servers->flags.instance = "";
@@ -138,7 +141,7 @@ void servers_set_roles(struct servers *servers, const struct roles *roles)
 		}
 		servers->permissions = permissions;
 		servers->has_roles = roles != NULL;
-		servers->roles_version++;
+		servers->access_version++;
 	}
 	pthread_mutex_unlock(&servers->lock);
 }
@@ -161,14 +164,27 @@ bool servers_has_roles(struct servers *servers)
 	return servers->has_roles;
 }
 
-uint64_t servers_roles_version(struct servers *servers)
+uint64_t servers_access_version(struct servers *servers)
 {
-	uint64_t version;
+	return servers->access_version;
+}
 
-	pthread_mutex_lock(&servers->lock);
-	version = servers->roles_version;
-	pthread_mutex_unlock(&servers->lock);
-	return version;
+void servers_doubt_access(struct servers *servers)
+{
+	servers->access_version++;
+}
+
+void servers_check_login(struct servers *servers, struct arena *arena)
+{
+	struct context now;
+
+	if (!servers->has_login)
+		return;
+	if (context_read(servers->flags.context, arena, &now, &(struct err){ 0 }) != CODE_OK)
+		now.login_id = "";
+	if (strncmp(servers->login_id, now.login_id, LOGIN_ID_MAX - 1) != 0)
+		servers_doubt_access(servers);
+	snprintf(servers->login_id, sizeof servers->login_id, "%s", now.login_id);
 }
 
 static const char *chosen_address(struct servers *servers)
@@ -199,8 +215,10 @@ static enum code open_connection(struct session *session, const char *address, s
 	session_disconnect(session);
 	session->arena = arena_new();
 	session->address = address;
+	session->access_version = session->servers->access_version;
 	rc = reach_new(&session->servers->flags, session->arena, &session->reach, err);
-	if (rc != CODE_OK && session->servers->has_login) /* `logout` has deleted the context */
+	/* `logout` has deleted the context, or the SVID is no longer valid. An agent that is down proves nothing. */
+	if (rc != CODE_OK && rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED)
 		rc = err->code = CODE_UNAUTHENTICATED;
 	TRY(rc);
 	for (size_t i = 0; reach_server(session->reach, i) != NULL; i++)
@@ -214,7 +232,8 @@ static enum code attempt(struct session *session, const char *address, struct rp
 	int64_t began_ms, took_ms;
 	enum code rc;
 
-	if (session->client == NULL || session->address != address)
+	if (session->client == NULL || session->address != address ||
+	    session->access_version != session->servers->access_version)
 		TRY(open_connection(session, address, err));
 	client_metadata(session->client, METADATA_NODE, cli->node);
 	client_timeout(session->client, session->timeout_ms);

@@ -26,7 +26,11 @@ void servers_set_roles(struct servers *servers, const struct roles *roles);
 /* PERMISSION_DENIED, with a text for the page, unless the roles have one of the permissions. 0 needs none. */
 enum code servers_check_permission(struct servers *servers, unsigned permissions, struct err *err);
 bool servers_has_roles(struct servers *servers);
-uint64_t servers_roles_version(struct servers *servers); /* changes whenever the roles do */
+/* Changes with the caller's roles or login, and with servers_doubt_access. Older data and connections are invalid. */
+uint64_t servers_access_version(struct servers *servers);
+void servers_doubt_access(struct servers *servers); /* after a server has refused the caller */
+/* Notices a logout or another login under the same name, which an open connection would outlast. */
+void servers_check_login(struct servers *servers, struct arena *arena);
 
 enum { DECLINED_MAX = 3 };
 
@@ -42,6 +46,7 @@ struct session {
 	struct arena *arena;                /* of `reach` */
 	struct reach *reach;
 	struct client *client;
+	uint64_t access_version; /* of `client` */
 };
 
 void session_init(struct session *session, struct servers *servers, int64_t timeout_ms);

@@ -14,11 +14,22 @@
 #include "cmd/explain/refusals.h"
 
 #include "changes.pb-c.h"
+#include "entry_checks.pb-c.h"
 
 #include <pwd.h>
 #include <unistd.h>
 
 enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 6000, RELIST_MS = 30 * 1000, REFUSALS_SHOWN = 50 };
+
+/* An ID in cluster.admin_ids may count the changes, even if it has lost the right to list. So this makes an empty call
+ * that needs that right, and that the audit log omits. */
+static bool may_still_list(struct session *session)
+{
+	const Pb__FindClashesRequest request = PB__FIND_CLASHES_REQUEST__INIT;
+
+	return reach_spiffe_id(session->reach) == NULL || servers_has_roles(session->servers) ||
+	       cli_call(&session->cli, RPC(FindClashes, &request, NULL), &(struct err){ 0 }) != CODE_PERMISSION_DENIED;
+}
 
 enum code source_check_changes(struct session *session, enum source_part part, const struct feed_copy *last,
 			       struct feed_copy *next, bool *changed, struct err *err)
@@ -35,6 +46,7 @@ enum code source_check_changes(struct session *session, enum source_part part, c
 				     : part == SOURCE_AGENTS ? counts->agents
 							     : counts->trust;
 		*changed = last == NULL || last->change_count != next->change_count;
+		*changed = *changed || !may_still_list(session);
 	}
 	next->listed_ms = *changed ? clock_mono_ms() : last->listed_ms;
 	return CODE_OK;
@@ -102,6 +114,7 @@ static enum code collect_status(struct session *session, struct overview *out, s
 	size_t n = servers_count(session->servers), attempts = n > 0 ? n : 1;
 	struct err refusal = { 0 };
 
+	servers_check_login(session->servers, session->cli.arena);
 	for (size_t i = 0; i < attempts; i++) {
 		enum code rc = ask_server(session, out, err);
 
@@ -150,7 +163,8 @@ static enum code fetch_status(struct session *session, const struct feed_copy *l
 	}
 	json.len--; /* reopens the object */
 	put_roles(&json, overview.roles);
-	json_write(&json, J_STR("user", overview.user), J_STR("credentials", overview.credentials), J_END_OBJECT);
+	json_write(&json, J_STR("user", overview.user), J_STR("credentials", overview.credentials),
+		   J_RAW("connection", session->console->connection), J_END_OBJECT);
 	next->data = arena_strdup(next->arena, buf_text(&json));
 	return CODE_OK;
 }

@@ -169,7 +169,7 @@ static enum code choose_bundle(struct addition *a, const Pb__ClusterFederation *
 	return CODE_OK;
 }
 
-/* *fetched is NULL if the endpoint does not work yet. Later fetches get the same checks, so that is no reason to stop. */
+/* *fetched is NULL if the endpoint does not work yet. That is no error, because later fetches get the same checks. */
 static enum code check_endpoint(struct addition *a, bool uses_file, const Pb__Bundle **fetched, struct err *err)
 {
 	Pb__FederationRelationship planned = *a->relationship;

@@ -18,6 +18,12 @@ let lastLeader = "", lastRecordTime = 0;
 
 const presentMembers = status => (status.members ?? []).filter(member => member.state !== "removed");
 
+export function forgetStatus() {
+  samples.clear();
+  elections.length = 0;
+  lastLeader = "";
+}
+
 export function recordStatus(status) {
   // After a pause, as in a hidden tab, the old samples would pass for recent ones.
   const afterGap = Date.now() - lastRecordTime > GAP_MS;

@@ -6,7 +6,7 @@ const INVISIBLE = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u061c\u200b-\u200f\u
 
 const OUTDATED_S = 10, COPIED_MS = 2000;
 // A command has only plain words and single-quoted text, so a shell expands nothing in it and runs nothing else.
-const COMMAND = /(?:trefoil|trefoil-agent|kubectl|systemctl) (?:[\w @%+=:,./-]|'[^'\n\t]*'|\\')+/;
+const COMMAND = /trefoil(?:-agent)? (?:[\w @%+=:,./-]|'[^'\n\t]*'|\\')+/;
 const CODE = new RegExp(`\`(?:(${COMMAND.source})|([^\`]*))\``);
 
 function visible(text) {
@@ -124,15 +124,26 @@ document.addEventListener("click", async ({target}) => {
   }
 });
 
-const command = text => h("span.command", h("code", text),
+let connection = null;
+export const setConnection = value => connection = value;
+
+// The terminal may select another cluster than this page shows. So a command gets the console's connection flags, and
+// has no Copy button if it cannot take them. The agent's commands act on their own machine.
+function command(text) {
+  const isDirected = connection?.commands.some(words => `${text} `.startsWith(`trefoil ${words} `));
+  return isDirected ? copyable(text + connection.flags)
+    : text.startsWith("trefoil-agent ") ? copyable(text) : h("code", text);
+}
+
+const copyable = text => h("span.command", h("code", text),
   h("button.copy", {type: "button"}, copied.text === text && performance.now() < copied.until ? "Copied" : "Copy"));
 
 // A message can also begin with a node's name, whose case must not change.
 export const sentence = text =>
   text.replace(/^(?=(an?|the|there|these|this|no|run|check|create|agent|entry) )./, letter => letter.toUpperCase());
 
-// Advice has its commands between backticks, or on lines of their own. A finding can quote selectors, which could
-// imitate a command, so a finding goes through sentence() instead.
+// Advice has its commands between backticks, or on lines of their own. Findings, errors and notes can quote an
+// outsider's text, which could imitate a command, so they never go through this function.
 export function prose(text) {
   const parts = sentence(text).replace(/(?<=^|\n)trefoil [^`\n]*(?=\n|$)/g, "`$&`").split(CODE);
   return parts.map((part, i) => part && [String, command, code => h("code", code)][i % 3](part));

@@ -175,7 +175,7 @@ function undo(change, expired, caller) {
   return [prose(`\`trefoil history undo ${change.number}\``),
   h("p.quiet", caller && !mayWrite(caller)
     ? "Your roles cannot change entries, so an administrator must run this command."
-    : "The command shows its plan, and asks for confirmation. Add any connection flags that you gave the console.")];
+    : "The command shows its plan, and asks for confirmation.")];
 }
 
 function record(row) {

@@ -6,8 +6,8 @@
 import {accessView, userBadge} from "./access.js";
 import {get, sleep, takeToken} from "./api.js";
 import {authoritiesView} from "./authorities.js";
-import {clusterView, healthTone, recordStatus} from "./cluster.js";
-import {clipped, h, link, prose, state, update} from "./dom.js";
+import {clusterView, forgetStatus, healthTone, recordStatus} from "./cluster.js";
+import {clipped, h, link, prose, setConnection, state, update} from "./dom.js";
 import {explainView} from "./explain.js";
 import {duration} from "./format.js";
 import {changeView, historyView} from "./history.js";
@@ -34,23 +34,23 @@ const SLOW_MS = 3000, REQUEST_TIMEOUT_MS = 10000;
 
 const element = id => document.getElementById(id);
 let view, openedBy, leaveView = new AbortController();
-let reading = {}, status = null, statusTime = 0;
+let reading = {}, status = null, statusTime = 0, access;
 
 // Returns {label, text} if the page does not show current data.
 function trouble() {
   const shown = status ? ` The page shows data from ${duration((Date.now() - statusTime) / 1000)} ago.` : "";
   if (reading.lost === "token") {
     return {label: "No access",
-      text: "This page has no valid token. Open the complete URL that `trefoil console` printed."};
+      text: prose("This page has no valid token. Open the complete URL that `trefoil console` printed.")};
   }
   if (reading.lost) {
-    return {label: "Disconnected", text: "The console command has exited or is unreachable. " +
-      "Run `trefoil console` again, and open the new URL." + shown};
+    return {label: "Disconnected", text: prose("The console command has exited or is unreachable. " +
+      "Run `trefoil console` again, and open the new URL." + shown)};
   }
   if (reading.code === "Unauthenticated") {
-    return {label: "Logged out",
-      text: `Your login is no longer valid: ${reading.error}.${shown} Log in to continue.`};
+    return {label: "Logged out", text: `Your login is no longer valid: ${reading.error}. Log in to continue.`};
   }
+  if (reading.code === "PermissionDenied") return {label: "No access", text: `Access is denied: ${reading.error}.`};
   if (reading.error) {
     return {label: "Stale", text: `Cannot get the status from any server: ${reading.error}.${shown} Retrying…`};
   }
@@ -63,7 +63,7 @@ function redraw() {
     `${status.node} last knew it.`;
   const degraded = status && healthTone(status) !== "good" && ![overviewView, clusterView].includes(openedBy) &&
     [`The ${status.members ? "cluster" : "server"} is ${status.health}. `, link("cluster", {}, "See the problems")];
-  const message = problem ? prose(problem.text) : noQuorum || degraded;
+  const message = problem ? problem.text : noQuorum || degraded;
   const current = status && reading.age_ms < 2 * SLOW_MS;
   document.body.classList.toggle("stale", problem !== null);
   document.title = [view.title, status?.trust_domain, "Trefoil"].filter(Boolean).join(" · ");
@@ -97,13 +97,27 @@ function navigate() {
   redraw();
 }
 
+// When the user's access changes, the page drops all that it has read, and the view asks again.
+function checkAccess() {
+  if (reading.lost === "command") return;
+  const previous = access;
+  access = `${reading.access_version} ${["Unauthenticated", "PermissionDenied"].includes(reading.code)}`;
+  if (previous === undefined || previous === access) return;
+  status = null;
+  setConnection(null);
+  forgetStatus();
+  navigate();
+}
+
 async function watchStatus() {
   for (let first = true; ; first = false) {
     if (first || !document.hidden) {
       if (reading.lost === "token") takeToken(); // another tab may have stored a new one
       reading = await get("status", {}, AbortSignal.timeout(REQUEST_TIMEOUT_MS));
+      checkAccess();
       if (reading.data) {
         status = reading.data;
+        setConnection(status.connection);
         statusTime = Date.now() - reading.age_ms;
         if (!trouble() && reading.age_ms < 2 * SLOW_MS) recordStatus(status);
       }
