@@ -9,19 +9,18 @@ const char *publish_resource_version(const struct publish_attempt *attempt, cons
 	return attempt->is_conditional ? kube_text(json_get(object, "metadata"), "resourceVersion") : NULL;
 }
 
-bool publish_is_in_config_map(struct publish_attempt *attempt, const struct kube *kube, const char *path,
-			      const char *key, const char **version)
+enum code publish_read_config_map(struct publish_attempt *attempt, const struct kube *kube, const char *path,
+				  const char *key, const char **version, struct err *err)
 {
 	const struct kube_request request = { .method = "GET", .path = path, .timeout_ms = PUBLISH_READ_MS };
 	const struct json *object = NULL;
 	const char *found;
 	int status;
+	enum code rc = kube_ask(attempt->fetcher, kube, &request, attempt->arena, &object, &status, err);
 
-	*version = NULL;
-	if (kube_ask(attempt->fetcher, kube, &request, attempt->arena, &object, &status, NULL) != CODE_OK &&
-	    status != 404)
-		return false;
+	if (rc != CODE_OK && status < 300) /* no response, or an unusable one */
+		return rc;
 	*version = publish_resource_version(attempt, object);
-	found = kube_text(json_get(object, "data"), key);
-	return publish_is_there(attempt, (struct span){ (const uint8_t *)found, found == NULL ? 0 : strlen(found) });
+	found = json_text_of(json_get(object, "data"), key);
+	return publish_note_read(attempt, status, (struct span){ (const uint8_t *)found, strlen(found) }, err);
 }

@@ -5,10 +5,10 @@
 #include "kube/kube.h"
 #include "publish/publish.h"
 
-/* Reads the ConfigMap at `path`, and returns publish_is_there for its `key`. Returns false if the read fails. *version
- * receives the precondition for the write, or NULL. */
-bool publish_is_in_config_map(struct publish_attempt *attempt, const struct kube *kube, const char *path,
-			      const char *key, const char **version);
+/* Reads `key` of the ConfigMap at `path`, and calls publish_note_read. *version receives the precondition for the
+ * write, or NULL. */
+enum code publish_read_config_map(struct publish_attempt *attempt, const struct kube *kube, const char *path,
+				  const char *key, const char **version, struct err *err);
 
 /* The resourceVersion that a write to this object should name, or NULL. */
 const char *publish_resource_version(const struct publish_attempt *attempt, const struct json *object);

@@ -106,7 +106,8 @@ static enum code put_config_map(const struct round *r, struct err *err)
 	const char *version;
 	OWN_BUF members = { 0 };
 
-	if (publish_is_in_config_map(r->attempt, r->kube, path, r->cluster->config_map_key, &version))
+	TRY(publish_read_config_map(r->attempt, r->kube, path, r->cluster->config_map_key, &version, err));
+	if (publish_is_there(r->attempt))
 		return CODE_OK;
 	TRY(publish_confirm(r->attempt, err));
 	json_write(&members, J_OBJECT("data", J_STR(r->cluster->config_map_key, r->pem)));
@@ -156,6 +157,23 @@ static const struct kind webhooks[] = {
 };
 static const struct kind api_services = { "/apis/apiregistration.k8s.io/v1/apiservices", "application/merge-patch+json", write_api_service };
 
+static enum code may_replace(const struct round *r, const struct json *holder, struct err *err)
+{
+	const char *base64 = json_text_of(holder, "caBundle");
+	OWN_BUF found = { 0 };
+
+	buf_unbase64(&found, base64, strlen(base64), 0); /* the API server accepts only valid base64 */
+	return publish_may_replace(r->attempt, buf_span(&found), err);
+}
+
+/* `object` is a webhook configuration or an API service. */
+static enum code check_ownership(const struct round *r, const struct json *object, struct err *err)
+{
+	for (const struct json *hook = json_first(object, "webhooks", JSON_ARRAY); hook != NULL; hook = hook->next)
+		TRY(may_replace(r, json_get(hook, "clientConfig"), err));
+	return may_replace(r, json_get(object, "spec"), err);
+}
+
 /* One that cannot be changed holds up no other. */
 static enum code put_labelled(const struct round *r, const struct kind *kind, const char *label, struct err *err)
 {
@@ -176,12 +194,16 @@ static enum code put_labelled(const struct round *r, const struct kind *kind, co
 		const char *version = publish_resource_version(r->attempt, item);
 		OWN_BUF members = { 0 };
 		struct err why = { 0 };
+		enum code rc;
 
 		if (name == NULL || !kind->write(r, item, &members))
 			continue;
 		TRY(publish_confirm(r->attempt, err));
-		if (patch(r, kind->patch_type, path_of(r, kind->path, name), version, &members, &why) != CODE_OK &&
-		    first.code == CODE_OK)
+		if (check_ownership(r, item, &why) != CODE_OK)
+			rc = err_wrap(&why, why.code, "%s", path_of(r, kind->path, name));
+		else
+			rc = patch(r, kind->patch_type, path_of(r, kind->path, name), version, &members, &why);
+		if (rc != CODE_OK && first.code == CODE_OK)
 			first = why;
 	}
 	return first.code == CODE_OK ? CODE_OK : err_set(err, first.code, "%s", first.text);

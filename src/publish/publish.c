@@ -24,6 +24,7 @@
 #include "bundle/pem.h"
 #include "plugin_host/external.h"
 #include "proto/pb.h"
+#include "publish/ownership.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -101,21 +102,44 @@ static enum code read_document(const struct publisher *p, uint64_t *version, str
 	return publish_document(bundle, p->place->format, p->place->refresh_hint_s, document, err);
 }
 
-bool publish_is_there(struct publish_attempt *attempt, struct span found)
+enum code publish_note_read(struct publish_attempt *attempt, int status, struct span content, struct err *err)
 {
-	attempt->has_read = true;
-	return !attempt->must_write && span_equal(found, attempt->document);
+	if (status == 408 || status == 429 || (status >= 500 && status != 501))
+		return err_set(err, CODE_UNAVAILABLE, "cannot read the destination: status %d", status);
+	attempt->has_read = status == 200 || status == 404;
+	if (status == 200 && content.len > 0)
+		attempt->found = (struct span){ arena_memdup(attempt->arena, content.data, content.len), content.len };
+	return CODE_OK;
+}
+
+bool publish_is_there(const struct publish_attempt *attempt)
+{
+	return attempt->has_read && !attempt->must_write && span_equal(attempt->found, attempt->document);
+}
+
+enum code publish_may_replace(const struct publish_attempt *attempt, struct span found, struct err *err)
+{
+	const struct publisher *p = attempt->publisher;
+
+	/* After a long outage of the destination, the state may have forgotten the keys of the last document. */
+	if (span_equal(found, buf_span(&p->document)))
+		return CODE_OK;
+	return ownership_check(p->server, p->reader, found, p->document.len > 0, err);
 }
 
 enum code publish_confirm(struct publish_attempt *attempt, struct err *err)
 {
+	const struct publisher *p = attempt->publisher;
 	uint64_t version;
 
-	TRY(replica_barrier(attempt->publisher->server->replica, clock_mono_ms() + CONFIRM_MS, err));
-	TRY(read_version(attempt->publisher, &version, err));
+	if (!attempt->has_read)
+		TRY(ownership_check_unread(p->server, p->reader, err));
+	TRY(replica_barrier(p->server->replica, clock_mono_ms() + CONFIRM_MS, err));
+	TRY(read_version(p, &version, err));
 	attempt->is_outdated = version != attempt->version;
 	if (attempt->is_outdated)
 		return err_set(err, CODE_ABORTED, "the bundle has changed");
+	TRY(publish_may_replace(attempt, attempt->found, err));
 	attempt->has_written = true;
 	return CODE_OK;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* BundlePublisher "k8s_configmap": a key of a ConfigMap, by server-side apply. The field manager is SPIRE's, so that a
- * key that a SPIRE server has kept goes over to this one; a key that belongs to somebody else stays his (409). */
+ * migration in either direction needs no change of ownership. */
 #include "base/fault.h"
 #include "base/json_writer.h"
 #include "base/span_text.h"
@@ -51,7 +51,7 @@ static const char *remedy(int status)
 	case 403:
 		return "; the account's role needs the verbs \"patch\" and \"create\" on configmaps";
 	case 409:
-		return "; remove the key from the ConfigMap once, so that this server can take ownership of it";
+		return "; to repair a key that others have changed, the account's role needs the verb \"get\"";
 	default:
 		return "";
 	}
@@ -90,14 +90,17 @@ static enum code apply(struct publish_attempt *attempt, const struct map *map, s
 	enum code rc;
 
 	TRY(find(map, arena, &kube, err));
-	if (publish_is_in_config_map(attempt, kube, path, map->key, &version))
+	TRY(publish_read_config_map(attempt, kube, path, map->key, &version, err));
+	if (publish_is_there(attempt))
 		return CODE_OK;
 	TRY(publish_confirm(attempt, err));
 	write_body(map, span_text(attempt->document, arena), version, &body);
-	request.path = arena_printf(arena, "%s?fieldManager=" MANAGER "&force=false", path);
+	/* Whoever patches the key becomes its field manager, and only force takes it back. If the key cannot be read,
+	 * its manager is the only sign that it belongs to someone else. */
+	request.path =
+		arena_printf(arena, "%s?fieldManager=" MANAGER "&force=%s", path, attempt->has_read ? "true" : "false");
 	request.body = (struct span){ body.data, body.len };
 	rc = kube_ask(attempt->fetcher, kube, &request, arena, NULL, &status, err);
-	/* A key of another field manager also causes a 409. The last attempt, without a version, reports that. */
 	attempt->has_conflict = status == 409 && version != NULL;
 	if (rc == CODE_OK || status <= 0)
 		return rc;

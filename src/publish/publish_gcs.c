@@ -49,14 +49,13 @@ static void write_upload(const struct gcs *gcs, struct span document, struct buf
 	buf_puts(out, "\r\n--" BOUNDARY "--\r\n");
 }
 
-/* Like publish_is_there, but false if the read fails. Sets *generation only after a successful read. */
-static bool is_there(struct publish_attempt *attempt, const struct gcs *gcs, const char *authorization,
-		     const char **generation)
+/* Sets *generation only after a successful read. */
+static enum code read_object(struct publish_attempt *attempt, const struct gcs *gcs, const char *authorization,
+			     const char **generation, struct err *err)
 {
-	struct fetch_request request = { .headers = &authorization,
-					 .n_headers = 1,
-					 .max = attempt->document.len + ANSWER_MAX,
-					 .timeout_ms = PUBLISH_READ_MS };
+	struct fetch_request request = {
+		.headers = &authorization, .n_headers = 1, .max = PUBLISH_READ_MAX, .timeout_ms = PUBLISH_READ_MS
+	};
 	OWN_FETCH_ANSWER answer = { 0 };
 	OWN_BUF url = { 0 };
 
@@ -66,12 +65,12 @@ static bool is_there(struct publish_attempt *attempt, const struct gcs *gcs, con
 	url_escape(&url, gcs->object, "");
 	buf_puts(&url, "?alt=media");
 	request.url = buf_text(&url);
-	if (fetch(attempt->fetcher, &request, &answer, NULL) != CODE_OK ||
-	    (answer.status != 200 && answer.status != 404))
-		return false;
-	/* Generation 0 matches only a missing object. */
-	*generation = answer.status == 404 ? "0" : fetch_header(&answer, "x-goog-generation", attempt->arena);
-	return publish_is_there(attempt, answer.status == 404 ? (struct span){ 0 } : buf_span(&answer.body));
+	TRY(fetch(attempt->fetcher, &request, &answer, err));
+	if (answer.status == 404)
+		*generation = "0"; /* matches only a missing object */
+	else if (answer.status == 200)
+		*generation = fetch_header(&answer, "x-goog-generation", attempt->arena);
+	return publish_note_read(attempt, answer.status, buf_span(&answer.body), err);
 }
 
 static enum code put(struct publish_attempt *attempt, const void *at, struct err *err)
@@ -86,7 +85,9 @@ static enum code put(struct publish_attempt *attempt, const void *at, struct err
 	if (gcp_token(attempt->fetcher, gcs->service_account_file, arena, &token, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to get an access token");
 	headers[1] = arena_printf(arena, "Authorization: Bearer %s", token);
-	if (is_there(attempt, gcs, headers[1], &generation))
+	if (read_object(attempt, gcs, headers[1], &generation, err) != CODE_OK)
+		return err_wrap(err, err->code, "failed to write object");
+	if (publish_is_there(attempt))
 		return CODE_OK;
 	TRY(publish_confirm(attempt, err));
 	buf_puts(&url, "https://storage.googleapis.com/upload/storage/v1/b/");

@@ -28,26 +28,22 @@ static const struct option options[] = {
 	END,
 };
 
-/* Like publish_is_there, but false if the read fails. Sets *precondition only after a successful read. Without
- * s3:ListBucket, the read of a missing object fails with 403. */
-static bool is_there(struct publish_attempt *attempt, struct s3_client *client, const char *key,
-		     const char **precondition)
+/* Sets *precondition only after a successful read. Without s3:ListBucket, the read of a missing object fails with
+ * 403. */
+static enum code read_object(struct publish_attempt *attempt, struct s3_client *client, const char *key,
+			     const char **precondition, struct err *err)
 {
-	const struct s3_request request = { .key = key,
-					    .max = attempt->document.len + ANSWER_MAX,
-					    .timeout_ms = PUBLISH_READ_MS };
+	const struct s3_request request = { .key = key, .max = PUBLISH_READ_MAX, .timeout_ms = PUBLISH_READ_MS };
 	OWN_FETCH_ANSWER answer = { 0 };
 	const char *etag;
 
-	if (s3_send(client, &request, &answer, NULL) != CODE_OK || (answer.status != 200 && answer.status != 404))
-		return false;
-	if (answer.status == 404) {
-		*precondition = "If-None-Match: *";
-		return publish_is_there(attempt, (struct span){ 0 });
-	}
+	TRY(s3_send(client, &request, &answer, err));
 	etag = fetch_header(&answer, "ETag", attempt->arena);
-	*precondition = etag == NULL ? NULL : arena_printf(attempt->arena, "If-Match: %s", etag);
-	return publish_is_there(attempt, buf_span(&answer.body));
+	if (answer.status == 404)
+		*precondition = "If-None-Match: *";
+	else if (answer.status == 200 && etag != NULL)
+		*precondition = arena_printf(attempt->arena, "If-Match: %s", etag);
+	return publish_note_read(attempt, answer.status, buf_span(&answer.body), err);
 }
 
 static enum code put(struct publish_attempt *attempt, const void *at, struct err *err)
@@ -66,7 +62,9 @@ static enum code put(struct publish_attempt *attempt, const void *at, struct err
 	OWN_FETCH_ANSWER answer = { 0 };
 	const char *precondition = NULL;
 
-	if (is_there(attempt, client, s3->object_key, &precondition))
+	if (read_object(attempt, client, s3->object_key, &precondition, err) != CODE_OK)
+		return err_wrap(err, err->code, "failed to put object");
+	if (publish_is_there(attempt))
 		return CODE_OK;
 	TRY(publish_confirm(attempt, err));
 	request.precondition = attempt->is_conditional ? precondition : NULL;

@@ -66,11 +66,12 @@ class Kubernetes:
         if request.headers.get("Content-Type") != "application/apply-patch+yaml":
             return 415, "the body of the request was in an unknown format"
         query = urllib.parse.parse_qs(url.query, strict_parsing=True)
-        if query != {"fieldManager": [OURS], "force": ["false"]}:
+        force = query.pop("force", None) == ["true"]
+        if query != {"fieldManager": [OURS]}:
             return 400, "options: %r" % query
         if given != {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": name, "namespace": namespace}} or len(data) != 1:
             return 422, "the object: %r" % given
-        return self.writes.run(lambda: self.patch(namespace, name, data, version, creates=True), TIMEOUT)
+        return self.writes.run(lambda: self.patch(namespace, name, data, version, True, force), TIMEOUT)
 
     def get(self, namespace, name):
         if (namespace, name) not in self.maps:
@@ -78,7 +79,7 @@ class Kubernetes:
         data = {key: text for key, (text, _) in self.maps[namespace, name].items()}
         return 200, {"metadata": {"resourceVersion": version_of(json.dumps(data))}, "data": data}
 
-    def patch(self, namespace, name, data, version, creates):
+    def patch(self, namespace, name, data, version, creates, force=False):
         status, found = self.get(namespace, name)
         if status == 404 and not creates:
             return status, found
@@ -86,7 +87,7 @@ class Kubernetes:
             return 409, "the object has been modified"
         here = self.maps.setdefault((namespace, name), {})
         for key, text in data.items():
-            if key in here and here[key][1] != OURS and here[key][0] != text:
+            if not force and key in here and here[key][1] != OURS and here[key][0] != text:
                 return 409, 'Apply failed with 1 conflict: conflict with "%s" using v1: .data.%s' % (here[key][1], key)
             here[key] = (text, OURS)
         return 200, {"kind": "ConfigMap"}
@@ -172,7 +173,6 @@ def configmap_trouble(w):
         "forbidden": (good,
                       'status 403: configmaps "forbidden" is forbidden: User "x" cannot patch resource "configmaps"; '
                       'the account\'s role needs the verbs "patch" and "create"'),
-        "taken": (good, 'status 409: Apply failed with 1 conflict: conflict with "kubectl" using v1: .data.bundle; remove the key from the ConfigMap once'),
         "broken": (good, "status 503: etcdserver: request timed out"),
         "ca": (kubeconfig(w, "ca.conf", [here, other], ["token: t"]), "failed to verify certificate"),
         "system": (kubeconfig(w, "system.conf", [here], ["token: t"]), "failed to verify certificate"),
@@ -188,7 +188,7 @@ def configmap_trouble(w):
                 "set kubeconfig_path if the server runs outside a pod"),
     }
     s = w.server(plugins=plugin(*(place(name, path) for name, (path, _) in wrong.items()), place("slow", good), place("good", good),
-                                place("nowhere", good, namespace="nowhere")),
+                                place("taken", good), place("nowhere", good, namespace="nowhere")),
                  env={"TREFOIL_SET": "publish.retry_ms=3000,configmap.apply_ms=3600000"}).start()
     wrong["nowhere"] = (good, 'status 404: namespaces "nowhere" not found')
     until("a cluster that hangs does not delay the others", lambda: "slow" in kube.seen and kube.text("good"), 20)
@@ -198,14 +198,17 @@ def configmap_trouble(w):
         has(name, line.replace('\\"', '"'), why)
     slow.set()
     until("the slow cluster has the bundle", lambda: kube.text("slow"), 20)
-    same("what was another's stays", kube.text("taken"), "mine")
     # Mended. It is tried again by itself.
     del kube.trouble["broken"]
-    del kube.maps["spire", "taken"]["bundle"]
     w.write("none.conf", read(good))
     for name in ("broken", "taken", "missing"):
         until("%s has the bundle" % name, lambda: kube.text(name) == kube.text("good"), 45)
     same("what is another's", kube.maps["spire", "taken"]["else"], ("x", "kubectl"))
+    s.stop()
+    # An account that cannot read the key does not take it from another field manager.
+    kube.readable, kube.maps["spire", "taken"]["bundle"] = False, ("mine", "kubectl")
+    s.start().wait_log('.data.bundle; to repair a key that others have changed', 20)
+    same("the key", kube.text("taken"), "mine")
     s.stop()
     # A request that gets no response times out, and is sent again.
     s = w.server("impatient", home="impatient", plugins=plugin(place("silent", good)),

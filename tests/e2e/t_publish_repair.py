@@ -215,7 +215,7 @@ def timed_out_write(w):
 
 @test("publish-deleted", slow=True)
 def deleted(w):
-    """Deletions and foreign content are repaired, and a destination that can be read gets no needless write."""
+    """Deletions and garbage are repaired, and a destination that can be read gets no needless write."""
     for readable in True, False:
         destinations, env = all_destinations(w, readable)
         name = "readable" if readable else "write-only"
