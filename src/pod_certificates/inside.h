@@ -67,6 +67,7 @@ struct signer_cluster {
 
 	uint64_t bundles_version; /* of the last pass */
 	int64_t bundles_due_ms;
+	bool has_published; /* a pass has found the local bundle in its object */
 };
 
 struct pod_certificates {

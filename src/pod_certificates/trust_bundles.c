@@ -3,7 +3,8 @@
  * writes with the listed resource versions. In that order, no member can replace a bundle with an older one.
  *
  * Every member maintains the local bundle, because the leader may be unable to reach the API server. Only the leader
- * maintains the others, so that members with different configurations do not undo each other's writes. */
+ * maintains the others, so that members with different configurations do not undo each other's writes.
+ * If the local bundle's object belongs to another cluster, so do the others, and the pass changes nothing. */
 #include "pod_certificates/inside.h"
 
 #include "api/auth/may_sign.h"
@@ -15,6 +16,7 @@
 #include "bundle/bundle_facts.h"
 #include "ca/placeholder.h"
 #include "ca/x509.h"
+#include "publish/ownership.h"
 #include "store/served_bundle.h"
 
 #include <string.h>
@@ -120,6 +122,19 @@ static void write_object(struct pass *pass, const char *method, const char *name
 		err_set(&pass->failure, CODE_UNAVAILABLE, "%s", pass->call.err->text);
 }
 
+static enum code check_ownership(struct pass *pass, const struct bundle_object *object, bool is_current)
+{
+	struct signer_cluster *cluster = pass->cluster;
+	const struct span found = { (const uint8_t *)object->pem, strlen(object->pem) };
+	struct err *err = pass->call.err;
+
+	cluster->has_published |= is_current;
+	if (is_current ||
+	    ownership_check(cluster->api->server, cluster->api->reader, found, cluster->has_published, err) == CODE_OK)
+		return CODE_OK;
+	return err_wrap(err, err->code, "ClusterTrustBundle %s", object->name);
+}
+
 /* An object cannot be empty, so the local bundle is not published before it has a CA. */
 static enum code publish(struct pass *pass, const struct config_published_bundle *bundle, bool is_confirmed)
 {
@@ -133,8 +148,12 @@ static enum code publish(struct pass *pass, const struct config_published_bundle
 	if (pem.len == 0)
 		return CODE_OK;
 	if (object != NULL) {
+		bool is_current = strcmp(object->pem, buf_text(&pem)) == 0;
+
 		object->is_obsolete = false;
-		if (!is_confirmed || strcmp(object->pem, buf_text(&pem)) == 0)
+		if (is_confirmed && bundle == &pass->cluster->block->bundles[0])
+			TRY(check_ownership(pass, object, is_current));
+		if (!is_confirmed || is_current)
 			return CODE_OK;
 	}
 	json_write_object(&body, J_STR("apiVersion", api_version), J_STR("kind", "ClusterTrustBundle"),

@@ -203,7 +203,7 @@ def check_bundles(w, api, server):
     api.call("DELETE", BUNDLES + LOCAL)
     same("the recreated bundle", api.bundle(), before)
     pem = pathlib.Path(root).read_text()
-    api.call("PATCH", BUNDLES + LOCAL, {"spec": {"trustBundle": pem}})
+    api.call("PATCH", BUNDLES + LOCAL, {"spec": {"trustBundle": before + pem}})
     until("the bundle is repaired", lambda: api.bundle() == before, 10)
     placeholder = api.bundle(name)
     has("the object of a missing bundle", run(["openssl", "x509", "-noout", "-subject"], stdin=placeholder)[1],
@@ -247,6 +247,7 @@ def check_unfit_servers(w, api):
     """A wrong clock and an expiring upstream CA leave the request pending. A renewed upstream CA then signs it."""
     path, root = api.request(api.spec("patient")), authority(w, "root")
     upstream = 'UpstreamAuthority "disk" { plugin_data { cert_file_path = "%s" key_file_path = "%s/root.key" } }'
+    api.call("DELETE", BUNDLES + LOCAL)  # it has the previous cluster's bundle
     for name, ahead_s, phrase in ("ahead", 900, "notBefore"), ("expiring", 47.5 * 3600, "CA expires"), ("fit", 0, ""):
         env = {"LD_PRELOAD": w.preload("faultclock"), "FAULTCLOCK": w.write("clock", "%-15d" % ahead_s)}
         server = w.server(name, home=name, plugins=upstream % (root, w.dir), top=block(api.kubeconfig), env=env).start()
