@@ -74,7 +74,7 @@ class Store:
                 why = store.broken or signature_error(self, body)
                 if why:
                     return self.reply(403, "<?xml version=\"1.0\"?><Error><Code>%s</Code><Message>No &amp; no.</Message></Error>" % why)
-                path, headers = self.path, self.headers
+                path, headers = self.path.partition("?")[0], self.headers  # the AWS SDK adds a query
                 self.reply(store.writes.run(lambda: store.put(path, headers, body.decode()), 504))
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
