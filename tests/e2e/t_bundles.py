@@ -15,7 +15,7 @@ def document(site, **changes):
 @test("bundles-emptied", limit=90, slow=True)
 def bundles_emptied(w):
     """A trust domain that revokes all its keys is trusted no more; a document that is no bundle changes nothing."""
-    source, s = Site(w, "source").start(), Site(w, "one", env={"SSL_CERT_FILE": authority(w)}).start()
+    source, s = Site(w, "other").start(), Site(w, "one", env={"SSL_CERT_FILE": authority(w)}).start()
     td, web = "other.test", Web(w, web_pair(w, "web"))
     web.serve("/", document(source, spiffe_sequence=7))
     relate(s, td, web.base + "/")
@@ -186,7 +186,7 @@ def bundles_damaged_files(w):
 @test("bundles-redirected", limit=60, slow=True)
 def bundles_redirected(w):
     """An endpoint that has moved to another host: followed where the configuration says so."""
-    source, env = Site(w, "source").start(), {"SSL_CERT_FILE": authority(w)}
+    source, env = Site(w, "other").start(), {"SSL_CERT_FILE": authority(w)}
     there, old = Web(w, web_pair(w, "there")), Web(w, web_pair(w, "old"))
     there.serve("/new", document(source))
     old.redirect("/bundle", there.base + "/new")
@@ -244,7 +244,7 @@ def bundles_emptied_workload(w):
     stands in its way."""
     ca = authority(w)
     s = w.server(env=dict(os.environ, SSL_CERT_FILE=ca)).start()
-    web, source = Web(w, web_pair(w, "web")), Site(w, "source").start()
+    web, source = Web(w, web_pair(w, "web")), Site(w, "other").start()
     web.serve("/", document(source))
     s.cli("federation", "create", "-trustDomain", "other.test", "-bundleEndpointURL", web.base + "/", "-bundleEndpointProfile", "https_web")
     s.cli("federation", "refresh", "-id", "other.test")

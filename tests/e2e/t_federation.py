@@ -137,7 +137,7 @@ def federation_both_down(w):
 @test("federation-hostile", limit=180, slow=True)
 def federation_hostile(w):
     env = {"SSL_CERT_FILE": authority(w)}
-    source = Site(w, "source").start()
+    source = Site(w, "hostile").start()
     source.new_root()
     document = source.own()
     document["spiffe_sequence"] = 7
@@ -191,9 +191,9 @@ def federation_hostile(w):
         status, out, err = s.refresh(td, code=None)
         check(status == 1 and "expired" in err, "an expired certificate: %r" % err)
     s.cli("bundle", "set", "-id", source.td, "-path", source.save())
-    relate(s, source.td, source.url, "spiffe://source.test/other")
+    relate(s, source.td, source.url, "spiffe://hostile.test/other")
     status, out, err = s.refresh(source.td, code=None)
-    has("an id that is not the one", err, 'unexpected ID "spiffe://source.test/spire/server"')
+    has("an id that is not the one", err, 'unexpected ID "spiffe://hostile.test/spire/server"')
     relate(s, source.td, source.url)
     status, out, err = s.refresh(source.td, code=None)
     has("https_web where it is https_spiffe", err, "maybe use https_spiffe instead of https_web")
@@ -221,7 +221,7 @@ def federation_hostile(w):
 def renegotiation(w):
     """libcurl 8.9 and later still read from a connection after the response."""
     s = Site(w, "victim", env={"SSL_CERT_FILE": authority(w)}).start()
-    web = RenegotiatingServer(*web_pair(w, "web"), json.dumps(s.own()).encode())
+    web = RenegotiatingServer(*web_pair(w, "web"), json.dumps(Site(w, "partner").start().own()).encode())
     relate(s, "partner.test", web.url)
     until("the bundle is stored", lambda: s.of("partner.test") or not s.alive(), 20)
     web.proceed.set()

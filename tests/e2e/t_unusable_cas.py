@@ -228,7 +228,8 @@ def own_bundle(w):
             same("the roots", a.roots(b.td), b.roots)
             has("status", said(a, "federation", "status", "-check", code=3), "foreign", "only CAs of " + owner)
         b.web.serve("/", b.bundle)
-        a.refresh(b.td)
+        same("the answer", a.refresh(b.td), "Bundle refreshed\n")
+        same("in JSON", a.cli("federation", "refresh", "-id", b.td, "-output", "json"), '{"code":0,"message":"OK"}\n')
         same("the state", states(a), {b.td: "ok"})
 
         relate(a, "c.test", b.web.base + "/")  # no bundle is stored

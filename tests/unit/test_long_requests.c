@@ -113,6 +113,9 @@ static void *make_request(const struct row *row, size_t n, struct arena *arena)
 	at ".selectors.type=a " at ".selectors.value=b"
 #define RELATIONSHIP(at) at ".trust_domain=td# " at ".bundle_endpoint_url=https://td.test " \
 	at ".https_spiffe.endpoint_spiffe_id=spiffe://td.test/server " at ".trust_domain_bundle.trust_domain=td#"
+#define OTHER_BUNDLE                                                                                                   \
+	"trust_domain=td bundle_endpoint_url=https://td.test "                                                         \
+	"https_spiffe.endpoint_spiffe_id=spiffe://td.test/server trust_domain_bundle.trust_domain=other"
 
 #define BUNDLE_ROWS(method, at, rest)                                                                                  \
 	{ method, at ".x509_authorities", ".asn1=CERT", rest }, { method, at ".jwt_authorities", JWT_KEY, rest }
@@ -174,6 +177,11 @@ static const struct row rows[] = {
 		    "writes.kind=%2 writes.name=td writes.value.bundle.trust_domain=td"),
 	BUNDLE_ROWS("Cluster.CompareAndSet", "writes.value.relationship.trust_domain_bundle",
 		    "writes.kind=%1 writes.name=td0 " RELATIONSHIP("writes.value.relationship")),
+	/* The bundle is parsed before its trust domain is found wrong, so nothing is fetched. */
+	{ "Cluster.CheckEndpoint", "trust_domain_bundle.x509_authorities", ".asn1=CERT", OTHER_BUNDLE,
+	  CODE_INVALID_ARGUMENT },
+	{ "Cluster.CheckEndpoint", "trust_domain_bundle.jwt_authorities", JWT_KEY, OTHER_BUNDLE,
+	  CODE_INVALID_ARGUMENT },
 	ROLE_ROWS("Cluster.CompareAndSet", "writes.value.role", CODE_OK),
 	/* A role's lists have a limit, so an invalid request shows the cost of a long one. */
 	ROLE_ROWS("Cluster.RoleSet", "role", CODE_INVALID_ARGUMENT),
