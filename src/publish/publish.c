@@ -25,6 +25,7 @@
 #include "plugin_host/external.h"
 #include "proto/pb.h"
 #include "publish/ownership.h"
+#include "store/served_bundle.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -98,7 +99,7 @@ static enum code read_document(const struct publisher *p, uint64_t *version, str
 
 	TRY(view_open(p->reader, &view, err));
 	TRY(view_bundle_version(view, p->server->td, version, err));
-	TRY(view_bundle(view, p->server->td, arena, &bundle, err));
+	TRY(view_served_bundle(view, p->server->td, arena, &bundle, err));
 	return publish_document(bundle, p->place->format, p->place->refresh_hint_s, document, err);
 }
 
