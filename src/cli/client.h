@@ -33,7 +33,7 @@ enum code client_open(const struct client_options *options, struct client **out,
 void client_close(struct client *client); /* NULL is fine */
 OWNABLE_STRUCT(client, client_close)
 
-/* Where a command looks for the server or the agent if nobody names a socket. */
+/* Where a command looks for the server or the agent if no socket is named. */
 struct client_sockets {
 	const char *program; /* "server" or "agent" */
 	const char *spire, *service;

@@ -22,7 +22,7 @@ struct channel_options {
 
 	const char *unix_path; /* NULL: TCP */
 	const char *unix_name; /* what errors call the socket; NULL: unix_path */
-	bool is_default_path;  /* nobody has named unix_path, so it must pass place_check_owner (net/place.h) */
+	bool is_default_path;  /* unix_path is a default, so it must pass place_check_owner (net/place.h) */
 
 	/* HOST:PORT. They are tried in order, and after the last comes the first. The IP addresses of a host name race
 	 * against each other (net/race.h). */

@@ -96,8 +96,8 @@ enum code place_make_parents(const char *path, bool strict, struct err *err)
 						 buf_text(&level));
 		if (place_check_owner(buf_text(&level), err) != CODE_OK)
 			return err_set(err, CODE_UNAVAILABLE,
-				       "%s, so that user could replace the socket %s; remove the directory, or set "
-				       "another socket path",
+				       "%s, so that user could replace the socket %s; move that directory away, "
+				       "or set another socket path",
 				       err->text, path);
 		if (has_strangers && !warned && stat(buf_text(&level), &st) == 0 && S_ISDIR(st.st_mode) && is_open_to_others(&st)) {
 			if (strict)

@@ -17,16 +17,18 @@
  *
  * Replicated and stored data is decoded by message_unpack; store/codec.h says why. For single fields, see pb_wire.h. */
 
-/* Go's words for what is no such message: INTERNAL "proto: cannot parse invalid wire-format data" or "string field contains
- * invalid UTF-8". Strings and bytes are copied: `bytes` need not live on. */
-enum code pb_parse(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out, struct err *err);
+/* Go's words for what is no such message: INTERNAL "proto: cannot parse invalid wire-format data" or "string field
+ * contains invalid UTF-8". Strings and bytes are copied: `bytes` need not live on. */
+enum code pb_parse(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out,
+		   struct err *err);
 
 /* pb_parse, which may take `max` bytes of the arena in place of LIMIT_DECODED. RESOURCE_EXHAUSTED beyond that. */
 enum code pb_parse_within(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, size_t max,
 			  void **out, struct err *err);
 
 /* pb_parse with the prefix of grpc-go's unary calls: "grpc: error unmarshalling request: ...". */
-enum code pb_decode(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out, struct err *err);
+enum code pb_decode(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out,
+		    struct err *err);
 
 /* Appends a message that pb_parse accepts: in a string, each byte that is not UTF-8 becomes "?". Returns false if
  * there was such a byte. A response or a report is sent anyway, so that one quoted text cannot hide all the rest. A

@@ -147,8 +147,8 @@ def place(w):
         s.kill()
         os.chown(w.dir, 65534, 65534)
         mark = s.mark()
-        s.start()
-        has("log", s.log(mark), "Other users can replace the socket", "owner=65534")
+        same("the exit status in another user's directory", s.spawn().exit_code(), 1)
+        has("log", s.log(mark), "belongs to another user (uid 65534)")
     check(stat.S_ISSOCK(os.stat(s.sock).st_mode), "no socket")
 
 

@@ -106,7 +106,7 @@ def listeners(w):
     for process in (host.daemon(ROOT_USER, "trefoil-agent", "agent", config, "-joinToken", token),
                     host.server(ROOT_USER, "second.test")):
         same("the exit status", process.exit_code(), 1)
-        has("the error", process.log(), "belongs to another user", "remove the directory")
+        has("the error", process.log(), "belongs to another user", "move that directory away")
 
 
 @test("tmp-sockets-usual", needs="root")

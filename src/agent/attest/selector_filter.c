@@ -28,7 +28,7 @@ static const char *value_after(const char *key)
 	return end + (*end != '\0');
 }
 
-/* Ends before the value of an environment variable, or of any key whose name suggests a secret. */
+/* Stops before the value of an environment variable, or of any key whose name suggests a secret. */
 static const char *safe_by_name(const char *selector)
 {
 	static const char *const words[] = { ":env:", "pass", "pwd", "secret", "token", "key", "auth", "credential" };
