@@ -24,6 +24,7 @@ from t_publish import Store, block, published
 from t_publish_repair import all_destinations, converge, prepare, settings, with_preconditions
 
 REFUSAL = "refusing to replace another cluster's trust bundle"
+REMEDY = "only if the other cluster is gone"
 UNREAD = "refusing to write to a destination that cannot be read"
 QUICK = dict(QUIET, TREFOIL_SET="job.speed=25,publish.retry_ms=100,publish.check_ms=1,publish.repeat_ms=1")
 OBJECT = "/spire-bundles/o"
@@ -81,7 +82,8 @@ def other_cluster(w):
         if is_first:
             s.start()
         for d in destinations:
-            has("the remedy", refuses(s, "with %s: " % d.name), REFUSAL, "only if the other cluster is gone")
+            # At this speed, the problem can first say that the job is slow.
+            until("%s is refused" % d.name, lambda d=d: REMEDY in refuses(s, "with %s: " % d.name), 20)
             same(d.name, d.unpack(d.items[d.key]), theirs)
         for d in destinations:
             d.delete()

@@ -191,11 +191,12 @@ def server(w):
     site.start()
     shown = run(["openssl", "s_client", "-showcerts", "-connect", "127.0.0.1:%d" % site.endpoint])[1]
     has("the endpoint's chain", shown, read(pair[0]), read(ca))
-    keys = site.own()["keys"]
+    partner = Site(w, "other").start()
+    keys = partner.own()["keys"]
     web.serve("/", b"\xef\xbb\xbf" + json.dumps({"keys": [None, {"use": "wit-svid"}] + keys}).encode() + b"\0")
     relate(site, "other.test", web.base + "/")
     site.refresh("other.test")
-    same("the partner's roots", site.roots("other.test"), site.own_roots())
+    same("the partner's roots", site.roots("other.test"), partner.own_roots())
     has("the log", site.log(), "found null in place of a key", "WIT-SVIDs are not supported")
     web.serve("/", PAGE.encode())
     has("a login page", site.refresh("other.test", code=None)[2], "the file is an HTML page")
@@ -239,7 +240,7 @@ def snapshots(w):
         same("a pipe", tool("sh", "-c", 'cat "$0" | "$1" snapshot inspect "$2"', packed, SERVER, name),
              want.replace(w.dir + "/plain", name))
     s.cli("entry", "delete", "-entryID", "e")
-    has("the restore", s.cli("snapshot", "restore", packed), "1 created")
+    has("the restore", s.cli("snapshot", "restore", packed, "-yes"), "1 created")
     tool(SERVER, "snapshot", "restore", packed, "-dataDir", w.dir + "/offline")
     check(os.listdir(w.dir + "/offline"), "the offline restore made a data directory")
     for content, cause in ((gzip.compress(plain)[:-9], "/bad: the gzip data is truncated"),
