@@ -7,6 +7,7 @@
 #include "base/err.h"
 
 #include <protobuf-c/protobuf-c.h>
+#include <stdbool.h>
 
 /* Encodes and decodes whole protobuf messages, as the structs that protoc-c generates. protobuf-c does the encoding.
  *

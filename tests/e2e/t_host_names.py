@@ -9,8 +9,8 @@ import ssl
 import zlib
 
 from http_client import http_get
-from lib import OUR_AGENT, check, free_port, has, same, test, tool, until
-from sites import authority, web_pair
+from lib import OUR_AGENT, TD, check, free_port, has, same, test, tool, until
+from sites import Site, authority, relate, web_pair
 from t_agent_attest import Mock, tls, token
 from web import Web
 
@@ -37,7 +37,8 @@ def bootstrapping(w, s, url, ca, **env):
 def both_clients(w):
     """The server fetches a federated bundle and the agent its bootstrap bundle, with the same result for each row."""
     ca = authority(w)
-    s = w.server(server="ratelimit { attestation = false }", env={"SSL_CERT_FILE": ca}).start()
+    s = w.server(server="ratelimit { attestation = false }").start()
+    partner = Site(w, "partner", env={"SSL_CERT_FILE": ca}).start()
     bundle = s.cli("bundle", "show", "-format", "spiffe").encode()
     web = Web(w, web_pair(w, "web", san="DNS:%s,IP:127.0.0.1" % HOST))
     legacy_pair = w.dir + "/legacy.crt", w.dir + "/legacy.key"
@@ -61,11 +62,10 @@ def both_clients(w):
         ("other.localhost.", web, "/plain", "certificate is not valid for other.localhost"),
         (HOST, legacy, "/plain", "certificate relies on legacy Common Name field"),
     ]
-    for n, (host, server, path, why) in enumerate(table):
-        url, domain = "https://%s:%d%s" % (host, server.port, path), "partner%d.test" % n
-        s.cli("federation", "create", "-trustDomain", domain, "-bundleEndpointURL", url,
-              "-bundleEndpointProfile", "https_web")
-        status, out, err = s.cli("federation", "refresh", "-id", domain, code=None)
+    for host, server, path, why in table:
+        url = "https://%s:%d%s" % (host, server.port, path)
+        relate(partner, TD, url)
+        status, out, err = partner.refresh(TD, code=None)
         same("the server with %s: %s" % (url, err), status == 0, why is None)
         agent = bootstrapping(w, s, url, ca)
         if why is None:
