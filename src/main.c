@@ -283,10 +283,10 @@ static const struct command commands[] = {
 		      "# For PostgreSQL\n"
 		      "export spire -config /opt/spire/conf/server/server.conf -sql postgres > rollback.sql" },
 	{ "federation add", "Trusts a partner, or repairs that trust", &cmd_federation_add, .ours = true,
-	  .description = "Fetches the partner's current bundle, and stores it with the relationship. FILE is from the "
-			 "partner's `federation export`, or - for standard input. If the endpoint serves no keys, or "
-			 "the bundle of another trust domain, nothing is stored. If the fetch fails, the command "
-			 "stores the file's bundle, and exits with 2.",
+	  .description = "Fetches the partner's current bundle, and stores it with the relationship, unless it has no "
+			 "keys or belongs to another trust domain. FILE is from the partner's `federation export`, or "
+			 "- for standard input. If the fetch fails, the command stores the file's bundle, and exits "
+			 "with 2.",
 	  .examples = "federation add partner.example partner.json -entry /web" },
 	{ "federation create", "Creates a federation relationship", &cmd_federation_create,
 	  .description = "Creates a federation relationship with another trust domain. The servers then fetch that "
@@ -294,8 +294,8 @@ static const struct command commands[] = {
 	  .examples = "federation create -trustDomain partner.example -bundleEndpointURL "
 		      "https://spire.partner.example:8443 -bundleEndpointProfile https_web" },
 	{ "federation delete", "Deletes a federation relationship", &cmd_federation_delete,
-	  .description = "Deletes a federation relationship, so that the servers stop fetching its bundle. The "
-			 "bundle stays trusted until you run `trefoil bundle delete`.",
+	  .description = "Deletes a federation relationship and empties its bundle, so that workloads stop trusting "
+			 "the partner. It refuses while an entry of a set lists the partner.",
 	  .examples = "federation delete -id partner.example" },
 	{ "federation export", "Prints the file that a partner needs", &cmd_federation_export, .ours = true,
 	  .description = "Prints this trust domain's endpoint and bundle, for `federation add`, `apply` or SPIRE's "
@@ -579,7 +579,7 @@ static const struct command commands[] = {
 		  "Restores FILE in one of three ways, depending on the flags.\n"
 		  "- Into a running cluster (the default). Run the command on a voter. It replaces the entries, the "
 		  "federation relationships and the bundles that the server does not fetch. It restores no keys or "
-		  "agents, and asks for confirmation only on a terminal.\n"
+		  "agents, and asks before it changes or deletes a record.\n"
 		  "- Offline, with -config. It restores the whole state and the keys, as `trefoil init -restore` "
 		  "does. FILE may be `latest` or a location from `snapshot list`.\n"
 		  "- Offline, with only -dataDir. It restores the state without the keys.",

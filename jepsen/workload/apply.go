@@ -202,7 +202,7 @@ func (v invocation) command() (cli cluster.CLI, op history.Op) {
 			"-allowDelete", fmt.Sprint(slots)}, Input: fileText(v.Set, v.File)}
 		return cli, history.Op{Kind: "apply", Value: v.File.String()}
 	case v.Since:
-		cli.Args = []string{"history", "undo", "-since", number, "-path", setPath(v.Set) + "/"}
+		cli.Args = []string{"history", "undo", "-since", number, "-path", setPath(v.Set) + "/", "-yes"}
 	case v.Skips:
 		cli.Args = []string{"history", "undo", number, "-skipConflicts"}
 	default:

@@ -283,6 +283,8 @@ enum code cli_confirm(struct cli *cli, const char *what, struct err *err)
 {
 	const char *trust_domain = NULL;
 
+	if (!terminal_can_ask())
+		return terminal_confirm(NULL, NULL, what, err);
 	if (cli_trust_domain(cli, &trust_domain, err) != CODE_OK && !cli->sent)
 		return err->code;
 	cli->lost = false; /* the call was a read */

@@ -66,6 +66,14 @@ flag_set_fn cli_set_output, cli_set_table_output, cli_set_note;
 		.name = (name_), .type = (type_), .offset = offsetof(options, field_), .text = (text_),                \
 		.number = (number_), .help = (help_), .ours = true                                                     \
 	}
+/* For a command that SPIRE also has. Under SPIRE's names, such a command asks nothing. */
+#define CLI_YES_FLAG(options, help_)                                                                                   \
+	{ .name = "yes",                                                                                               \
+	  .type = FLAG_TYPE_BOOL,                                                                                      \
+	  .offset = offsetof(options, yes),                                                                            \
+	  .help = (help_),                                                                                             \
+	  .ours = true,                                                                                                \
+	  .only_ours = true }
 #define CLI_SERVER_FLAGS(options, default_timeout_ns)                                                                  \
 	CLI_OURS(options, cli.instance, "instance", FLAG_TYPE_STRING, "", 0,                                           \
 		 "Name of a local server instance; it replaces %i in " CLI_TEMPLATE_VARIABLE),                         \

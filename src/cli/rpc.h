@@ -66,6 +66,8 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_GetFederatedBundle BUNDLE_API, GetFederatedBundleRequest, Bundle, bundle
 #define RPC_BatchCreateFederatedBundle BUNDLE_API, BatchCreateFederatedBundleRequest, \
 	BatchCreateFederatedBundleResponse, batch_create_federated_bundle_response
+#define RPC_BatchUpdateFederatedBundle BUNDLE_API, BatchUpdateFederatedBundleRequest, \
+	BatchUpdateFederatedBundleResponse, batch_update_federated_bundle_response
 #define RPC_BatchSetFederatedBundle BUNDLE_API, BatchSetFederatedBundleRequest, \
 	BatchSetFederatedBundleResponse, batch_set_federated_bundle_response
 #define RPC_BatchDeleteFederatedBundle BUNDLE_API, BatchDeleteFederatedBundleRequest, \

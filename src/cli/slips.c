@@ -9,8 +9,9 @@
 #include <string.h>
 #include <strings.h>
 
-/* These names mean the same in every command. Scripts rely on the defaults of the connection flags. */
+/* These names mean the same in every command. Scripts that read rely on the defaults of the connection flags. */
 #define CONNECTION_FLAGS "socketPath instance context server svid key bundle workloadSocket"
+#define RIGHTS_FLAGS "admin downstream"
 #define PROSE_FLAGS "note hint reload prepare"
 
 struct scan {
@@ -87,6 +88,12 @@ static bool is_lenient(const struct flag_set *set, const struct flag *flag)
 	       names_have(PROSE_FLAGS, flag->name);
 }
 
+/* Without such a flag, a command that writes would change the default server, which may be production. */
+static bool selects_target(const struct flag_set *set, const struct flag *flag)
+{
+	return !set->only_reads && names_have(CONNECTION_FLAGS, flag->name) && !names_have(set->lenient, flag->name);
+}
+
 static enum code check_empty(struct scan *s, const struct flag *flag, struct err *err)
 {
 	const struct flag_set *set = s->set;
@@ -95,7 +102,7 @@ static enum code check_empty(struct scan *s, const struct flag *flag, struct err
 	if (names_have(set->may_be_empty, flag->name) || (names_have(PROSE_FLAGS, flag->name) && !set->only_reads))
 		return CODE_OK;
 	/* An unset variable for -context would select the current context, which may be production. */
-	if (!is_lenient(set, flag) || strcmp(flag->name, "context") == 0)
+	if (!is_lenient(set, flag) || selects_target(set, flag) || strcmp(flag->name, "context") == 0)
 		return refuse(s, flag, slip, "check the variable that you passed, or omit the flag", err);
 	push(s, &s->out.warnings, slip);
 	return CODE_OK;
@@ -295,6 +302,46 @@ static enum code read_word(struct scan *s, bool is_after_end, struct err *err)
 	return err_set(err, CODE_INVALID_ARGUMENT, "unexpected argument %s; %s", describe(s, word), remedy);
 }
 
+/* Whether a command could grant or delete more without this flag. */
+static bool restricts(const struct flag_set *set, const struct flag *flag)
+{
+	return flag != NULL && strcmp(flag->name, "output") != 0 && !names_have(RIGHTS_FLAGS, flag->name) &&
+	       (!is_lenient(set, flag) || selects_target(set, flag));
+}
+
+/* Under SPIRE's names, a word ends the line, as in Go. The line is refused if it would then do more than it says. */
+static enum code drop_rest(struct scan *s, struct err *err)
+{
+	const char *word = s->args.items[s->at];
+	const struct flag *lost = NULL;
+	bool on;
+
+	if (!s->set->only_reads && follows_switch(s) && parse_switch_value(word, &on) && !on &&
+	    !flag_is_dry_run(s->previous->name, strlen(s->previous->name)))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "unexpected argument %s, which would leave -%s on; write -%s=false", describe(s, word),
+			       s->previous->name, s->previous->name);
+	if (restricts(s->set, s->previous) && s->previous->type == FLAG_TYPE_STRINGS && word[0] != '\0')
+		lost = s->previous;
+	for (size_t i = s->at; i < s->args.n && lost == NULL; i++) {
+		const char *text = s->args.items[i];
+		const char *name = text[0] == '-' ? text : after_pasted_dash(text) ?: (i == s->at ? text : "");
+		const struct flag *flag;
+
+		name += strspn(name, "-");
+		flag = flags_find(s->set, name, strcspn(name, "="));
+		lost = restricts(s->set, flag) ? flag : NULL;
+	}
+	if (lost != NULL)
+		return err_set(
+			err, CODE_INVALID_ARGUMENT,
+			"unexpected argument %s, which would drop a value of -%s; correct or remove the argument",
+			describe(s, word), lost->name);
+	push(s, &s->out.warnings,
+	     arena_printf(s->arena, "ignoring the unexpected argument %s and everything after it", describe(s, word)));
+	return CODE_OK;
+}
+
 /* --- the line --- */
 
 static enum code scan_line(struct scan *s, struct err *err)
@@ -313,10 +360,7 @@ static enum code scan_line(struct scan *s, struct err *err)
 		} else if (words_allowed(s->set) == 0 && is_harmless_end(s)) {
 			break;
 		} else if (flags_are_spires()) {
-			push(s, &s->out.warnings,
-			     arena_printf(s->arena, "ignoring the unexpected argument %s and everything after it",
-					  describe(s, text)));
-			break;
+			return drop_rest(s, err);
 		} else {
 			TRY(read_word(s, is_after_end, err));
 		}

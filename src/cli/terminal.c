@@ -173,10 +173,20 @@ void terminal_say(const char *fmt, ...)
 	pthread_mutex_unlock(&line.lock);
 }
 
+bool terminal_can_ask(void)
+{
+	return isatty(STDIN_FILENO);
+}
+
 enum code terminal_confirm(const char *place, const char *trust_domain, const char *what, struct err *err)
 {
 	char answer[16] = "";
 
+	if (!terminal_can_ask())
+		return err_set(
+			err, CODE_FAILED_PRECONDITION,
+			"%s\nNothing was changed, because standard input is not a terminal; pass -yes to confirm",
+			what);
 	terminal_say("\nTarget: %s, trust domain %s", printable(place), printable(trust_domain ?: "(unknown)"));
 	fprintf(stderr, "%s Type yes to continue: ", what);
 	if (fgets(answer, sizeof answer, stdin) == NULL || strcmp(answer, "yes\n") != 0)

@@ -39,7 +39,9 @@ void terminal_progress(const char *fmt, ...) __attribute__((format(printf, 1, 2)
 /* A line on standard error, behind what has been printed, and in place of that line. */
 void terminal_say(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
-/* Names the target, and asks for a "yes". A command that calls a server uses cli_confirm. CANCELLED otherwise. */
+bool terminal_can_ask(void);
+/* Names the target, and asks for a "yes". CANCELLED for any other answer. Without a terminal, it fails and names -yes,
+ * so silence never counts as consent. A command that calls a server uses cli_confirm. */
 enum code terminal_confirm(const char *place, const char *trust_domain, const char *what, struct err *err);
 
 #endif

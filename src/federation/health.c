@@ -35,6 +35,10 @@ static const char *describe(Pb__ClusterFederation *d, int64_t now_s, struct aren
 		d->state = "missing";
 		return arena_printf(arena, "no bundle is stored%s%s", d->failed_at != 0 ? ": " : "", error);
 	}
+	if (d->x509_authorities + d->jwt_authorities == 0 && !d->related) {
+		d->state = "withdrawn";
+		return "";
+	}
 	if (d->x509_authorities + d->jwt_authorities == 0) {
 		d->state = "revoked";
 		return arena_printf(arena, "the partner has revoked all its keys%s%s", d->failed_at != 0 ? "; " : "",

@@ -3,6 +3,8 @@
  * The file's bundle could have revoked keys, and could fail to verify the bundle endpoint. */
 #include "store/snapshot_partners.h"
 
+#include "bundle/bundle_facts.h"
+
 #include <string.h>
 
 static struct partner *find(const struct partners *partners, const char *trust_domain)
@@ -61,14 +63,29 @@ enum code partners_read(struct partners *partners, enum partner_side side, const
 	}
 }
 
+/* `federation delete` leaves an empty bundle without a relationship. */
+static bool is_withdrawn(const struct partner *p, enum partner_side side)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__Bundle *bundle;
+
+	if (p->related[side] || p->configured[side] || p->bundle[side].len == 0)
+		return false;
+	bundle = snapshot_message(SNAPSHOT_BUNDLE, p->bundle[side], arena);
+	return bundle != NULL && !bundle_has_keys(bundle);
+}
+
 bool partners_keep_bundle(const struct partners *partners, const char *trust_domain)
 {
 	const struct partner *p = find(partners, trust_domain);
 
 	if (partners->reverts_all || p == NULL || p->bundle[PARTNER_NOW].len == 0)
 		return false;
+	if (is_withdrawn(p, PARTNER_NOW) && p->bundle[PARTNER_IN_FILE].len > 0)
+		return false;
 	if (p->configured[PARTNER_NOW] || p->related[PARTNER_IN_FILE])
 		return true;
-	/* No relationship remains after the restore, so a bundle that the file lacks is deleted. */
-	return p->bundle[PARTNER_IN_FILE].len > 0 && (p->related[PARTNER_NOW] || p->configured[PARTNER_IN_FILE]);
+	/* No relationship remains after the restore, so the trust ends unless the file has keys. */
+	return p->bundle[PARTNER_IN_FILE].len > 0 && !is_withdrawn(p, PARTNER_IN_FILE) &&
+	       (p->related[PARTNER_NOW] || p->configured[PARTNER_IN_FILE]);
 }

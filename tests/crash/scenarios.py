@@ -70,7 +70,7 @@ def snapshot(t):
     t.from_here()
     path = t.dir + "/state.snap"
     if t.ask(n1, "snapshot", "save", path):
-        t.ask(n1, "snapshot", "restore", path)
+        t.ask(n1, "snapshot", "restore", path, "-yes")
     t.end(n1)
 
 

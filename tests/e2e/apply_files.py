@@ -93,7 +93,7 @@ def refused(server, path, *flags, **more):
 
 def converges(server, path, *flags, name="a", says=()):
     """After one apply, diff finds nothing and a second apply writes nothing."""
-    said = apply(server, path, *flags, name=name, says=says)
+    said = apply(server, path, "-yes", *flags, name=name, says=says)
     before = stored(server)
     diff(server, path, *flags, name=name, says="No differences")
     apply(server, path, *flags, name=name, says="Created 0, changed 0, deleted 0")

@@ -44,7 +44,7 @@ def host_agent(site, *entry_flags, **agent_options):
     """Starts an agent of the site, and registers this user as /web."""
     token = site.cli("token", "generate", "-spiffeID", "/host").split()[1]
     site.cli("entry", "create", "-parentID", "/host", "-spiffeID", "/web", "-selector", OWN_UID, *entry_flags)
-    return site.world.agent(site, site.name + "-agent", binary=OUR_AGENT, **agent_options).start(token)
+    return site.world.agent(site, site.name + "-agent", **{"binary": OUR_AGENT, **agent_options}).start(token)
 
 
 def key_id(token):

@@ -23,7 +23,7 @@ def recording(server):
 
 
 def undo(client, *args):
-    return json.loads(client.cli("history", "undo", *args, "-output", "json"))
+    return json.loads(client.cli("history", "undo", *args, "-yes", "-output", "json"))
 
 
 def fails(client, args, *phrases):

@@ -382,10 +382,12 @@ class Server(Process):
         except OSError:
             return False
 
-    def cli(self, *args, binary=SERVER, code=0, stdin=None, entry_warnings=False):
+    def cli(self, *args, binary=SERVER, code=0, stdin=None, entry_warnings=False, any_ca=True):
         """A command of the CLI -> its standard output. code: the exit status it must have (None: any; then (status, stdout, stderr))."""
         first = next((i for i, a in enumerate(args) if a.startswith("-")), len(args))
         argv = [binary] + list(args[:first]) + ["-socketPath", self.sock] + list(args[first:])
+        if any_ca and binary == SERVER and args[:2] == ("bundle", "set"):
+            argv.append("-yes")  # most tests give a made-up partner the server's own CA
         done = run(argv, stdin=stdin, entry_warnings=entry_warnings)
         if code is None:
             return done

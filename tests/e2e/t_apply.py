@@ -175,7 +175,7 @@ def federation(w):
          ["bundle", "relationship", "entry"])
 
     def authorities():
-        return s.call("Bundle.GetFederatedBundle", {"trust_domain": PARTNER})["x509_authorities"]
+        return s.call("Bundle.GetFederatedBundle", {"trust_domain": PARTNER}).get("x509_authorities", [])
     before = len(authorities())
     partner.cli("localauthority", "x509", "prepare")
     until("the new CA is fetched", lambda: s.cli("federation", "refresh", "-id", PARTNER, code=None)[0] == 0 and
@@ -190,7 +190,7 @@ def federation(w):
     apply(s, path, "-prune")
     same("relationships without -pruneFederation", sorted(related(s)), [PARTNER, "second.example"])
     converges(s, path, "-pruneFederation", says=["- relationship " + PARTNER, "deleted 1"])
-    same("the bundle of the deleted relationship", authorities(), fetched)
+    same("the bundle of the deleted relationship", authorities(), [])
     refused(s, w.write("f.yaml", web), "-pruneFederation", says="1 of 1 relationships")
     has("the configuration's relationship", s.cli("federation", "refresh", "-id", "fixed.example", code=None)[2],
         "127.0.0.1:1")
@@ -264,7 +264,7 @@ def in_parts(w):
     apply(s, entries_file(w, "a.json", [entry("w0", hint=LARGE)]))
     entries_file(w, "a.json", entries)
     argv = ["env", "--default-signal=INT", SERVER, "apply", "-f", path, "-f", federation, "-set", "a", "-socketPath",
-            s.sock]
+            s.sock, "-yes"]
     cli = Process(w, "interrupted", argv).spawn()
     while "Writing part 1 of 3" not in cli.log() and cli.alive():
         time.sleep(0.001)
@@ -295,7 +295,7 @@ def parts_are_one_change(w):
     federation = w.write("f.yaml", relationship(bundle=bundle_of(s)))
     apply(s, entries_file(w, "a.json", many(1100, hint=LARGE)))
     path = entries_file(w, "a.json", many(1100, hint=LARGE, federates_with=[PARTNER]))
-    done = json.loads(s.cli("apply", "-f", path, "-f", federation, "-set", "a", "-output", "json"))
+    done = json.loads(s.cli("apply", "-f", path, "-f", federation, "-set", "a", "-yes", "-output", "json"))
     same("the result", (done["written"], done["atomic"]), (1102, False))
     user = create_entry(s, "user", ID + "/node", "unix:uid:1", more=["-federatesWith", PARTNER])
     undo = "history", "undo", str(done["history_change"]), "-yes"

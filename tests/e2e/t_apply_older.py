@@ -89,7 +89,7 @@ def like_controller_manager(w):
         static_entry("stored", selectors=["aws:name:x"], storeSVID=True)]
     for i, text in enumerate(documents):
         w.write("in/%d.yaml" % i, text.removeprefix("---\n"))
-    apply(ours, w.dir + "/in")
+    apply(ours, w.dir + "/in", "-yes")
     config = w.write("manager.yaml", MANAGER % (theirs.sock, w.dir + "/in"))
     process = Process(w, "manager", [manager, "-config", config]).spawn()
     until("controller-manager has created the entries", lambda: len(stored(theirs)) == 3, 30,

@@ -56,7 +56,7 @@ def snapshot_save(w):
                               stderr=subprocess.PIPE, timeout=60 * PATIENCE)
     has("what it says of a printed one", done.stderr.decode(), "sha256:" + inspect(path + ".printed")["digest"])
     with open(path + ".printed", "rb") as f:
-        done = subprocess.run([SERVER, "snapshot", "restore", "-", "-socketPath", c.nodes[0].sock], stdin=f,
+        done = subprocess.run([SERVER, "snapshot", "restore", "-", "-yes", "-socketPath", c.nodes[0].sock], stdin=f,
                               stdout=subprocess.PIPE, timeout=60 * PATIENCE)
     has("restored from standard input", done.stdout.decode(), "Restored         : revision")
     device = os.path.join(w.dir, "device")
@@ -267,7 +267,7 @@ def restore_new_cluster(w):
 
 
 def restore(node, path, *words, code=0):
-    return node.cli("snapshot", "restore", path, *words, code=code)
+    return node.cli("snapshot", "restore", path, "-yes", *words, code=code)
 
 
 @test("restore-running", limit=240, slow=True)
@@ -349,18 +349,18 @@ def restore_running(w):
     other = w.server().start()
     bundle = w.write("bundle.pem", c.nodes[0].cli("bundle", "show"))
     cert, key = w.mint(c.nodes[0], "nobody", "spiffe://example.org/nobody")
-    done = run([SERVER, "snapshot", "restore", path, "-server", "127.0.0.1:%d" % c.nodes[0].port, "-svid", cert, "-key", key, "-bundle", bundle])
+    done = run([SERVER, "snapshot", "restore", path, "-yes", "-server", "127.0.0.1:%d" % c.nodes[0].port, "-svid", cert, "-key", key, "-bundle", bundle])
     same("who may not", done[0], 1)
     has("who may not", done[2], "authorization denied")
     cert, key = w.mint(c.nodes[0], "operator", "spiffe://example.org/operator")
-    done = run([SERVER, "snapshot", "restore", path, "-server", "127.0.0.1:%d" % c.nodes[0].port, "-svid", cert, "-key", key, "-bundle", bundle])
+    done = run([SERVER, "snapshot", "restore", path, "-yes", "-server", "127.0.0.1:%d" % c.nodes[0].port, "-svid", cert, "-key", key, "-bundle", bundle])
     same("an operator: %s" % (done,), done[0], 0)
     has("a single server", restore(other, path), "Restored         : revision")
     same("its entries", sorted(entries(other)), ["/a", "/b", "/c"])
     for n in c.nodes[1:] + [fresh]:
         n.kill()
     until("no leader is heard", lambda: c.nodes[0].status()["leader"] == "", 10)
-    status, _, err = c.nodes[0].cli("snapshot", "restore", path, "-timeout", "2s", code=None)
+    status, _, err = c.nodes[0].cli("snapshot", "restore", path, "-yes", "-timeout", "2s", code=None)
     same("without a leader: " + err, status, 1)
 
 
@@ -388,7 +388,7 @@ def restore_killed(w):
         create(asked, "extra%d" % round)
         c.settle()
         changed = save(asked, path + ".changed")["content"]
-        cli = subprocess.Popen([SERVER, "snapshot", "restore", path, "-socketPath", asked.sock, "-timeout", "60s"], stdout=subprocess.DEVNULL,
+        cli = subprocess.Popen([SERVER, "snapshot", "restore", path, "-yes", "-socketPath", asked.sock, "-timeout", "60s"], stdout=subprocess.DEVNULL,
                                stderr=subprocess.DEVNULL)
         time.sleep(delay)  # input: the instant of the kill
         victim.kill()

@@ -69,6 +69,6 @@ def backup(room, page):
     n2.type("trefoil entry count", "2 registration entries")
 
     is_served(agent, n1, "unasked")
-    n1.type("trefoil snapshot restore FILE -identity backup.key < /dev/null", "1 deleted")
+    n1.type("trefoil snapshot restore FILE -identity backup.key -yes < /dev/null", "1 deleted")
     n1.type("age -d -i backup.key FILE | tar -xO state.snap | trefoil snapshot restore - -missing-only", "create 0")
     back_up_to_s3(room, page, nodes)

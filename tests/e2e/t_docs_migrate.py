@@ -180,7 +180,7 @@ def compatibility(room, page):
     def contents():
         return host.type("trefoil entry show; trefoil bundle list; trefoil federation list")
 
-    host.type("trefoil bundle show | trefoil bundle set -id spiffe://b.example.com")
+    host.type("trefoil bundle show | trefoil bundle set -yes -id spiffe://b.example.com")
     federate = "trefoil federation create -bundleEndpointURL https://localhost:1 -trustDomain "
     host.type(federate + "b.example.com -bundleEndpointProfile https_spiffe -endpointSpiffeID spiffe://b.example.com/s")
     host.type(federate + "c.example.com -bundleEndpointProfile https_web")
@@ -193,7 +193,7 @@ def compatibility(room, page):
 
     host.type("systemctl stop spire-server")
     host.type("trefoil run -config " + CONF)
-    host.type("trefoil bundle set -id spiffe://b.example.com < b.pem")
+    host.type("trefoil bundle set -yes -id spiffe://b.example.com < b.pem")
     page.type(host, trial, 1)
     same("the copied data", contents(), before)
     host.type("trefoil explain -spiffeID " + WEB, "not attested ... trefoil agent token", fails=True)

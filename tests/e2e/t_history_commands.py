@@ -117,7 +117,7 @@ def missing_records(w):
     for args in (["entry", "show", "-at", own], ["history", "diff", "-from", own],
                  ["history", "diff", "-from", str(cut["change"])], ["history", "undo", "-since", own]):
         fails(s, args, "the earliest complete time is")
-    status, _, err = s.cli("history", "undo", "-since", own, "-caller", changes(s)[1]["by"], code=None)
+    status, _, err = s.cli("history", "undo", "-since", own, "-caller", changes(s)[1]["by"], "-yes", code=None)
     same("the undo of one caller, with " + err, status, 0)
     has("its warning", err, "some records of this period were pruned")
     same("another caller's entry", without_revisions(entries(s, "-entryID", "web")), without_revisions(before))

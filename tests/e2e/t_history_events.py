@@ -79,5 +79,5 @@ def beside_release(w):
     Rotation(w, new, "-emergency", "-yes").finishes()
     same("rotations", (len(rotations(old)), len(rotations(new))), (1, 1))
     has("the older CLI", new.cli("history", binary=binary), "created object x509+jwt")
-    new.cli("history", "undo", "-since", since, binary=binary)
+    new.cli("history", "undo", "-since", since, "-yes", binary=binary)
     same("the entries", entries(new), {})

@@ -54,7 +54,7 @@ def export_entries(w):
     same("an empty export", exported(s), [])
     items = [dict(FULL, additional_attributes={"jwt_svid_include_jti": True}),
              entry("ns.a", spiffe_id=ID + "/ns/a", additional_attributes={"disable_x509_svid_prefetch": True})]
-    s.cli("apply", "-set", "a", "-f", entry_file(w, "a.json", *items, federationRelationships=[partner(s)]))
+    s.cli("apply", "-yes", "-set", "a", "-f", entry_file(w, "a.json", *items, federationRelationships=[partner(s)]))
     s.cli("apply", "-set", "ab", "-f", entry_file(w, "ab.json", entry("x", spiffe_id=ID + "/ns/ab")))
     s.cli("entry", "create", "-data", entry_file(w, "hand.json", entry("hand"), entry("registrar.c.pod")))
     token = s.cli("token", "generate", "-spiffeID", ID + "/alias").split()[1]
@@ -69,7 +69,7 @@ def export_entries(w):
         same("the output with %s" % flags, s.cli("export", "entries", *flags, code=1), "")
 
     s.cli("diff", "-set", "a", "-prune", "-f", "-", stdin=s.cli("export", "entries", "-set", "a"))
-    s.cli("diff", "-set", "a", "-f", "-", stdin=s.cli("federation", "list", "-output", "json"))
+    s.cli("diff", "-set", "partners", "-f", "-", stdin=s.cli("federation", "list", "-output", "json"))
     s.cli("apply", "-set", "a", "-adopt", "-f", "-", stdin=s.cli("export", "entries", "-unmanaged"))
     same("after -adopt", ids(s, "-set", "a"), ["full", "hand", "ns.a"])
     status, _, err = s.cli("diff", "-set", "a", "-prune", "-f", "-", code=None,
@@ -128,7 +128,7 @@ def like_controller_manager(w):
         "metrics": {"bindAddress": "0"}, "health": {"healthProbeBindAddress": "0"}}))
     manager = Process(w, "manager", [program, "-config", config], {"ENABLE_WEBHOOKS": "false"})
     manager.spawn()
-    ours.cli("apply", "-set", "a", "-f", folder)
+    ours.cli("apply", "-set", "a", "-f", folder, "-yes")
     until("the controller-manager has created the entries", lambda: len(ids(theirs)) == len(specs), 60,
           (lambda: not manager.alive(), manager.log))
     same("the entries", *([dict(e, entry_id="") for e in exported(s)] for s in (ours, theirs)))

@@ -217,7 +217,7 @@ def hides_tokens(w):
     for entry, parent, _ in before:
         if later in parent:
             n.cli("entry", "delete", "-entryID", entry)
-    out = json.loads(n.cli("snapshot", "restore", snap, "-output", "json"))
+    out = json.loads(n.cli("snapshot", "restore", snap, "-yes", "-output", "json"))
     same("restored", (out["created"], out["updated"], out["deleted"], out["kept"]), (2, 0, 0, 2))
     same("entries after the restore", parents(n), before)
     w.attest(n, "c", unused)

@@ -76,7 +76,7 @@ def changes(w):
     check(a.is_news(a.ask()), "no news of an entry that came and went between two calls")
     b.hears("an eviction", lambda: s.cli("agent", "evict", "-spiffeID", other_id))
     a.hears("another entry", lambda: create_entry(s, "second", me, "t:a"))
-    a.hears("a restore", lambda: s.cli("snapshot", "restore", w.dir + "/empty"))
+    a.hears("a restore", lambda: s.cli("snapshot", "restore", w.dir + "/empty", "-yes"))
     a.hears("the own bundle", lambda: s.call("LocalAuthority.PrepareJWTAuthority"))
     foreign = dict(s.call("Bundle.GetBundle"), trust_domain="other.org")
     a.hears("a federated bundle", lambda: s.call("Bundle.BatchSetFederatedBundle", {"bundle": [foreign]}))

@@ -78,7 +78,7 @@ def adds(w):
     for phrase, *words in (
             ("and not for c.test", "c.test", path, "-yes"), ("your own file", b.td, own, "-yes"),
             ("your own bundle", b.td, changed("own", trustDomainBundle=a.own()), "-yes"),
-            ("one relationship", b.td, changed("two", other), "-yes"), ("without a terminal", b.td, path),
+            ("one relationship", b.td, changed("two", other), "-yes"), ("not a terminal", b.td, path),
             ("another fingerprint", b.td, changed("url", bundleEndpointURL=a.url), "-fingerprint", fingerprint),
             ("/none", b.td, path, "-yes", "-entry", "/none"), ("its file", path),
             ("control character", b.td, changed("escape", bundleEndpointURL=b.url + "\x1b[2J"), "-yes")):
@@ -119,13 +119,14 @@ def warnings(w):
     store = "bundle", "set", "-id", b.td, "-path"
     has("create", said(a, *create), "cannot work until a bundle of b.test")
     has("create again", said(a, *create, code=1), "federation update")
-    has("the local bundle", said(a, *store, a.save()), "has a CA of a.test", "history undo")
+    has("the local bundle", a.cli(*store, a.save(), code=None, any_ca=False)[2], "has a CA of a.test", "pass -yes")
+    a.cli(*store, a.save())
     a.refresh(b.td, code=1)
     shows(a, "federation", "untrusted")
     has("status", said(a, "federation", "status", "-check", code=3), "federation add b.test")
     check("Warning" not in said(a, *store, b.save()), "a warning about the right bundle")
     clears(a, "federation")
-    has("delete", said(a, "federation", "delete", "-id", b.td), "bundle delete -id b.test")
+    a.call("TrustDomain.BatchDeleteFederationRelationship", {"trust_domains": [b.td]})
     has("an old bundle", said(a, *store, old), "is older", "nothing refreshes")
     web_entry(a, "/host", "-federatesWith", b.td)
     shows(a, "federation", "manual")
@@ -134,7 +135,7 @@ def warnings(w):
     jwt_only = {"keys": [key for key in b.own()["keys"] if key["use"] == "jwt-svid"]}
     for td, bundle in ("jwt.test", jwt_only), ("empty.test", {"keys": []}):
         a.cli("bundle", "set", "-id", td, "-format", "spiffe", stdin=json.dumps(bundle))
-    same("the states", states(a), {b.td: "manual", "jwt.test": "manual", "empty.test": "revoked"})
+    same("the states", states(a), {b.td: "manual", "jwt.test": "manual", "empty.test": "withdrawn"})
     set_role(a, "partners", "-allow", "federation:read", "-federatesWith", "jwt.test")
     laptop = Laptop(w).login(a, "-role", "partners")
     same("what a role sees", states(laptop), {"jwt.test": "manual"})

@@ -176,6 +176,6 @@ def restores(w):
     # The entries that were created again have a later creation time, which a full restore reverts.
     same("the plan then", restore("-dry-run"), {"create": [], "change": sorted(gone + [changed]), "delete": [later]})
     s.cli("explain", "-spiffeID", "spiffe://example.org/federated")  # its agent is the one of the token
-    status, _, err = s.cli("snapshot", "restore", snap, code=None)
+    status, _, err = s.cli("snapshot", "restore", snap, "-yes", code=None)
     has("a script is told, and not asked", err, "delete entry " + later, "change entry " + changed)
     same("entries at the end", (status, entries(s)), (0, before))

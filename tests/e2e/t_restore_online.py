@@ -17,7 +17,7 @@ OUTDATED, OTHER = "may be outdated and contain revoked keys: ", "this snapshot i
 
 def restore(server, path, *flags):
     """Returns standard output and standard error."""
-    status, out, err = server.cli("snapshot", "restore", path, *flags, code=None)
+    status, out, err = server.cli("snapshot", "restore", path, "-yes", *flags, code=None)
     same("exit status, with " + err, status, 0)
     return out, err
 
@@ -54,7 +54,7 @@ def keeps_fetched_bundles(w):
         same("the result", (result["bundles"], sum(result["bundle_changes"].values())), (1, 0))
         same("the bundle", ours.cli("bundle", "list", "-format", "spiffe"), fetched)
         if not blocks:
-            ours.cli("federation", "delete", "-id", partner.td)
+            ours.call("TrustDomain.BatchDeleteFederationRelationship", {"trust_domains": [partner.td]})
             has("a deleted relationship", restore(ours, path)[1], OUTDATED + partner.td, "bundle set")
             same("the bundle", ours.cli("bundle", "list", "-format", "spiffe"), fetched)
 

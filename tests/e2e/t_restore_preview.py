@@ -31,7 +31,7 @@ def preview_equals_result(world):
     until("new entries get a later creation time", lambda: time.time() > saved + 1, 5)
 
     def restore(*flags):
-        status, out, err = server.cli("snapshot", "restore", path, *flags, code=None)
+        status, out, err = server.cli("snapshot", "restore", path, "-yes", *flags, code=None)
         same("exit status, with " + err, status, 0)
         return out, err
 
@@ -95,7 +95,7 @@ def mixed_cluster(w):
         node.call("Entry.BatchDeleteEntry", {"ids": [entry]})
         create_entry(node, "other", PARENT, "a:b")
         has("the preview", node.cli("snapshot", "restore", path, "-dry-run"), "In all: create 2, change 0, delete 2")
-        result = json.loads(node.cli("snapshot", "restore", path, "-output", "json", binary=cli))
+        result = json.loads(node.cli("snapshot", "restore", path, "-yes", "-output", "json", binary=cli))
         same("the result", (result["created"], result["deleted"], result.get("bundle_changes")), (1, 1, None))
         digests_agree()
 

@@ -55,7 +55,7 @@ CASES = {
     "federation delete": ("{related} -id " + PARTNER, ""),
     "bundle list": ("{trusted}", PARTNER),
     "bundle count": ("{trusted}", ""),
-    "bundle set": ("-format spiffe -path {bundle} -id spiffe://" + PARTNER, ""),
+    "bundle set": ("-yes -format spiffe -path {bundle} -id spiffe://" + PARTNER, ""),
     "bundle delete": ("{trusted} -id spiffe://" + PARTNER, ""),
     "status": ("", "n1"),
     "cluster status": ("", "n1"),

@@ -28,5 +28,5 @@ def restore_warns(world):
     server.cli("snapshot", "save", path)
     create_entry(server, "newer", PARENT, "a:b")
     status, _, warnings = server.cli("snapshot", "restore", path, code=None)
-    same("exit status", status, 0)
-    has("the warning", warnings, "pass -yes")
+    same("exit status", status, 1)
+    has("the refusal", warnings, "delete entry", "pass -yes")

@@ -23,7 +23,7 @@ FEDERATION = ("trustDomain bundleEndpointURL bundleEndpointProfile endpointSpiff
 # Everything that is not listed here must be refused. Before you add to these lists, read struct flag_set.
 ONLY_READS = {
     "agent count", "agent list", "agent refusals", "agent show", "bundle list", "bundle show", "diff", "doctor",
-    "drill restore", "entry count", "entry show", "explain", "export entries", "export spire", "federation export",
+    "drill restore", "entry count", "entry show", "explain", "export entries", "federation export",
     "federation show", "history", "history diff", "history show", "holders", "role show", "snapshot inspect",
     "snapshot list", "validate", "api fetch", "api fetch jwt", "api fetch x509", "api validate jwt",
 }
@@ -40,7 +40,7 @@ LENIENT = {
     "upstreamauthority renew": "intermediateTTL keyType trustDomain rootCert rootKey",
     "run": "bindAddress config dataDir logFile logFormat logLevel trustDomain join joinToken joinTokenFile "
            "rebootstrapDelay rebootstrapMode serverAddress trustBundle trustBundleFormat trustBundleUrl",
-    "enroll": "dataDir", "files": "dir group jwt signal spiffeID",
+    "enroll": "dataDir", "files": "dir group jwt signal socketPath spiffeID", "export spire": "config",
 }
 LAST_WINS = {"jwt mint": "write", "x509 mint": "write", "login token": "name", "enroll": "config",
              "init": "bindAddress upstream restore", "join": "bindAddress", "reset": "config dataDir",
@@ -81,7 +81,8 @@ def slips_of_flag(words, flag, kind, other):
     if listed(MAY_BE_EMPTY, words, flag) or (flag in PROSE and words not in ONLY_READS):
         yield [name, ""], STOPPED, None
     else:
-        yield [name, ""], "the value of %s is empty" % name, lenient and flag != "context"
+        yield [name, ""], "the value of %s is empty" % name, lenient and flag != "context" and (
+            words in ONLY_READS or flag not in CONNECTION or listed(LENIENT, words, flag))
     if kind == "string":
         yield [name, "a", name + "=b"], name + " is given twice", lenient or listed(LAST_WINS, words, flag)
         yield [name, "a", name, "a"], STOPPED, None
@@ -193,11 +194,11 @@ def correct_lines(w):
 
 @test("slips-spire-names")
 def spire_names(w):
-    """Under SPIRE's name, a slip does what it does in SPIRE, but causes a warning."""
+    """Under SPIRE's name, a slip that grants no more does what it does in SPIRE, but causes a warning."""
     s = w.server().start()
     os.symlink(SERVER, w.dir + "/spire-server")
     create = "entry", "create", "-parentID", "spiffe://%s/host" % TD, "-selector", "unix:uid:1", "-spiffeID"
-    for args, warning in (([*create, "spiffe://%s/a" % TD, "-admin", "false"], 'the unexpected argument "false"'),
+    for args, warning in (([*create, "spiffe://%s/a" % TD, "-admin", "true", "x"], 'the unexpected argument "true"'),
                           ([*create, "spiffe://%s/b" % TD, "-hint", "-admin"], "-hint has no value"),
                           (["x509", "mint", "-spiffeID", "spiffe://%s/a" % TD, "-write", ""], "-write is empty"),
                           (["agent", "purge", "-expiredFor", "-1h"], "is negative"),

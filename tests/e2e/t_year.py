@@ -81,7 +81,7 @@ class Year:
         want, path = self.writes_end(), self.w.dir + "/year.snap"
         self.c.nodes[0].cli("snapshot", "save", path)
         self.c.nodes[0].call("Entry.BatchDeleteEntry", {"ids": [id for id, _ in want.values()][::2]})
-        self.c.nodes[1].cli("snapshot", "restore", path)
+        self.c.nodes[1].cli("snapshot", "restore", path, "-yes")
         same_entries(self.c.settle(), want)
         self.writes_begin()
 

@@ -310,6 +310,6 @@ static const struct flag flags[] = {
 };
 
 const struct cli_command cmd_files = { { "files", flags, "[-- PROGRAM [ARGUMENT...]]",
-					 .lenient = "dir group jwt signal spiffeID" },
+					 .lenient = "dir group jwt signal socketPath spiffeID" },
 				       sizeof(struct files_options),
 				       run };

@@ -8,7 +8,10 @@
 #include "cli/listing.h"
 #include "cli/terminal.h"
 #include "cmd/admin/federation_warnings.h"
+#include "cmd/batch_message.h"
+#include "cmd/changes/withdrawal.h"
 #include "cmd/commands.h"
+#include "cmd/explain/widening.h"
 #include "cmd/input/convert.h"
 
 #include "base/gotext.h"
@@ -26,6 +29,7 @@ OWNABLE(X509, X509_free)
 struct bundle_options {
 	struct cli_flags cli;
 	const char *format, *id, *path, *mode;
+	bool yes;
 };
 
 /* Its address tells the default from a word that somebody typed. */
@@ -166,13 +170,13 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 	Pb__BatchSetFederatedBundleRequest request = PB__BATCH_SET_FEDERATED_BUNDLE_REQUEST__INIT;
 	Pb__BatchSetFederatedBundleResponse *reply;
 	const Pb__ClusterFederation *before;
-	const Pb__Status *status;
 	Pb__Bundle *bundle;
 	enum code rc;
 
 	if (o->id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "id flag is required");
 	TRY(read_bundle(o, cli->arena, &bundle, err));
+	TRY(confirm_foreign_ca(cli, bundle->trust_domain, bundle, o->yes, err));
 	request.bundle = &bundle;
 	request.n_bundle = 1;
 	before = federation_state_of(cli, o->id);
@@ -185,15 +189,10 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 			terminal_say("Warning: nothing refreshes this bundle, so it works only until the partner's "
 				     "keys rotate. To keep it current, run `" NAME " federation create`");
 	}
-	if (cli_json(cli))
-		return cli_print_json(reply, err);
-	if (reply->n_results == 0 || reply->results[0]->status == NULL)
-		return err_set(err, CODE_INTERNAL,
-			       "failed to set federated bundle: the server's response contains no result");
-	status = reply->results[0]->status;
-	if (status->code != CODE_OK)
-		return err_set(err, CODE_UNKNOWN, "failed to set federated bundle: %s", status->message);
-	printf("bundle set.\n");
+	if (batch_finish_one(cli, &reply->base, err) != CODE_OK)
+		return err_wrap(err, CODE_UNKNOWN, "failed to set federated bundle");
+	if (!cli_json(cli))
+		printf("bundle set.\n");
 	return CODE_OK;
 }
 
@@ -211,6 +210,19 @@ static enum code parse_mode(const char *word, struct arena *arena, Pb__BatchDele
 	return CODE_OK;
 }
 
+/* The modes other than restrict also change entries. */
+static enum code check_entries(struct cli *cli, const struct bundle_options *o, bool deletes, struct err *err)
+{
+	const Pb__ListEntriesResponse *users;
+	struct entry_write *writes;
+
+	TRY(withdrawal_check_sets(cli, o->id, &users, err));
+	writes = arena_zalloc(cli->arena, users->n_entries * sizeof *writes);
+	for (size_t i = 0; i < users->n_entries; i++)
+		writes[i] = (struct entry_write){ users->entries[i]->id, users->entries[i] };
+	return deletes ? widening_confirm(cli, writes, users->n_entries, o->yes, err) : CODE_OK;
+}
+
 static enum code run_delete(struct cli *cli, const void *options, struct err *err)
 {
 	const struct bundle_options *o = options;
@@ -222,21 +234,19 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 	if (o->id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "id is required");
 	TRY(parse_mode(o->mode, cli->arena, &request.mode, err));
+	if (request.mode != PB__BATCH_DELETE_FEDERATED_BUNDLE_REQUEST__MODE__RESTRICT && !flags_are_spires())
+		TRY(check_entries(cli, o, request.mode == PB__BATCH_DELETE_FEDERATED_BUNDLE_REQUEST__MODE__DELETE,
+				  err));
 	request.trust_domains = ids;
 	request.n_trust_domains = 1;
 	rc = cli_call(cli, RPC(BatchDeleteFederatedBundle, &request, &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to delete federated bundle");
-	if (cli_json(cli))
-		return cli_print_json(reply, err);
-	if (reply->n_results == 0 || reply->results[0]->status == NULL)
-		return err_set(err, CODE_INTERNAL,
-			       "failed to delete federated bundle: the server's response contains no result");
-	if (reply->results[0]->status->code != CODE_OK)
-		return err_set(err, CODE_UNKNOWN, "failed to delete federated bundle %s: %s",
-			       go_quoted(cli->arena, reply->results[0]->trust_domain),
-			       reply->results[0]->status->message);
-	printf("bundle deleted.\n");
+	if (batch_finish_one(cli, &reply->base, err) != CODE_OK)
+		return err_wrap(err, CODE_UNKNOWN, "failed to delete federated bundle %s",
+				go_quoted(cli->arena, reply->n_results > 0 ? reply->results[0]->trust_domain : o->id));
+	if (!cli_json(cli))
+		printf("bundle deleted.\n");
 	return CODE_OK;
 }
 
@@ -255,6 +265,7 @@ static const struct flag set_flags[] = {
 	FLAG_STRING(struct bundle_options, id, "id", "", "SPIFFE ID of the trust domain"),
 	FLAG_STRING(struct bundle_options, path, "path", "",
 		    "Path to the bundle file; standard input is read if omitted"),
+	CLI_YES_FLAG(struct bundle_options, FOREIGN_CA_YES_HELP),
 	FLAG_END,
 };
 static const struct flag delete_flags[] = {
@@ -263,6 +274,7 @@ static const struct flag delete_flags[] = {
 	FLAG_STRING(struct bundle_options, mode, "mode", "restrict",
 		    "How to handle entries that federate with the bundle: restrict (refuse to delete the bundle), "
 		    "dissociate (remove the bundle from them) or delete (delete them too)"),
+	CLI_YES_FLAG(struct bundle_options, WIDENING_YES_HELP),
 	FLAG_END,
 };
 

@@ -23,7 +23,6 @@
 #include <openssl/x509v3.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 OWNABLE(X509, X509_free)
 
@@ -284,12 +283,7 @@ static enum code confirm(struct cli *cli, const struct append_options *options, 
 			cause = "has a CA that is revoked, is not a root, or belongs to another trust domain";
 	if (cause == NULL || options->yes)
 		return CODE_OK;
-	if (isatty(STDIN_FILENO))
-		return cli_confirm(cli, arena_printf(cli->arena, "The file %s.", cause), err);
-	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "the file %s, and standard input is not a terminal; check the list, and pass -yes to confirm\n"
-		       "Nothing was changed",
-		       cause);
+	return cli_confirm(cli, arena_printf(cli->arena, "The file %s.", cause), err);
 }
 
 /* The call lifts the revocations of all its CAs, including one that was revoked while the question was open. */

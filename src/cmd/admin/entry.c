@@ -7,11 +7,13 @@
 #include "cmd/admin/entry_data.h"
 #include "cmd/admin/entry_edit.h"
 #include "cmd/admin/print_records.h"
+#include "cmd/batch_message.h"
 #include "cmd/commands.h"
 #include "cmd/explain/default_identity.h"
 #include "cmd/explain/deletion_warnings.h"
 #include "cmd/explain/entry_warnings.h"
 #include "cmd/explain/explain_chain.h"
+#include "cmd/explain/widening.h"
 #include "cmd/input/convert.h"
 #include "cmd/input/entry_input.h"
 #include "cmd/short_forms.h"
@@ -26,7 +28,7 @@ struct write_options {
 	struct cli_flags cli;
 	const char *data, *entry_id, *parent_id, *spiffe_id;
 	struct strings selectors;
-	bool node, no_prefetch, include_jti;
+	bool node, no_prefetch, include_jti, yes;
 	struct entry_input in;
 };
 
@@ -265,6 +267,7 @@ static void take_result(struct writing *w, const struct entry_part *part, size_t
 		*result_entry = part->entries[i];
 	entry = *result_entry;
 	report_identities(w, part, i, status);
+	w->failed += batch_has_failed(w->cli, status);
 	if (cli_json(w->cli))
 		return;
 	if (status->code == CODE_OK) {
@@ -272,7 +275,6 @@ static void take_result(struct writing *w, const struct entry_part *part, size_t
 			print_entry(stdout, entry);
 		return;
 	}
-	w->failed++;
 	print_failure(status, ":", "Failed to %s the following entry", w->verb);
 	if (entry != NULL)
 		print_entry(stderr, entry);
@@ -312,6 +314,41 @@ static enum code update_part(void *ctx, const struct entry_part *part, struct er
 	if (cli_json(w->cli))
 		put_results(w, reply->results, reply->n_results);
 	return CODE_OK;
+}
+
+/* --- writes that widen access --- */
+
+struct all_writes {
+	struct arena *arena;
+	struct entry_write *items;
+	size_t n;
+};
+
+static enum code collect_writes(void *ctx, const struct entry_part *part, struct err *err __attribute__((unused)))
+{
+	struct all_writes *all = ctx;
+
+	for (size_t i = 0; i < part->n; i++) {
+		const Pb__Entry *after = part->ids == NULL ? message_copy(part->entries[i], all->arena) : NULL;
+		const struct entry_write write = { after != NULL ? after->id : arena_strdup(all->arena, part->ids[i]),
+						   .after = after };
+
+		ARENA_PUSH(all->arena, all->items, all->n, write);
+	}
+	return CODE_OK;
+}
+
+/* Asks once for the whole file, before its first part is written. */
+static enum code confirm_file(struct cli *cli, struct entry_file *file, bool yes, struct err *err)
+{
+	struct all_writes all = { cli->arena };
+	bool is_possible;
+
+	TRY(widening_is_possible(cli, &is_possible, err));
+	if (!is_possible)
+		return CODE_OK;
+	TRY(entry_file_parts(file, collect_writes, &all, err));
+	return widening_confirm(cli, all.items, all.n, yes, err);
 }
 
 /* --- flags beside -data, which have no effect --- */
@@ -435,14 +472,18 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 	if (o->data[0] != '\0') {
 		TRY(entry_file_open(cli, o->data, ENTRY_FILE_DATA, &file, err));
 		TRY(check_ignored_flags(&(struct ignored_flags){ cli, o, update }, file, err));
+		if (update)
+			TRY(confirm_file(cli, file, o->yes, err));
 		w.total = entry_file_size(file);
 		rc = entry_file_parts(file, run, &w, err);
 	} else {
 		TRY(update ? check_update(o, err) : check_create(o, err));
 		TRY(check_both(o, err));
 		TRY(from_flags(o, update, cli->arena, &entry, err));
-		if (update)
+		if (update) {
 			TRY(keep_attributes(cli, &entry, err));
+			TRY(widening_confirm(cli, &(struct entry_write){ entry.id, .after = &entry }, 1, o->yes, err));
+		}
 		rc = run(&w, &(struct entry_part){ .entries = entries, .n = 1, .arena = cli->arena }, err);
 	}
 	end_results(&w);
@@ -511,7 +552,7 @@ static enum code run_edit(struct cli *cli, const void *options, struct err *err)
 	if (entry->additional_attributes != NULL && !GIVEN("jwtSVIDIncludeJTI"))
 		o.include_jti = entry->additional_attributes->jwt_svid_include_jti;
 	set_attributes(&o, &values, cli->arena);
-	return entry_edit(cli, &entry, &values, &mask, err);
+	return entry_edit(cli, &entry, &values, &mask, o.yes, err);
 }
 
 /* --- entry delete --- */
@@ -519,6 +560,7 @@ static enum code run_edit(struct cli *cli, const void *options, struct err *err)
 struct delete_options {
 	struct cli_flags cli;
 	const char *entry_id, *spiffe_id, *file;
+	bool yes;
 };
 
 static enum code delete_part(void *ctx, const struct entry_part *part, struct err *err)
@@ -531,8 +573,10 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 	request.n_ids = part->n;
 	deletion_warn_entries(w->cli, part->ids, part->n);
 	TRY(call_part(w, part, RPC(BatchDeleteEntry, &request, &reply), err));
-	for (size_t i = 0; i < reply->n_results; i++)
+	for (size_t i = 0; i < reply->n_results; i++) {
 		report_identities(w, part, i, reply->results[i]->status);
+		w->failed += batch_has_failed(w->cli, reply->results[i]->status);
+	}
 	if (cli_json(w->cli)) {
 		put_results(w, reply->results, reply->n_results);
 		return CODE_OK;
@@ -546,28 +590,24 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 			w->deleted++;
 		} else {
 			print_failure(status, "", "Failed to delete entry with ID %s", printable(result->id));
-			w->failed++;
 		}
 	}
 	return CODE_OK;
 }
 
-static enum code end_delete(const struct writing *w, struct err *err)
+static void print_deleted(const struct writing *w)
 {
 	const char *end = flags_are_spires() ? "" : "\n";
 
 	if (w->deleted > 0)
 		printf("\n\n");
-	if (w->failed == 0) {
+	if (w->failed == 0)
 		printf("Deleted %zu entries successfully%s", w->deleted, end);
-		return CODE_OK;
-	}
-	if (w->deleted == 0)
+	else if (w->deleted == 0)
 		printf("\n\nFailed to delete %zu entries%s", w->failed, end);
 	else
 		printf("\n\nDeleted %zu entries successfully, but failed to delete %zu entries%s", w->deleted,
 		       w->failed, end);
-	return err_set(err, CODE_UNKNOWN, "failed to delete one or more entries");
 }
 
 static enum code run_delete(struct cli *cli, const void *options, struct err *err)
@@ -587,18 +627,23 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 	}
 	if (o->file[0] != '\0') {
 		if (id[0] != '\0' && !flags_are_spires())
-			terminal_say("Warning: -file is set, so -entryID is ignored");
+			return invalid("pass either an entry ID or -file, not both", err);
 		TRY(entry_file_open(cli, o->file, ENTRY_FILE_IDS, &file, err));
+		TRY(confirm_file(cli, file, o->yes, err));
 		w.total = entry_file_size(file);
 		rc = entry_file_parts(file, delete_part, &w, err);
 	} else {
 		if (id[0] == '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT, "an entry ID is required%s",
 				       flags_are_spires() ? "" : "; pass -entryID, or a SPIFFE ID such as /web");
+		TRY(widening_confirm(cli, &(struct entry_write){ id }, 1, o->yes, err));
 		rc = delete_part(&w, &(struct entry_part){ .ids = &id, .n = 1, .arena = cli->arena }, err);
 	}
 	end_results(&w);
-	return rc == CODE_OK && !cli_json(cli) ? end_delete(&w, err) : rc;
+	TRY(rc);
+	if (!cli_json(cli))
+		print_deleted(&w);
+	return w.failed > 0 ? err_set(err, CODE_UNKNOWN, "failed to delete one or more entries") : CODE_OK;
 }
 
 static const struct flag create_flags[] = {
@@ -614,11 +659,13 @@ static const struct flag update_flags[] = {
 	WRITE_FLAGS,
 	DATA_FLAG,
 	FLAG_STRING(struct write_options, entry_id, "entryID", "", "ID of the entry to update"),
+	CLI_YES_FLAG(struct write_options, WIDENING_YES_HELP),
 	FLAG_END,
 };
 static const struct flag edit_flags[] = {
 	WRITE_FLAGS,
 	FLAG_STRING(struct write_options, entry_id, "entryID", "", "ID of the entry to change"),
+	CLI_YES_FLAG(struct write_options, WIDENING_YES_HELP),
 	FLAG_END,
 };
 static const struct flag delete_flags[] = {
@@ -627,6 +674,7 @@ static const struct flag delete_flags[] = {
 	FLAG_ID(struct delete_options, spiffe_id, "spiffeID", FORM_ID, "Delete the only entry with this SPIFFE ID",
 		.ours = true, .only_ours = true),
 	FLAG_STRING(struct delete_options, file, "file", "", "JSON file with the entry IDs, or - for standard input"),
+	CLI_YES_FLAG(struct delete_options, WIDENING_YES_HELP),
 	FLAG_END,
 };
 

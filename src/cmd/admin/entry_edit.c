@@ -6,6 +6,7 @@
 #include "cmd/changes/plan.h"
 #include "cmd/explain/default_identity.h"
 #include "cmd/explain/entry_warnings.h"
+#include "cmd/explain/widening.h"
 #include "cmd/input/entry_set.h"
 #include "proto/mask.h"
 #include "store/object.h"
@@ -73,7 +74,8 @@ static enum code write_masked(struct cli *cli, Pb__Entry *wanted, Pb__EntryMask 
 	return CODE_OK;
 }
 
-enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values, Pb__EntryMask *mask, struct err *err)
+enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values, Pb__EntryMask *mask, bool yes,
+		     struct err *err)
 {
 	Pb__Entry wanted = **entry;
 	struct plan plan = { .arena = cli->arena };
@@ -86,6 +88,8 @@ enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values
 	wanted.id = step.name;
 	step.before = object_value(step.kind, *entry, cli->arena);
 	step.after = object_value(step.kind, &wanted, cli->arena);
+	if (mask->spiffe_id)
+		TRY(widening_confirm(cli, &write, 1, yes, err));
 	identity_check_run(&identities, &write, 1);
 	if (mask->additional_attributes) { /* a mask cannot select one attribute, so the write must be conditional */
 		plan_add(&plan, step);

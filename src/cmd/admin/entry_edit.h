@@ -11,6 +11,7 @@ enum code entry_choose(struct cli *cli, const char *entry_id, const char *spiffe
 
 /* Writes those fields of `values` that are in the mask, and prints the result. *entry is the stored entry, before and
  * after the call. */
-enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values, Pb__EntryMask *mask, struct err *err);
+enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values, Pb__EntryMask *mask, bool yes,
+		     struct err *err);
 
 #endif

@@ -7,6 +7,7 @@
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/batch_message.h"
+#include "cmd/changes/withdrawal.h"
 
 #include "base/gotext.h"
 #include "trustdomain.pb-c.h"
@@ -17,15 +18,15 @@ struct write_options {
 	struct cli_flags cli;
 	struct relationship_flags relationship;
 	const char *data;
+	bool yes;
 };
 
 /* The results of Create and Update have the same fields: a status, and the relationship as it was stored. */
-static enum code show_results(const ProtobufCMessage *reply, Pb__FederationRelationship **asked, size_t n_asked,
-			      const char *verb, struct err *err)
+static void show_results(const ProtobufCMessage *reply, Pb__FederationRelationship **asked, size_t n_asked,
+			 const char *verb)
 {
 	size_t n;
 	ProtobufCMessage **results = field_items(reply, &reply->descriptor->fields[0], &n);
-	bool failed = false;
 
 	for (size_t i = 0; i < n; i++) {
 		Pb__FederationRelationship **stored = field_value(results[i], &results[i]->descriptor->fields[1]);
@@ -38,15 +39,11 @@ static enum code show_results(const ProtobufCMessage *reply, Pb__FederationRelat
 	for (size_t i = 0; i < n; i++) {
 		if (batch_status(reply, i) == NULL || batch_status(reply, i)->code == CODE_OK)
 			continue;
-		failed = true;
 		printf("\n");
 		print_failure(batch_status(reply, i), ":", "Failed to %s the following federation relationship", verb);
 		if (i < n_asked)
 			print_relationship(stderr, asked[i]);
 	}
-	if (failed)
-		return err_set(err, CODE_UNKNOWN, "failed to %s one or more federation relationships", verb);
-	return CODE_OK;
 }
 
 static enum code write_relationships(struct cli *cli, const struct write_options *o, struct rpc rpc,
@@ -59,6 +56,8 @@ static enum code write_relationships(struct cli *cli, const struct write_options
 	size_t n, n_results;
 
 	TRY(relationships_read(&o->relationship, o->data, cli->arena, &items, &n, err));
+	for (size_t i = 0; i < n; i++)
+		TRY(confirm_foreign_ca(cli, items[i]->trust_domain, items[i]->trust_domain_bundle, o->yes, err));
 	before = arena_zalloc(cli->arena, n * sizeof(void *));
 	for (size_t i = 0; i < n && (i == 0 || before[i - 1] != NULL); i++) /* a silent server is asked only once */
 		before[i] = federation_state_of(cli, items[i]->trust_domain);
@@ -73,7 +72,14 @@ static enum code write_relationships(struct cli *cli, const struct write_options
 			 request == &pb__batch_create_federation_relationship_request__descriptor)
 			terminal_say("Note: a relationship with %s exists; change it with `" NAME " federation update`",
 				     printable(before[i]->trust_domain));
-	return cli_json(cli) ? cli_print_json(reply, err) : show_results(reply, items, n, verb, err);
+	if (cli_json(cli))
+		TRY(cli_print_json(reply, err));
+	else
+		show_results(reply, items, n, verb);
+	for (size_t i = 0; i < n_results; i++)
+		if (batch_has_failed(cli, batch_status(reply, i)))
+			return err_set(err, CODE_UNKNOWN, "failed to %s one or more federation relationships", verb);
+	return CODE_OK;
 }
 
 static enum code run_create(struct cli *cli, const void *options, struct err *err)
@@ -137,37 +143,46 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	return CODE_OK;
 }
 
+/* Under our name, the partner is also withdrawn. The result has the form of SPIRE's. */
+static enum code delete_relationship(struct cli *cli, const char *td,
+				     Pb__BatchDeleteFederationRelationshipResponse **reply, struct err *err)
+{
+	Pb__BatchDeleteFederationRelationshipRequest request = PB__BATCH_DELETE_FEDERATION_RELATIONSHIP_REQUEST__INIT;
+	Pb__BatchDeleteFederationRelationshipResponse__Result *result;
+	bool exists = false;
+
+	if (!flags_are_spires())
+		TRY(withdrawal_run(cli, td, &exists, err));
+	request.trust_domains = &td;
+	request.n_trust_domains = 1;
+	if (!exists)
+		return cli_call(cli, RPC(BatchDeleteFederationRelationship, &request, reply), err);
+	result = pb_new(&pb__batch_delete_federation_relationship_response__result__descriptor, cli->arena);
+	result->trust_domain = td;
+	result->status = pb_new(&pb__status__descriptor, cli->arena);
+	result->status->message = "OK";
+	*reply = pb_new(&pb__batch_delete_federation_relationship_response__descriptor, cli->arena);
+	ARENA_PUSH(cli->arena, (*reply)->results, (*reply)->n_results, result);
+	return CODE_OK;
+}
+
 static enum code run_delete(struct cli *cli, const void *options, struct err *err)
 {
 	const struct name_options *o = options;
-	Pb__BatchDeleteFederationRelationshipRequest request = PB__BATCH_DELETE_FEDERATION_RELATIONSHIP_REQUEST__INIT;
 	Pb__BatchDeleteFederationRelationshipResponse *reply;
-	const char *names[] = { o->trust_domain };
-	const Pb__ClusterFederation *left;
 	enum code rc;
 
 	if (o->trust_domain[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "id is required");
-	request.trust_domains = names;
-	request.n_trust_domains = 1;
-	rc = cli_call(cli, RPC(BatchDeleteFederationRelationship, &request, &reply), err);
+	rc = delete_relationship(cli, o->trust_domain, &reply, err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to delete federation relationship");
-	if (cli_json(cli))
-		return cli_print_json(reply, err);
-	if (reply->n_results == 0 || reply->results[0]->status == NULL)
-		return err_set(err, CODE_INTERNAL,
-			       "failed to delete federation relationship: the server's response contains no result");
-	if (reply->results[0]->status->code != CODE_OK)
-		return err_set(err, CODE_UNKNOWN, "failed to delete federation relationship %s: %s",
-			       go_quoted(cli->arena, reply->results[0]->trust_domain),
-			       reply->results[0]->status->message);
-	printf("federation relationship deleted.\n");
-	left = federation_state_of(cli, o->trust_domain);
-	if (left != NULL && left->has_bundle)
-		terminal_say("Note: its bundle is still trusted. To delete the bundle, run `" NAME
-			     " bundle delete -id %s -mode dissociate`",
-			     printable(left->trust_domain));
+	if (batch_finish_one(cli, &reply->base, err) != CODE_OK)
+		return err_wrap(err, CODE_UNKNOWN, "failed to delete federation relationship %s",
+				go_quoted(cli->arena,
+					  reply->n_results > 0 ? reply->results[0]->trust_domain : o->trust_domain));
+	if (!cli_json(cli))
+		printf("federation relationship deleted.\n");
 	return CODE_OK;
 }
 
@@ -211,6 +226,7 @@ static const struct flag write_flags[] = {
 		    "Format of the bundle file: pem or spiffe; detected from the content if omitted"),
 	FLAG_STRING(struct write_options, data, "data", "",
 		    "JSON file with the relationships, or - for standard input"),
+	CLI_YES_FLAG(struct write_options, FOREIGN_CA_YES_HELP),
 	FLAG_END,
 };
 static const struct flag list_flags[] = { CLI_TABLE_FLAGS(struct name_options), FLAG_END };

@@ -25,6 +25,22 @@ const Pb__ClusterFederation *federation_state_of(struct cli *cli, const char *td
 	return rc == CODE_OK && state->state[0] != '\0' ? state : NULL;
 }
 
+const char *foreign_ca_risk(const char *td, const Pb__Bundle *bundle, struct arena *arena)
+{
+	const char *other = bundle_facts(bundle, td, NULL, arena).other_td;
+
+	if (other == NULL)
+		return NULL;
+	return arena_printf(arena, "The bundle for %s has a CA of %s.", printable(td), printable(other));
+}
+
+enum code confirm_foreign_ca(struct cli *cli, const char *td, const Pb__Bundle *bundle, bool yes, struct err *err)
+{
+	const char *risk = bundle == NULL || yes || flags_are_spires() ? NULL : foreign_ca_risk(td, bundle, cli->arena);
+
+	return risk == NULL ? CODE_OK : cli_confirm(cli, risk, err);
+}
+
 void warn_of_stored_bundle(struct cli *cli, const Pb__ClusterFederation *before, const Pb__Bundle *bundle)
 {
 	struct bundle_facts facts;
@@ -32,8 +48,6 @@ void warn_of_stored_bundle(struct cli *cli, const Pb__ClusterFederation *before,
 
 	td = printable(before->trust_domain);
 	facts = bundle_facts(bundle, before->trust_domain, NULL, cli->arena);
-	if (facts.other_td != NULL)
-		terminal_say("Warning: the bundle for %s has a CA of %s. " UNDO, td, facts.other_td);
 	if (facts.expires_at_s != 0 && facts.expires_at_s <= clock_wall_s())
 		terminal_say("Warning: all CAs in the bundle for %s have expired. " UNDO, td);
 	if (bundle->sequence_number != 0 && bundle->sequence_number < before->sequence_number)

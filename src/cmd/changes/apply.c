@@ -190,14 +190,13 @@ static void warn_of_entries(const struct job *job)
 		entry_warnings_check(&warnings, written[i]);
 }
 
-static enum code refuse(const struct job *job, struct err *err)
+static enum code refuse(struct job *job, struct err *err)
 {
 	plan_print_skipped(&job->plan);
 	TRY(plan_refuse_problems(&job->plan, err));
 	TRY(refuse_mass_deletion(job, err));
 	warn_of_entries(job);
-	plan_warn_of_workloads(job->cli, &job->plan);
-	return CODE_OK;
+	return plan_warn_of_workloads(job->cli, &job->plan, err);
 }
 
 /* --- the commands --- */
@@ -237,17 +236,19 @@ static enum code run_diff(struct cli *cli, const void *options, struct err *err)
 {
 	struct job job = { cli, options, false };
 	const struct plan *plan = &job.plan;
-	size_t unchanged, steps;
+	size_t unchanged, kept, steps;
 	enum code rc;
 
 	TRY(make_plan(&job, err));
 	TRY(ignore_denials_of_reader(&job, err));
 	unchanged = plan->unchanged + plan_count(plan, STEP_UNCHANGED);
-	steps = plan_count(plan, STEP_PENDING) + plan_count(plan, STEP_PROBLEM);
+	kept = plan_count(plan, STEP_KEPT);
+	steps = plan_count(plan, STEP_PENDING) + plan_count(plan, STEP_PROBLEM) + kept;
 	if (!cli_json(cli)) {
 		plan_print(stdout, plan, true);
-		printf("%s%s, unchanged %zu\n", steps > 0 ? "Plan: " : "No differences",
-		       steps > 0 ? plan_summary(plan) : "", unchanged);
+		printf("%s%s, unchanged %zu%s\n", steps > 0 ? "Plan: " : "No differences",
+		       steps > 0 ? plan_summary(plan) : "", unchanged,
+		       kept > 0 ? arena_printf(cli->arena, ", kept %zu", kept) : "");
 	}
 	rc = refuse(&job, err);
 	if (cli_json(cli))
@@ -327,7 +328,7 @@ static enum code run_apply(struct cli *cli, const void *options, struct err *err
 		FLAG_BOOL(struct apply_options, rules.prune, "prune",                                                  \
 			  "Delete the entries of the set that are not in the files"),                                  \
 		FLAG_BOOL(struct apply_options, rules.prune_federation, "pruneFederation",                             \
-			  "Delete all federation relationships that are not in the files"),                            \
+			  "Delete the relationships that are not in the files, and stop trusting those partners"),     \
 		FLAG_INT(struct apply_options, allow_delete, "allowDelete", 0,                                         \
 			 "Allow pruning to delete up to this many objects. Required to delete more than 10 that are "  \
 			 "also more than a fifth, or if the files keep none of the set's SPIFFE IDs"),                 \
@@ -338,7 +339,8 @@ static const struct flag diff_flags[] = { CLI_FLAGS(struct apply_options), PLAN_
 static const struct flag apply_flags[] = {
 	CLI_CHANGE_FLAGS(struct apply_options),
 	PLAN_FLAGS,
-	FLAG_BOOL(struct apply_options, yes, "yes", "Do not ask for confirmation on a terminal"),
+	FLAG_BOOL(struct apply_options, yes, "yes",
+		  "Do not ask for confirmation. Without a terminal, a plan that widens access needs this"),
 	FLAG_END,
 };
 

@@ -6,10 +6,13 @@
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "base/string_list.h"
+#include "bundle/bundle_facts.h"
 #include "cli/client.h"
 #include "cli/listing.h"
 #include "cli/terminal.h"
+#include "cmd/admin/federation_warnings.h"
 #include "cmd/changes/plan_order.h"
+#include "cmd/changes/withdrawal.h"
 #include "cmd/input/entry_set.h"
 #include "grpc/metadata.h"
 #include "store/codec.h"
@@ -69,7 +72,7 @@ struct match {
 /* A stored entry that the files do not name. */
 struct extra_entry {
 	const Pb__Entry *entry;
-	bool pruned;
+	bool owned, pruned;
 	const struct desired_entry *similar; /* or NULL */
 };
 
@@ -80,7 +83,7 @@ struct comparison {
 	struct prune_count *count;
 	struct match *matches;        /* one for each desired entry */
 	struct similar_index similar; /* of the desired entries; built on first use */
-	struct extra_entry **extras;  /* only those that are pruned or similar */
+	struct extra_entry **extras;  /* only those that are in the set or similar */
 	size_t n_extras;
 	struct strings paths; /* of the desired entries, sorted; only for pruning */
 	bool saw_attributes;
@@ -116,8 +119,8 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 			match->differing = message_copy(entry, arena);
 		return;
 	}
-	extra = (struct extra_entry){ .pruned = owned && c->rules->prune, .similar = similar_in_files(c, entry) };
-	if (!extra.pruned && extra.similar == NULL)
+	extra = (struct extra_entry){ NULL, owned, owned && c->rules->prune, similar_in_files(c, entry) };
+	if (!owned && extra.similar == NULL)
 		return;
 	extra.entry = message_copy(entry, arena);
 	listing_keep(list, arena_memdup(arena, &extra, sizeof extra));
@@ -199,6 +202,16 @@ static bool is_only_entry_renamed(const struct comparison *c, const Pb__Entry *s
 	return entries_are_similar(&renamed, c->desired->entries[0].entry);
 }
 
+static void plan_kept_entry(struct plan *plan, const Pb__Entry *entry)
+{
+	struct plan_step step = step_of(PB__OBJECT_KIND__ENTRY, entry->id, entry, NULL, plan->arena);
+
+	step.state = STEP_KEPT;
+	step.problem = arena_printf(plan->arena, "it is not in the files, and still issues %s. -prune deletes it",
+				    spiffe_id_text(entry->spiffe_id, plan->arena));
+	plan_add(plan, step);
+}
+
 /* Adds the deletions, and sets conflicts[i] to an entry that is in the way of the desired entry i. */
 static void plan_extra_entries(struct comparison *c, int64_t now_s, const Pb__Entry **conflicts)
 {
@@ -211,6 +224,8 @@ static void plan_extra_entries(struct comparison *c, int64_t now_s, const Pb__En
 				 step_of(PB__OBJECT_KIND__ENTRY, s->entry->id, s->entry, NULL, c->plan->arena));
 		else if (in_the_way)
 			conflicts[s->similar - c->desired->entries] = s->entry;
+		else if (s->owned)
+			plan_kept_entry(c->plan, s->entry);
 		c->count->pruned += s->pruned && !in_the_way;
 		c->count->any_remains |= s->pruned && is_only_entry_renamed(c, s->entry);
 	}
@@ -267,27 +282,52 @@ static enum code read_bundle_names(struct cli *cli, struct strings *out, struct 
 	return CODE_OK;
 }
 
-/* A stored bundle may have been fetched since, so the file's bundle never replaces it. */
+/* Adds the file's bundle in the place of `stored`, which may be NULL. */
+static void plan_first_bundle(struct plan *plan, const struct desired_relationship *wanted, const Pb__Bundle *stored)
+{
+	const char *td = wanted->relationship->trust_domain, *risk;
+	struct plan_step step;
+
+	if (wanted->first_bundle == NULL)
+		return;
+	step = step_of(PB__OBJECT_KIND__BUNDLE, td, stored, wanted->first_bundle, plan->arena);
+	step.place = place_text(wanted->place, plan->arena);
+	plan_add(plan, step);
+	risk = foreign_ca_risk(td, wanted->first_bundle, plan->arena);
+	if (risk != NULL)
+		plan_add_risk(plan, risk);
+}
+
+static bool creates_relationship(const struct plan *plan, const char *td)
+{
+	for (const struct plan_step *step = plan->steps + plan->n; step > plan->steps; step--)
+		if (step[-1].kind == PB__OBJECT_KIND__RELATIONSHIP && strcmp(step[-1].name, td) == 0)
+			return step[-1].before == NULL;
+	return false;
+}
+
+/* A stored bundle may have been fetched since, so the file's bundle replaces only that of a withdrawn partner. */
 static enum code plan_first_bundles(struct cli *cli, const struct desired *desired, struct plan *plan, struct err *err)
 {
-	struct strings stored = { 0 };
-	bool listed = false;
+	Pb__GetFederatedBundleRequest request = PB__GET_FEDERATED_BUNDLE_REQUEST__INIT;
+	struct strings names = { 0 };
 
+	TRY(read_bundle_names(cli, &names, err));
 	for (size_t i = 0; i < desired->n_relationships; i++) {
 		const struct desired_relationship *wanted = &desired->relationships[i];
-		const char *td = wanted->relationship->trust_domain;
-		struct plan_step step;
+		Pb__Bundle *stored = NULL;
 
-		if (wanted->first_bundle == NULL)
-			continue;
-		if (!listed)
-			TRY(read_bundle_names(cli, &stored, err));
-		listed = true;
-		if (strings_sorted_have(stored.items, stored.n, td))
-			continue;
-		step = step_of(PB__OBJECT_KIND__BUNDLE, td, NULL, wanted->first_bundle, plan->arena);
-		step.place = place_text(wanted->place, plan->arena);
-		plan_add(plan, step);
+		request.trust_domain = wanted->relationship->trust_domain;
+		if (strings_sorted_have(names.items, names.n, request.trust_domain)) {
+			if (!creates_relationship(plan, request.trust_domain))
+				continue;
+			TRY(cli_call(cli, RPC(GetFederatedBundle, &request, &stored), err));
+			if (bundle_has_keys(stored))
+				continue;
+			plan_add_risk(plan, arena_printf(plan->arena, "This trusts %s again, which was withdrawn.",
+							 printable(request.trust_domain)));
+		}
+		plan_first_bundle(plan, wanted, stored);
 	}
 	return CODE_OK;
 }
@@ -351,22 +391,22 @@ enum code apply_plan(struct cli *cli, const struct desired *desired, const struc
 		     struct apply_counts *counts, struct err *err)
 {
 	struct comparison c = { desired, rules, plan, &counts->entries };
+	enum code rc;
 
 	*counts = (struct apply_counts){ 0 };
+	c.matches = arena_zalloc(plan->arena, desired->n_entries * sizeof *c.matches);
+	rc = read_entries(cli, &c, err);
 	/* A caller whose role covers only one kind of object may not list the other. */
-	if (desired->n_entries > 0 || rules->prune) {
-		c.matches = arena_zalloc(plan->arena, desired->n_entries * sizeof *c.matches);
-		TRY(read_entries(cli, &c, err));
-		if (rules->is_spire && !c.saw_attributes)
-			ignore_dropped_attributes(&c);
-		plan_entries(&c);
-	}
+	if (rc != CODE_OK && (rc != CODE_PERMISSION_DENIED || desired->n_entries > 0 || rules->prune))
+		return rc;
+	if (rules->is_spire && !c.saw_attributes)
+		ignore_dropped_attributes(&c);
+	plan_entries(&c);
 	if (desired->n_relationships > 0 || rules->prune_federation) {
-		TRY(plan_first_bundles(cli, desired, plan, err));
 		TRY(plan_relationships(cli, desired, rules->prune_federation, plan, &counts->relationships, err));
+		TRY(plan_first_bundles(cli, desired, plan, err));
 	}
-	plan_sort(plan);
-	return CODE_OK;
+	return withdrawal_plan(cli, plan, err);
 }
 
 static const Pb__Entry *pending_entry(const struct plan_step *step)

@@ -26,7 +26,7 @@ struct batch_call {
 #define CALL(kind, action, makes_room, method, name)                                                                   \
 	{ PB__OBJECT_KIND__##kind, action, makes_room, &pb__batch_##name##_request__descriptor, RPC_METHOD(method) }
 
-/* In the order of writing. A plan of `apply` never changes or deletes a bundle. */
+/* In the order of writing. These plans never delete a bundle. */
 static const struct batch_call calls[] = {
 	CALL(BUNDLE, PLAN_CREATE, false, BatchCreateFederatedBundle, create_federated_bundle),
 	CALL(RELATIONSHIP, PLAN_CREATE, false, BatchCreateFederationRelationship, create_federation_relationship),
@@ -36,6 +36,7 @@ static const struct batch_call calls[] = {
 	CALL(ENTRY, PLAN_CREATE, false, BatchCreateEntry, create_entry),
 	CALL(ENTRY, PLAN_DELETE, false, BatchDeleteEntry, delete_entry),
 	CALL(RELATIONSHIP, PLAN_DELETE, false, BatchDeleteFederationRelationship, delete_federation_relationship),
+	CALL(BUNDLE, PLAN_CHANGE, false, BatchUpdateFederatedBundle, update_federated_bundle),
 };
 
 static void *request_of(const struct batch_call *call, struct plan_step **steps, size_t n, struct arena *arena)

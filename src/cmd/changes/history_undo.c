@@ -4,6 +4,7 @@
 #include "cli/terminal.h"
 #include "cmd/changes/history_options.h"
 #include "cmd/changes/undo_plan.h"
+#include "cmd/changes/withdrawal.h"
 #include "cmd/commands.h"
 #include "cmd/history_client.h"
 #include "grpc/change_note.h"
@@ -261,7 +262,7 @@ static enum code execute(struct cli *cli, const struct options *o, struct plan *
 	if (!status->recording)
 		terminal_say("Warning: you cannot undo this undo, because changes are not being recorded: %s",
 			     printable(status->reason));
-	plan_warn_of_workloads(cli, plan);
+	TRY(plan_warn_of_workloads(cli, plan, err));
 	if (o->dry_run)
 		return CODE_OK;
 	TRY(plan_confirm(cli, plan, o->yes, err));
@@ -304,6 +305,9 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	TRY(BUSY("Checking the plan", undo_plan(cli, records, &plan, err)));
 	if (o->skip_conflicts)
 		TRY(plan_skip_problems(cli, &plan, err));
+	TRY(withdrawal_plan(cli, &plan, err));
+	if (o->since.kind != POINT_NONE) /* the command line does not show what it undoes */
+		plan_add_risk(&plan, "This undoes all matching changes since that point.");
 	if (!cli_json(cli)) {
 		print_heading(change, records, cli->arena);
 		plan_print(stdout, &plan, o->yes || o->dry_run);
@@ -324,7 +328,7 @@ static const struct flag flags[] = {
 	FLAG_VALUE(struct options, since, "since", history_point_set,
 		   "Undo all changes from this point on: " HISTORY_POINT_FORMS),
 	FLAG_BOOL(struct options, dry_run, "dry-run", "Print and check the plan, but change nothing"),
-	FLAG_BOOL(struct options, yes, "yes", "Do not ask for confirmation on a terminal"),
+	FLAG_BOOL(struct options, yes, "yes", "Do not ask for confirmation. Without a terminal, -since needs this"),
 	FLAG_BOOL(struct options, skip_conflicts, "skipConflicts",
 		  "Leave the objects with a conflict as they are, and undo the rest"),
 	FLAG_END,

@@ -2,6 +2,7 @@
 /* The list of steps. */
 #include "cmd/changes/plan.h"
 
+#include "bundle/bundle_facts.h"
 #include "store/object.h"
 
 #include <assert.h>
@@ -39,6 +40,10 @@ static int phase(const struct plan_step *step)
 		rank = 1;
 	else if (step->kind == PB__OBJECT_KIND__ENTRY)
 		rank = 2;
+	/* A refresh would fill an emptied bundle again while its relationship exists. */
+	if (step->kind == PB__OBJECT_KIND__BUNDLE && plan_action(step) == PLAN_CHANGE &&
+	    !bundle_has_keys(step->after->bundle))
+		return LAST;
 	return step->after != NULL ? rank : LAST - rank;
 }
 
@@ -66,6 +71,11 @@ size_t plan_count(const struct plan *plan, enum step_state state)
 	for (size_t i = 0; i < plan->n; i++)
 		n += plan->steps[i].state == state;
 	return n;
+}
+
+void plan_add_risk(struct plan *plan, const char *sentence)
+{
+	plan->risk = plan->risk == NULL ? sentence : arena_printf(plan->arena, "%s %s", plan->risk, sentence);
 }
 
 void plan_set_problem(struct plan_step *step, Pb__WriteProblem__Cause cause, const char *other, const char *text)

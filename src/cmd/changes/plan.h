@@ -27,6 +27,7 @@ enum step_state {
 	STEP_UNCHANGED, /* the object already has the new content */
 	STEP_PROBLEM,   /* it prevents the whole plan */
 	STEP_SKIPPED,   /* it has a problem, and the plan continues without it */
+	STEP_KEPT,      /* a deletion that the user has not asked for; it is only reported */
 	STEP_WRITTEN,
 };
 
@@ -52,6 +53,7 @@ struct plan {
 	size_t unchanged; /* objects that the caller has found equal, and has not added */
 	const char *set;  /* with planned_at, as in CompareAndSetRequest; may be NULL */
 	uint64_t planned_at;
+	const char *risk; /* a sentence that the user must confirm, also without a terminal; may be NULL */
 
 	size_t parts;              /* set by plan_check: the number of requests */
 	uint64_t change, revision; /* set by plan_write; 0: unknown */
@@ -64,6 +66,7 @@ void plan_sort(struct plan *plan);
 
 enum plan_action plan_action(const struct plan_step *step);
 size_t plan_count(const struct plan *plan, enum step_state state);
+void plan_add_risk(struct plan *plan, const char *sentence);
 void plan_set_problem(struct plan_step *step, Pb__WriteProblem__Cause cause, const char *other, const char *text);
 
 /* --- printing --- */
@@ -92,12 +95,13 @@ void plan_step_json(struct buf *out, const struct plan_step *step);
 /* Prints a JSON object with the steps, their counts, and the result. `members` (base/json_writer.h) may be NULL. */
 void plan_print_json(FILE *out, const struct plan *plan, struct buf *members);
 
-/* Says on standard error which workloads lose an identity through the pending steps, or get another default one. */
-void plan_warn_of_workloads(struct cli *cli, const struct plan *plan);
+/* Says on standard error which workloads lose an identity through the pending steps, or get another default one. If the
+ * steps widen access, that becomes a risk of the plan. */
+enum code plan_warn_of_workloads(struct cli *cli, struct plan *plan, struct err *err);
 /* Lists the steps with a problem on standard error. FAILED_PRECONDITION if there is one. */
 enum code plan_refuse_problems(const struct plan *plan, struct err *err);
-/* Fails if the plan could not be printed. Then asks for a "yes" on standard error, if standard input is a terminal and
- * `yes` is false. CANCELLED for any other answer. */
+/* Fails if the plan could not be printed. Then calls cli_confirm, unless `yes` is set. A plan without a risk does just
+ * what the command line says, so it is only offered for review on a terminal. */
 enum code plan_confirm(struct cli *cli, const struct plan *plan, bool yes, struct err *err);
 /* After the result of a successful plan_write: if it could not be printed, the error says that the plan was written. */
 enum code plan_flush_result(const struct plan *plan, struct err *err);
@@ -111,7 +115,7 @@ enum code plan_begin(struct cli *cli, struct plan *plan, struct err *err);
 enum code plan_check(struct cli *cli, struct plan *plan, struct err *err);
 /* After plan_check: skips each step with a problem, and each step that depends on a skipped one. */
 enum code plan_skip_problems(struct cli *cli, struct plan *plan, struct err *err);
-/* Lists the skipped steps on standard error. */
+/* Lists the skipped and the kept steps on standard error. */
 void plan_print_skipped(const struct plan *plan);
 
 /* Writes the pending steps: in one request if they fit, else in parts. After a failure, the error says how much was

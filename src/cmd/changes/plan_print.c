@@ -9,6 +9,7 @@
 #include "cmd/changes/field_diff.h"
 #include "cmd/explain/default_identity.h"
 #include "cmd/explain/deletion_warnings.h"
+#include "cmd/explain/widening.h"
 #include "store/codec.h"
 #include "store/object.h"
 
@@ -16,7 +17,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum {
 	DETAILED_STEPS = 30, /* a longer plan has one line for each creation and deletion */
@@ -65,7 +65,7 @@ static size_t count_actions(const struct plan *plan, bool (*counts)(const struct
 
 static bool asks(const struct plan *plan, bool yes)
 {
-	return !yes && isatty(STDIN_FILENO) && plan_count(plan, STEP_PENDING) > 0;
+	return !yes && (terminal_can_ask() || plan->risk != NULL) && plan_count(plan, STEP_PENDING) > 0;
 }
 
 const char *plan_entry_rights(const Pb__Entry *entry, struct arena *arena)
@@ -153,6 +153,8 @@ void plan_print_result(FILE *out, const struct plan *plan)
 		n[PLAN_DELETE], plan->unchanged + plan_count(plan, STEP_UNCHANGED));
 	if (skipped > 0)
 		fprintf(out, ", skipped %zu", skipped);
+	if (plan_count(plan, STEP_KEPT) > 0)
+		fprintf(out, ", kept %zu", plan_count(plan, STEP_KEPT));
 	if (plan->change != 0)
 		fprintf(out, " (change %" PRIu64 ", revision %" PRIu64 ")", plan->change, plan->revision);
 	else if (plan->revision != 0)
@@ -187,6 +189,7 @@ enum code plan_refuse_problems(const struct plan *plan, struct err *err)
 void plan_print_skipped(const struct plan *plan)
 {
 	list_problems(plan, STEP_SKIPPED, "Skipped: ");
+	list_problems(plan, STEP_KEPT, "Kept: ");
 }
 
 static bool flush_output(void)
@@ -202,7 +205,7 @@ enum code plan_confirm(struct cli *cli, const struct plan *plan, bool yes, struc
 		return err_set(err, CODE_INTERNAL, "cannot print the plan: %s; nothing was changed", strerror(errno));
 	if (!asks(plan, yes))
 		return CODE_OK;
-	if (cli_json(cli) || terminal_width(stdout) == 0)
+	if (terminal_can_ask() && (cli_json(cli) || terminal_width(stdout) == 0))
 		plan_print(stderr, plan, yes); /* nobody should confirm a plan that went elsewhere */
 	if (plan->parts > 1)
 		parts = arena_printf(plan->arena, " It is written in %zu parts, and only each part is atomic.",
@@ -215,6 +218,8 @@ enum code plan_confirm(struct cli *cli, const struct plan *plan, bool yes, struc
 				     spiffe_id_text(entry->spiffe_id, plan->arena),
 				     plan_entry_rights(entry, plan->arena));
 	}
+	if (plan->risk != NULL)
+		parts = arena_printf(plan->arena, "%s %s", parts, plan->risk);
 	return cli_confirm(cli, arena_printf(plan->arena, "Plan: %s.%s", plan_summary(plan), parts), err);
 }
 
@@ -242,7 +247,7 @@ void plan_step_json(struct buf *out, const struct plan_step *step)
 {
 	static const char *const states[] = {
 		[STEP_PENDING] = "pending", [STEP_UNCHANGED] = "unchanged", [STEP_PROBLEM] = "problem",
-		[STEP_SKIPPED] = "skipped", [STEP_WRITTEN] = "written",
+		[STEP_SKIPPED] = "skipped", [STEP_KEPT] = "kept",           [STEP_WRITTEN] = "written",
 	};
 	OWN_STRUCT(arena) arena = arena_new();
 	struct field_diff *diffs;
@@ -284,7 +289,7 @@ void plan_print_json(FILE *out, const struct plan *plan, struct buf *members)
 		   J_NUM("delete", n[PLAN_DELETE]),
 		   J_NUM("unchanged", plan->unchanged + plan_count(plan, STEP_UNCHANGED)),
 		   J_NUM("skipped", plan_count(plan, STEP_SKIPPED)), J_NUM("problems", plan_count(plan, STEP_PROBLEM)),
-		   J_NUM("written", plan_count(plan, STEP_WRITTEN)),
+		   J_NUM("kept", plan_count(plan, STEP_KEPT)), J_NUM("written", plan_count(plan, STEP_WRITTEN)),
 		   J_IF(plan->change != 0, J_NUM("history_change", plan->change)),
 		   J_IF(plan->revision != 0, J_NUM("revision", plan->revision)));
 	print_object(out, J_FROM(&head), J_ARRAY("steps", J_FROM(&steps)));
@@ -316,10 +321,11 @@ static void warn_of_deletions(struct cli *cli, const struct plan *plan)
 	deletion_warn_entries(cli, deleted.items, deleted.n);
 }
 
-void plan_warn_of_workloads(struct cli *cli, const struct plan *plan)
+enum code plan_warn_of_workloads(struct cli *cli, struct plan *plan, struct err *err)
 {
 	struct entry_write *writes = arena_alloc(cli->arena, plan->n * sizeof *writes);
 	struct identity_check identities = { cli };
+	const char *risk;
 	size_t n = 0;
 
 	warn_of_deletions(cli, plan);
@@ -332,4 +338,8 @@ void plan_warn_of_workloads(struct cli *cli, const struct plan *plan)
 	for (size_t i = 0; i < n; i++)
 		identity_check_report(&identities, &writes[i]);
 	identity_check_end(&identities);
+	TRY(widening_find(cli, writes, n, &risk, err));
+	if (risk != NULL)
+		plan_add_risk(plan, risk);
+	return CODE_OK;
 }

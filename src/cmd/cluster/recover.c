@@ -9,7 +9,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <unistd.h>
 
 struct recover_options {
 	struct cli_flags cli;
@@ -93,13 +92,11 @@ static enum code dry_run(struct cli *cli, const struct recover_options *o, struc
 
 static enum code ask(const struct offline_about *about, struct arena *arena, struct err *err)
 {
-	if (!isatty(STDIN_FILENO))
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "recovery cannot be undone and standard input is not a terminal; pass -yes to confirm");
 	print_about(about);
 	print_outlook(about, 1);
 	return terminal_confirm(arena_printf(arena, "data directory %s", about->data_dir), about->trust_domain,
-				"The other members must never be started again with their current data directories.",
+				"A recovery cannot be undone. The other members must never be started again with their "
+				"current data directories.",
 				err);
 }
 

@@ -194,7 +194,6 @@ static bool warn(struct cli *cli, const struct restore_options *o, const struct 
 static enum code plan_and_restore(struct cli *cli, const struct restore_options *o, const struct snapshot_file *file,
 				  struct err *err)
 {
-	bool asks = !o->yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
 	bool other_cluster = false, loses, warned;
 	struct snapshot_diff *plan = NULL;
 	struct reach *reach;
@@ -203,9 +202,9 @@ static enum code plan_and_restore(struct cli *cli, const struct restore_options 
 	TRY(cli_reach(cli, &reach, err));
 	reach_advise_restore(reach);
 	rc = BUSY("Comparing the snapshot with the current state", restore_plan(cli, file, &plan, &other_cluster, err));
-	if (rc != CODE_OK && (asks || o->dry_run || o->missing_only || rc == CODE_UNAVAILABLE))
+	if (rc != CODE_OK && (!o->yes || o->dry_run || o->missing_only || rc == CODE_UNAVAILABLE))
 		return rc;
-	if (rc != CODE_OK) /* a script's restore needs no room for a second snapshot */
+	if (rc != CODE_OK) /* a confirmed restore needs no room for a second snapshot */
 		terminal_say("Warning: cannot list the records that the restore changes or deletes, or check that the "
 			     "snapshot is from this cluster: %s",
 			     err->text);
@@ -220,23 +219,20 @@ static enum code plan_and_restore(struct cli *cli, const struct restore_options 
 	loses = snapshot_diff_loses(plan);
 	if (o->dry_run)
 		TRY(restore_plan_print(stdout, plan, cli_json(cli), other_cluster, err));
-	else if (loses || (asks && !o->missing_only))
+	else if (loses || (!o->yes && !o->missing_only))
 		TRY(restore_plan_print(stderr, plan, false, other_cluster, err));
 	warned = warn(cli, o, file, plan, other_cluster); /* after the list, which can be long */
 	if (o->dry_run)
 		return CODE_OK;
 	if (o->missing_only)
 		return restore_missing(cli, plan, other_cluster, err);
-	if (asks && (loses || warned))
+	if (!o->yes && (loses || warned))
 		TRY(cli_confirm(cli,
 				loses ? "The restore makes the changes listed above. To only create the missing "
 					"records, use -missing-only."
 				      : "The restore creates the records that this cluster lacks.",
 				err));
-	else if (loses && !o->yes)
-		terminal_say("Warning: restoring without confirmation, because there is no terminal; pass -yes to "
-			     "confirm, or -dry-run to see only the changes");
-	return restore_whole(cli, file, asks ? plan : NULL, other_cluster, err);
+	return restore_whole(cli, file, o->yes ? NULL : plan, other_cluster, err);
 }
 
 /* ABORTED: the cluster has changed since the comparison or during the upload, and nothing was restored. */
@@ -349,8 +345,7 @@ static const struct flag restore_flags[] = {
 		  "of an offline restore"),
 	FLAG_BOOL(struct restore_options, missing_only, "missing-only",
 		  "Create only the records that the running cluster lacks; change and delete nothing"),
-	FLAG_BOOL(struct restore_options, yes, "yes",
-		  "Do not ask for confirmation (the command asks only on a terminal)"),
+	FLAG_BOOL(struct restore_options, yes, "yes", "Do not ask for confirmation"),
 	FLAG_END,
 };
 const struct cli_command cmd_snapshot_restore = { { "snapshot restore", restore_flags, "FILE",

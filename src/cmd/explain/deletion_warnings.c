@@ -3,7 +3,6 @@
 
 #include "base/gotime.h"
 #include "cli/terminal.h"
-#include "cmd/explain/entry_warnings.h"
 #include "cmd/holders.h"
 #include "proto/holding_key.h"
 
@@ -55,14 +54,10 @@ static void print_holders(const Pb__Holders *all, bool is_partial, struct arena 
 
 static void warn(struct cli *cli, const Pb__HoldersRequest *request, bool is_partial)
 {
-	OWN_LOOKUPS lookups = { cli };
 	Pb__Holders *all;
 
-	if (!flags_are_spires() && holders_fetch(cli, request, HOLDERS_MAX, &all, &(struct err){ 0 }) == CODE_OK) {
+	if (!flags_are_spires() && holders_fetch(cli, request, HOLDERS_MAX, &all, &(struct err){ 0 }) == CODE_OK)
 		print_holders(all, is_partial || all->next_page != 0, cli->arena);
-		for (size_t i = 0; i < all->n_paths; i++)
-			entry_warnings_template(&lookups, all->paths[i]);
-	}
 	cli->lost = false; /* the calls were reads */
 }
 

@@ -4,10 +4,12 @@
 #include "base/clock.h"
 #include "cli/terminal.h"
 #include "cmd/explain/explain_chain.h"
+#include "cmd/explain/widening.h"
 
 enum { PRINTED_MAX = 10, CHECKED_MAX = 100000, CHECK_MS = 5000 };
 
-void entry_warnings_template(struct lookups *lookups, const char *path)
+/* Warns, once for each issuer, that the removal or expiry of the entry would open this path to more tokens. */
+static void warn_of_template(struct lookups *lookups, const char *path)
 {
 	const char *template = explain_template_of(lookups, path);
 	void **printed = template != NULL ? lookup_slot(lookups, template) : NULL;
@@ -15,10 +17,7 @@ void entry_warnings_template(struct lookups *lookups, const char *path)
 	if (printed == NULL || *printed != NULL)
 		return;
 	*printed = lookups;
-	terminal_say(
-		"Warning: while %s has no entry, the issuer's path %s gives that ID to every token that fits, also "
-		"to pull requests. To block an ID, keep an entry that matches no token.",
-		printable(path), printable(template));
+	widening_warn(path, template);
 }
 
 static const char *effect_of(const struct explain_step *problem)
@@ -64,7 +63,7 @@ void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entr
 		cli->lost = false; /* the calls were reads */
 		return;
 	}
-	entry_warnings_template(&warnings->lookups, entry->spiffe_id->path);
+	warn_of_template(&warnings->lookups, entry->spiffe_id->path);
 	if (problem != NULL && problem->part != EXPLAIN_WORKLOAD)
 		print_problem(warnings, entry, problem, effect_of(problem));
 	clashes = explain_clashes(&warnings->lookups, entry);

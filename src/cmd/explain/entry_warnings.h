@@ -16,7 +16,4 @@ void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entr
 void entry_warnings_end(struct entry_warnings *warnings); /* prints the counts, and frees the lookups */
 #define OWN_WARNINGS __attribute__((cleanup(entry_warnings_end))) struct entry_warnings
 
-/* Warns, once for each issuer, that the removal of an entry can open this path to more tokens. */
-void entry_warnings_template(struct lookups *lookups, const char *path);
-
 #endif

@@ -21,7 +21,6 @@
 #include <ctype.h>
 #include <string.h>
 #include <strings.h>
-#include <unistd.h>
 
 enum { EXIT_NOT_FETCHED = 2 };
 
@@ -79,13 +78,12 @@ static enum code confirm(const struct addition *a, struct err *err)
 		return compare_fingerprints(a->o->fingerprint, fingerprint, a->cli->arena, err);
 	if (a->o->yes)
 		return CODE_OK;
-	if (!isatty(STDIN_FILENO))
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "without a terminal, pass the partner's -fingerprint, or -yes");
-	return cli_confirm(
-		a->cli,
-		arena_printf(a->cli->arena, "Trust %s only if its operator sees the same fingerprint.", partner->td),
-		err);
+	return cli_confirm(a->cli,
+			   arena_printf(a->cli->arena,
+					"Trust %s only if its operator sees the same fingerprint, or pass theirs with "
+					"-fingerprint.",
+					partner->td),
+			   err);
 }
 
 /* --- the plan --- */

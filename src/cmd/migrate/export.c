@@ -201,6 +201,6 @@ static const struct flag export_flags[] = {
 		    "Print an SQL transaction that replaces all rows in SPIRE's database: postgres or mysql"),
 	FLAG_END,
 };
-const struct cli_command cmd_export_spire = { { "export spire", export_flags, .only_reads = true },
+const struct cli_command cmd_export_spire = { { "export spire", export_flags, .lenient = "config" },
 					      sizeof(struct export_options),
 					      run_export };

@@ -276,9 +276,6 @@ static enum code confirm(struct node_plan *node, const struct reset_options *opt
 {
 	struct contents found;
 
-	if (!isatty(STDIN_FILENO))
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "standard input is not a terminal; pass -yes to confirm the reset");
 	TRY(terminal_confirm(arena_printf(node->setup.arena, "data directory %s", node->config.data_dir),
 			     node->config.trust_domain, "The reset stops this node, and sets its data aside.", err));
 	TRY(examine(node, &found, err)); /* another node may have joined meanwhile */
