@@ -45,7 +45,7 @@ def start_mysql(host):
 
 def start_service(host):
     host.type("systemctl start spire-server")
-    host.type("trefoil healthcheck")
+    host.type("until trefoil healthcheck; do sleep 0.5; done")
 
 
 def spire_server(room, n, kind, keys=DISK):
