@@ -386,7 +386,7 @@ class Server(Process):
         """A command of the CLI -> its standard output. code: the exit status it must have (None: any; then (status, stdout, stderr))."""
         first = next((i for i, a in enumerate(args) if a.startswith("-")), len(args))
         argv = [binary] + list(args[:first]) + ["-socketPath", self.sock] + list(args[first:])
-        if any_ca and binary == SERVER and args[:2] == ("bundle", "set"):
+        if any_ca and binary == SERVER and " ".join(args[:2]) in STORES_BUNDLE:
             argv.append("-yes")  # most tests give a made-up partner the server's own CA
         done = run(argv, stdin=stdin, entry_warnings=entry_warnings)
         if code is None:
@@ -452,6 +452,7 @@ def allowing_faults(argv, env):
     return argv
 
 
+STORES_BUNDLE = "bundle set", "federation create", "federation update"
 ENTRY_WARNING = re.compile(r"^(Warning: (\S+ (cannot|may not) be issued:|\d+ more entr\w+ ha\w+ such a problem)"
                            r"|Warning: \S+ (clashes:|gets shorter SVIDs:|replaces /|is in use by|may be in use on|was fetched)"
                            r"|Warning: further workloads|Note: the (issued SVIDs|affected workloads)"

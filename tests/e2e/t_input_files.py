@@ -78,7 +78,7 @@ def export_entries(w):
     has("the warning", err, "skipped 3 entries")
 
     other = w.server("other", home="other").start()
-    other.cli("apply", "-set", "a", "-f", "-", stdin=s.cli("federation", "list", "-output", "json"))
+    other.cli("apply", "-yes", "-set", "a", "-f", "-", stdin=s.cli("federation", "list", "-output", "json"))
     same("the listed bundle", other.cli("bundle", "list", "-format", "spiffe"),
          s.cli("bundle", "list", "-format", "spiffe"))
 

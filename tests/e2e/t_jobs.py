@@ -15,7 +15,8 @@ from issuers import AUDIENCE, OWNER, Issuer, exchange_server, rule, web_files, x
 from lib import ROOT, SERVER, TD, accepts, check, create_entry, free_port, has, run, same, test, tool, until
 from problems import CODES, FAST, clears, is_advice, problems, shows, status
 from s3_mock import QUIET, STATIC
-from sites import Site, web_pair
+from sites import Site as PartnerSite
+from sites import web_pair
 from small_kube import Pods
 from t_acme import Pebble, Site
 from t_control import as_service
@@ -375,7 +376,7 @@ def outside_services(w):
     has("the gauge of PodsAreNotSeen", metrics(port), "trefoil_registrar_seen_timestamp_seconds{")
     check("remote network connections" not in s.log(), "a warning about metrics on a loopback address")
     pods.forbidden = False
-    partner.web.serve("/bundle", Site(w, "partner").start().own())
+    partner.web.serve("/bundle", PartnerSite(w, "partner").start().own())
     s.cli("federation", "refresh", "-id", "partner.test")
     with socket.socket(type=socket.SOCK_DGRAM) as sink:
         sink.bind(("127.0.0.1", collector))
