@@ -236,7 +236,7 @@ static void install_snapshot(struct replica *r)
 	struct err err = { 0 };
 
 	pthread_mutex_unlock(&r->lock);
-	if (snapshot_install_replace_state(r, index, &err) != CODE_OK)
+	if (snapshot_install_replace_state(r, index, 0, &err) != CODE_OK)
 		replica_fail("Cannot install the Raft snapshot; exiting", &err);
 	pthread_mutex_lock(&r->lock);
 	pthread_cond_broadcast(&r->changed);

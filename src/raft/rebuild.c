@@ -5,7 +5,8 @@
  *   no majority for SPLIT_MS:      reject writes, and keep running
  *   a start with the marker:       fetch a snapshot -> verify and install it -> remove the marker -> start the core
  *
- * Only the state is replaced. The log and the vote record stay, so the node keeps what it has acknowledged. */
+ * Only the state is replaced. The log and the vote record stay, so the node keeps what it has acknowledged. The
+ * former state stays in a file, because after an undetected rollback of other members it can be the correct one. */
 #include "raft/rebuild.h"
 
 #include "base/file.h"
@@ -226,7 +227,7 @@ static enum code install_snapshot(struct replica *r, uint64_t at_least, void *ct
 		vote->term = position->term;
 		vote->voted_for = 0;
 	}
-	return snapshot_install_replace_state(r, position->index, err);
+	return snapshot_install_replace_state(r, position->index, at_least, err);
 }
 
 enum code rebuild_run(struct replica *r, struct vote_state *vote, struct err *err)

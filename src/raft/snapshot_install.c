@@ -136,7 +136,7 @@ enum code snapshot_install_receive_end(void *replica, struct link_copy_in *copy,
 		if (r->core != NULL || r->record.joined != JOINED_AS_SECOND_VOTER)
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "this node is not waiting for an initial Raft snapshot");
-		TRY(snapshot_install_replace_state(r, received->position.index, err));
+		TRY(snapshot_install_replace_state(r, received->position.index, 0, err));
 		received->attempt = about->attempt;
 	}
 	received->ready = true;
@@ -196,14 +196,16 @@ bool snapshot_install_is_ready(void *replica, const struct position *state)
 	return received->ready && received->position.index == state->index && received->position.term == state->term;
 }
 
-enum code snapshot_install_replace_state(struct replica *r, uint64_t index, struct err *err)
+enum code snapshot_install_replace_state(struct replica *r, uint64_t index, uint64_t diverged_at, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct position position;
-	const char *path;
+	const char *former = arena_strdup(arena, generations_path(r->generations)), *path;
 
 	pipeline_close(r);
 	generations_install(r->generations, snapshot_install_path(r, arena), index);
+	if (diverged_at != 0)
+		generations_keep_diverged(r->generations, former, diverged_at);
 	path = generations_path(r->generations);
 	if (fault_at("copy.taken"))
 		return err_set(err, CODE_INTERNAL, "cannot install '%s': fault injected", path);

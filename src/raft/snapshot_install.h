@@ -30,8 +30,9 @@ void snapshot_install_start(void *replica, const struct position *state);
 /* Installs the received snapshot without involving the core. The log is kept. */
 void snapshot_install_keeping_log(struct replica *replica);
 /* For the owner of the store, while no checkpoint runs: makes the received file the state database. When it returns,
- * the change is durable and new read transactions use that file. */
-enum code snapshot_install_replace_state(struct replica *replica, uint64_t index, struct err *err);
+ * the change is durable and new read transactions use that file. Unless `diverged_at` is 0, the former file is kept. */
+enum code snapshot_install_replace_state(struct replica *replica, uint64_t index, uint64_t diverged_at,
+					 struct err *err);
 
 /* In a task: asks each connected member in turn for a snapshot at `at_least` or later, until `accept` returns OK for
  * the received snapshot. CANCELLED: the node is stopping, or is installing another snapshot. */

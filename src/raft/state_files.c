@@ -211,3 +211,35 @@ void generations_install(struct generations *g, const char *temporary, uint64_t 
 	g->path = path;
 	g->number = number;
 }
+
+#define DIVERGED "diverged-"
+
+/* A node that diverges again and again must not fill its disk. */
+static void delete_diverged(const char *data_dir, struct arena *arena)
+{
+	DIR *dir = opendir(data_dir);
+
+	for (struct dirent *file; dir != NULL && (file = readdir(dir)) != NULL;)
+		if (strncmp(file->d_name, DIVERGED, strlen(DIVERGED)) == 0)
+			unlink(arena_printf(arena, "%s/%s", data_dir, file->d_name));
+	if (dir != NULL)
+		closedir(dir);
+}
+
+void generations_keep_diverged(const struct generations *g, const char *former, uint64_t index)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = arena_printf(arena, "%s/" DIVERGED "%" PRIu64 ".db", g->dir, index);
+
+	if (access(path, F_OK) == 0)
+		return;
+	delete_diverged(g->dir, arena);
+	/* SQLite's write-ahead log can still have the newest writes. */
+	if (rename(former, path) != 0 ||
+	    (rename(arena_printf(arena, "%s-wal", former), arena_printf(arena, "%s-wal", path)) != 0 &&
+	     errno != ENOENT) ||
+	    !file_sync_dir(g->dir))
+		log_fatal("Disk failed", KV("path", path), KV("step", "rename"), KV("error", strerror(errno)));
+	log_warn("Kept the diverged state database, which may have writes that the cluster has lost",
+		 KV("subsystem_name", "raft"), KV("path", path));
+}

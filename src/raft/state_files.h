@@ -37,4 +37,8 @@ char *generations_temporary(const struct generations *generations, const char *w
  * one thread at a time. */
 void generations_install(struct generations *generations, const char *temporary, uint64_t index);
 
+/* After an install: keeps the `former` state file as "diverged-<index>.db", in place of any earlier such file. If that
+ * file exists, an interrupted rebuild has kept it, and nothing changes. The process exits if the disk fails. */
+void generations_keep_diverged(const struct generations *generations, const char *former, uint64_t index);
+
 #endif

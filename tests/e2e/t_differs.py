@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """States that differ (availability.md V15): a row of one node's file is changed behind its back, and the next write of it shows."""
-import glob, re, sqlite3
+import contextlib, glob, re, sqlite3
 
 from cluster import *
 from lib import *
@@ -79,6 +79,14 @@ def minority(w):
         c.leader().cli("cluster", "transfer")  # the copy is then of a term that the node has not seen
         make(other, "/meanwhile/%d" % round)
         refilled(bad)
+        bad.stop()
+        bad.start()  # a start deletes obsolete state files
+        kept = glob.glob(bad.data + "/diverged-*.db")
+        same("kept state files", len(kept), 1)
+        with contextlib.closing(sqlite3.connect(kept[0])) as db:
+            same("its integrity", db.execute("PRAGMA integrity_check").fetchall(), [("ok",)])
+            same("its entries", {id for id, in db.execute("SELECT id FROM entry")} & set(ids),
+                 set(ids) - {ids[3], ids[7]})
         agree(c)
         check(ids[7] not in [v[0][0] for v in entries(bad).values()], "the entry is gone")
     for n in c.nodes:
