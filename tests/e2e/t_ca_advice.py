@@ -195,7 +195,7 @@ def check_blame(text, node, sick):
 def sick_members(w):
     """The plan and the progress of `ca rotate` name the sick members, not the member whose step waits for them."""
     disks = Disks(w)
-    c = Cluster(w, env=disks.env)
+    c = Cluster(w, env=disks.env, server='default_jwt_svid_ttl = "2s"')
     spare, signer = (c.add("-join", c.nodes[0].token(role)) for role in ("-spare", "-signer"))
 
     def freeze(node):
@@ -220,7 +220,7 @@ def sick_members(w):
                                          if p["degrades"] and p["code"] == code}, 60)
         check_blame(at.cli("ca", "rotate", "-dry-run", code=None)[2], at, sick)
         if runs:
-            rotation = Rotation(w, at, "-emergency", "-yes").says("has not applied revision")
+            rotation = Rotation(w, at, "-yes").says("has not applied revision")
             until("the progress names the member", lambda: re.search(r"\] +%s " % sick[0].name, rotation.log()), 60)
             check_blame(rotation.log()[rotation.log().index("has not applied revision"):], at, sick)
         for node in sick:

@@ -177,7 +177,7 @@ def limits(world):
 
 @test("ca-rotate-broken-member", slow=True)
 def broken_member(world):
-    """A member that cannot create keys stops the rotation before any key changes. The others finish without it."""
+    """A member that cannot create keys stops a rotation before any key changes, except in an emergency."""
     nodes = PluginCluster(world, "KeyManager")
     healthy, broken, _ = nodes.nodes
     await_authorities(healthy, 3)
@@ -187,6 +187,8 @@ def broken_member(world):
     has("the failure", Rotation(world, healthy).fails(), "cannot prepare the CA on n2: ",
         "The rotation is not finished")
     same("active authorities", ids(healthy, state="active", tainted=False), before)
+    has("in an emergency", Rotation(world, healthy, "-emergency", "-yes").fails(), "cannot prepare the ")
+    same("old authorities after the emergency", ids(healthy) & before, stuck)
 
     broken.stop()
     nodes.leader(30)
@@ -196,6 +198,22 @@ def broken_member(world):
     broken.start()
     rotation.finishes()
     same("authorities from before the rotation", ids(healthy) & before, set())
+
+
+@test("ca-rotate-frozen-member", limit=180, slow=True)
+def frozen_member(world):
+    """An emergency rotation revokes the keys of the other members while one is frozen. The agent keeps serving."""
+    nodes, agent, before = with_agent(world, OUR_AGENT, steady=True)
+    healthy, frozen = nodes.leader_and_follower()
+    old, stuck = ids(healthy), ids(healthy, node=frozen.name)
+    frozen.freeze()
+    rotation = Rotation(world, healthy, "-emergency", "-yes")
+    until("only the frozen member has old keys", lambda: ids(healthy) & old == stuck, 60)
+    create(healthy, entry("later"))
+    served(agent, "web", "later")
+    os.kill(frozen.pid, signal.SIGCONT)
+    rotation.finishes()
+    check_replaced(healthy, before, 3)
 
 
 @test("ca-rotate-other-clients")

@@ -87,7 +87,7 @@ static struct rotation_wait round_at(struct rotation *r, int64_t seconds)
 {
 	r->all->now = NOW + seconds;
 	rotation_policy_update(&r->policy, r->all, r->arena);
-	r->step = rotation_next_step(r->all, r->all->authorities[0]->jwt, r->arena);
+	r->step = rotation_next_step(r->all, r->all->authorities[0]->jwt, &(struct strings){ 0 }, r->arena);
 	rotation_progress_update(&r->progress, &r->step, r->all, r->arena);
 	return rotation_check(&r->policy, &r->progress, &r->step, r->all, &r->agents, r->arena);
 }

@@ -119,11 +119,24 @@ static bool is_requested(const Pb__BeginRotationRequest *in, const Pb__Authority
 	return a->state != PB__AUTHORITY__STATE__FOREIGN || in->foreign;
 }
 
+/* The record is empty if the last rotation is finished. */
+static enum code read_unfinished(struct call *call, Pb__Authorities *all, Pb__RotationRecord **record)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(call, &view));
+	TRY(inventory_read(call->server, view, call->arena, all, call->err));
+	if (all->rotation_began_at != 0)
+		return rotation_record_read(view, call->arena, record, call->err);
+	*record = pb_new(&pb__rotation_record__descriptor, call->arena);
+	return CODE_OK;
+}
+
 enum code cluster_begin_rotation(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__BeginRotationRequest *in = request;
 	Pb__Command *command = call_command(call, PB__COMMAND__KIND_JOURNAL_SET);
-	Pb__RotationRecord record = PB__ROTATION_RECORD__INIT;
+	Pb__RotationRecord record = PB__ROTATION_RECORD__INIT, *unfinished;
 	Pb__Authorities all = PB__AUTHORITIES__INIT;
 	int64_t expires_at = 0;
 	Pb__Outcome *outcome;
@@ -132,15 +145,16 @@ enum code cluster_begin_rotation(struct call *call, const void *request, void *r
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a rotation needs at least one kind of authority");
 	CALL_AUDIT_ADD(call, KV_BOOL("x509", in->x509), KV_BOOL("jwt", in->jwt), KV_BOOL("foreign", in->foreign));
 	TRY(call_confirm(call, NULL));
-	TRY(read_inventory(call, &all));
+	TRY(read_unfinished(call, &all, &unfinished));
 	record.began_at = all.now;
+	record.emergency = in->emergency || unfinished->emergency;
 	record.x509 = in->x509 || all.rotation_has_x509;
 	record.jwt = in->jwt || all.rotation_has_jwt;
 	record.ids = arena_alloc(call->arena, (all.n_authorities + 1) * sizeof *record.ids);
 	for (size_t i = 0; i < all.n_authorities; i++) {
 		const Pb__Authority *a = all.authorities[i];
 
-		if (!is_requested(in, a) && !(a->replace && all.rotation_began_at != 0))
+		if (!is_requested(in, a) && !rotation_record_has(unfinished, a->id))
 			continue;
 		record.ids[record.n_ids++] = a->id;
 		expires_at = a->expires_at > expires_at ? a->expires_at : expires_at;

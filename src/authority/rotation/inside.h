@@ -163,6 +163,7 @@ void rotate_warn_of_expiry(struct rotation *r);
  * that chains to another root. */
 enum code rotate_check_root_unused(struct rotation *r, const char *root_id, bool taint, struct err *err);
 bool rotate_is_being_rotated(struct rotation *r, const char *id); /* then `ca rotate` revokes it, once that is safe */
+bool rotate_is_emergency(struct rotation *r, const char *id);     /* `ca rotate -emergency` replaces it */
 /* Publishes a JWT key upstream, where it may get an earlier expiry. *keys are those that the trust bundle lacks.
  * UNIMPLEMENTED: the UpstreamAuthority has no JWT keys. */
 enum code rotate_publish_upstream(struct rotation *r, Pb__JWTKey *key, struct arena *arena, Pb__JWTKey ***keys,

@@ -120,14 +120,25 @@ enum code rotate_check_root_unused(struct rotation *r, const char *root_id, bool
 	return CODE_OK;
 }
 
-bool rotate_is_being_rotated(struct rotation *r, const char *id)
+static bool is_in_rotation(struct rotation *r, const char *id, bool only_emergency)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(view) view = NULL;
 	Pb__RotationRecord *record;
 
 	return view_open(r->reader, &view, NULL) == CODE_OK &&
-	       rotation_record_read(view, arena, &record, NULL) == CODE_OK && rotation_record_has(record, id);
+	       rotation_record_read(view, arena, &record, NULL) == CODE_OK && rotation_record_has(record, id) &&
+	       (record->emergency || !only_emergency);
+}
+
+bool rotate_is_being_rotated(struct rotation *r, const char *id)
+{
+	return is_in_rotation(r, id, false);
+}
+
+bool rotate_is_emergency(struct rotation *r, const char *id)
+{
+	return is_in_rotation(r, id, true);
 }
 
 /* Earlier releases kept no record of revocations. But a root of this node's journal can leave in no other way. */

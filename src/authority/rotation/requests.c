@@ -82,9 +82,11 @@ static const char *kind_name(const struct slots *slots)
 /* Its age is the operator's to judge; but who serves clients must at least have it (availability.md V9). */
 static enum code await_members(struct rotation *r, struct slots *slots, struct slot *next, struct err *err)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	struct rotation_facts facts = { 0 };
 	struct replica_view view;
 	uint64_t index = next->published;
+	const char *pending;
 
 	if (has_no_cluster(r->server->availability))
 		return CODE_OK;
@@ -92,6 +94,9 @@ static enum code await_members(struct rotation *r, struct slots *slots, struct s
 		replica_view(r->server->replica, &view);
 		index = view.applied;
 	}
+	/* A member that hangs may serve an old trust bundle, but must not keep a stolen key trusted. */
+	if (rotate_is_emergency(r, slots_current(slots)->authority_id))
+		return replica_await_all(r->server->replica, index, clock_mono_ms() + AWAIT_MS, arena, &pending, err);
 	TRY(replica_await_ports(r->server->replica, index, clock_mono_ms() + AWAIT_MS, err));
 	TRY(rotate_collect(r, slots, &facts, err));
 	/* `ca rotate` checks for itself which agents have the new authority, and reports the others. */

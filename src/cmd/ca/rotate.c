@@ -81,6 +81,7 @@ static Pb__BeginRotationRequest plan_beginning(const struct rotate_options *o, s
 	begin.x509 = plan->kinds[false] && !(plan->resumes && all->rotation_has_x509);
 	begin.jwt = plan->kinds[true] && !(plan->resumes && all->rotation_has_jwt);
 	begin.foreign = o->foreign;
+	begin.emergency = o->emergency;
 	for (size_t i = 0; i < all->n_authorities; i++) {
 		Pb__Authority *a = all->authorities[i];
 

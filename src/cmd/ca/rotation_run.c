@@ -41,6 +41,8 @@ struct run {
 	bool is_held_up;        /* this round has announced a wait that an unhealthy member can cause */
 	struct buf failed_step; /* the step that `failures` counts */
 	unsigned failures, restarts;
+	struct strings postponed; /* members that wait until the others have finished */
+	bool may_postpone;
 };
 
 struct round {
@@ -199,6 +201,26 @@ static enum code retire(struct run *run, const struct rotation_step *step, struc
 	return CODE_OK;
 }
 
+/* In an emergency, a member that hangs or fails must not keep the others' keys trusted. So it comes last. */
+static void postpone(struct run *run, const char *node)
+{
+	struct arena *arena = run->cli->arena;
+
+	if (run->may_postpone)
+		ARENA_PUSH(arena, run->postponed.items, run->postponed.n, arena_strdup(arena, node));
+}
+
+/* Another failure can end the command, so the other members must have finished both kinds. */
+static void resume_postponed(struct run *run, const Pb__Authorities *all)
+{
+	for (int jwt = 0; jwt <= 1; jwt++)
+		if (run->plan->kinds[jwt] &&
+		    rotation_next_step(all, jwt, &run->postponed, run->cli->replies).action < ACTION_AWAIT_MEMBERS)
+			return;
+	run->may_postpone &= run->postponed.n == 0;
+	run->postponed = (struct strings){ 0 };
+}
+
 /* Stops at the first member that fails. The members take each step together, so that the waits apply only once. */
 static enum code take_step(struct run *run, struct round *round, const struct rotation_step *step, struct err *err)
 {
@@ -210,6 +232,8 @@ static enum code take_step(struct run *run, struct round *round, const struct ro
 
 		if (rc != CODE_OK && round->failed_step[0] == '\0')
 			round->failed_step = arena_printf(run->cli->replies, "%d %s", (int)step->action, a->id);
+		if (rc != CODE_OK && !retires)
+			postpone(run, a->node);
 		TRY(rc);
 	}
 	return CODE_OK;
@@ -220,7 +244,7 @@ static enum code advance(struct run *run, struct round *round, bool jwt, struct 
 	const struct rotation_policy *policy = run->plan->policy;
 	struct rotation_progress *progress = &run->progress[jwt];
 	struct arena *arena = run->cli->replies;
-	struct rotation_step step = rotation_next_step(round->all, jwt, arena);
+	struct rotation_step step = rotation_next_step(round->all, jwt, &run->postponed, arena);
 	struct rotation_wait wait;
 
 	if (step.action == ACTION_NONE)
@@ -285,6 +309,7 @@ static enum code run_round(struct run *run, struct round *round, const Pb__Begin
 	round->finished = true;
 	if (record_lacks_a_target(run->plan, round->all))
 		return begin_again(run, round, begin, err);
+	resume_postponed(run, round->all);
 	for (int jwt = 0; jwt <= 1 && !interrupted(); jwt++) {
 		struct err ignored; /* one kind continues while the other fails */
 		enum code kind_rc =
@@ -376,7 +401,9 @@ static void print_result(const struct run *run, const Pb__Authorities *after)
 enum code rotation_carry_out(struct cli *cli, const struct rotation_plan *plan, const Pb__BeginRotationRequest *begin,
 			     struct err *err)
 {
-	struct run run = { .cli = cli, .plan = plan, .began_ms = clock_mono_ms() };
+	struct run run = {
+		.cli = cli, .plan = plan, .began_ms = clock_mono_ms(), .may_postpone = plan->policy->emergency
+	};
 	struct arena *former = cli->replies;
 	Pb__Authorities *after = NULL;
 	enum code rc;

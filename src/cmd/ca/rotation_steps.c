@@ -33,7 +33,8 @@ static enum rotation_action slot_action(const Pb__Authorities *all, const Pb__Au
 	return active->replace ? ACTION_ACTIVATE : ACTION_NONE;
 }
 
-static enum rotation_action action_for(const Pb__Authorities *all, const Pb__Authority *a)
+static enum rotation_action action_for(const Pb__Authorities *all, const Pb__Authority *a,
+				       const struct strings *postponed)
 {
 	const Pb__AuthorityNode *node = authority_node(all, a);
 	enum rotation_action action;
@@ -41,16 +42,19 @@ static enum rotation_action action_for(const Pb__Authorities *all, const Pb__Aut
 	if (!authority_is_in_use(a))
 		return !a->replace ? ACTION_NONE : a->tainted ? ACTION_REVOKE : ACTION_TAINT;
 	action = slot_action(all, a);
-	return action != ACTION_NONE && (node == NULL || node->error[0] != '\0') ? ACTION_AWAIT_MEMBERS : action;
+	if (action != ACTION_NONE && (node == NULL || node->error[0] != '\0' || strings_have(postponed, a->node)))
+		return ACTION_AWAIT_MEMBERS;
+	return action;
 }
 
-struct rotation_step rotation_next_step(const Pb__Authorities *all, bool jwt, struct arena *arena)
+struct rotation_step rotation_next_step(const Pb__Authorities *all, bool jwt, const struct strings *postponed,
+					struct arena *arena)
 {
 	struct rotation_step step = { ACTION_NONE, arena_alloc(arena, (all->n_authorities + 1) * sizeof(void *)) };
 
 	for (size_t i = 0; i < all->n_authorities; i++) {
 		const Pb__Authority *a = all->authorities[i];
-		enum rotation_action action = a->jwt == jwt ? action_for(all, a) : ACTION_NONE;
+		enum rotation_action action = a->jwt == jwt ? action_for(all, a, postponed) : ACTION_NONE;
 
 		if (action < step.action) {
 			step.action = action;

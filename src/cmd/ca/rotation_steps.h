@@ -4,6 +4,7 @@
 
 #include "authorities.pb-c.h"
 #include "base/arena.h"
+#include "config/config.h"
 
 #include <stdbool.h>
 
@@ -27,8 +28,10 @@ struct rotation_step {
 	size_t n;
 };
 
-/* The answering members take each step together. A member that does not answer holds up only its own authorities. */
-struct rotation_step rotation_next_step(const Pb__Authorities *all, bool jwt, struct arena *arena);
+/* The answering members take each step together. A member that does not answer holds up only its own authorities.
+ * The `postponed` members count as not answering. */
+struct rotation_step rotation_next_step(const Pb__Authorities *all, bool jwt, const struct strings *postponed,
+					struct arena *arena);
 
 bool authority_is_in_use(const Pb__Authority *authority); /* active or prepared */
 /* The present member that holds the authority. NULL: there is none. */
