@@ -162,7 +162,7 @@ static void add_entry(struct inventory *inv, const struct journal_owner *owner, 
 		      struct entry_state entry, bool *has_active)
 {
 	const struct config_cluster *cluster = &inv->config->cluster;
-	bool is_below = a->upstream_id[0] != '\0';
+	bool has_issuer = a->upstream_id[0] != '\0';
 	const struct published *trusted = find_anchor(inv, a);
 
 	if (trusted == NULL && !a->jwt && a->expires_at > inv->out->now)
@@ -178,11 +178,11 @@ static void add_entry(struct inventory *inv, const struct journal_owner *owner, 
 	} else if (owner->present && entry.status == PB__JOURNAL__STATUS__ACTIVE && !*has_active) {
 		a->state = PB__AUTHORITY__STATE__ACTIVE;
 		*has_active = true;
-	} else if (trusted == NULL || (is_below && a->expires_at <= inv->out->now)) {
+	} else if (trusted == NULL || (has_issuer && a->expires_at <= inv->out->now)) {
 		return;
 	}
 	a->tainted = trusted != NULL && trusted->tainted;
-	a->revocable = trusted != NULL && !is_below;
+	a->revocable = trusted != NULL && !has_issuer;
 	if (!is_listed(inv, a->jwt, a->id))
 		add(inv, a);
 }
@@ -224,14 +224,16 @@ static void add_jwt_keys(struct inventory *inv, const struct journal_owner *owne
 	}
 }
 
+static bool is_below(const Pb__Authority *ca, const char *id)
+{
+	return ca->upstream_id[0] != '\0' && (strcmp(ca->root_id, id) == 0 || strcmp(ca->upstream_id, id) == 0);
+}
+
 static bool is_upstream_root(const struct inventory *inv, const char *id)
 {
-	for (size_t i = 0; i < inv->out->n_authorities; i++) {
-		const Pb__Authority *a = inv->out->authorities[i];
-
-		if (a->upstream_id[0] != '\0' && (strcmp(a->root_id, id) == 0 || strcmp(a->upstream_id, id) == 0))
+	for (size_t i = 0; i < inv->out->n_authorities; i++)
+		if (is_below(inv->out->authorities[i], id))
 			return true;
-	}
 	return false;
 }
 
@@ -261,14 +263,36 @@ static void add_unowned(struct inventory *inv, bool jwt)
 	}
 }
 
-/* A rotation whose remaining authorities have all expired is over, so the next command begins a new one. */
-static void mark_rotation(Pb__Authorities *out, const Pb__RotationRecord *record)
+static bool is_in_use(const Pb__Authority *a)
 {
+	return a->state == PB__AUTHORITY__STATE__ACTIVE || a->state == PB__AUTHORITY__STATE__PREPARED;
+}
+
+/* Whether the rotation has replaced every CA that chains to the root. A later CA shows that it kept the root. */
+static bool has_left_root(const Pb__Authorities *all, const Pb__RotationRecord *record, const char *root_id)
+{
+	for (size_t i = 0; i < all->n_authorities; i++) {
+		const Pb__Authority *ca = all->authorities[i];
+
+		if (is_below(ca, root_id) && (is_in_use(ca) || !rotation_record_has(record, ca->id)))
+			return false;
+	}
+	return true;
+}
+
+/* A rotation whose remaining authorities have all expired is over, so the next command begins a new one. */
+static void mark_rotation(const struct inventory *inv, const Pb__RotationRecord *record)
+{
+	Pb__Authorities *out = inv->out;
+
 	for (size_t i = 0; i < out->n_authorities; i++) {
 		Pb__Authority *a = out->authorities[i];
-		bool in_use = a->state == PB__AUTHORITY__STATE__ACTIVE || a->state == PB__AUTHORITY__STATE__PREPARED;
 
-		a->replace = (in_use || a->revocable) && rotation_record_has(record, a->id);
+		/* Only the revocation of its root invalidates a CA. The roots of a nested cluster are not its own. */
+		if (a->state == PB__AUTHORITY__STATE__UPSTREAM && record->emergency && !inv->nested)
+			a->replace = a->revocable = a->id[0] != '\0' && has_left_root(out, record, a->id);
+		else
+			a->replace = (is_in_use(a) || a->revocable) && rotation_record_has(record, a->id);
 		if (a->replace && (a->expires_at > out->now || a->expires_at == 0))
 			out->rotation_began_at = record->began_at;
 	}
@@ -300,7 +324,7 @@ enum code inventory_read(const struct server *server, struct view *view, struct 
 	out->node = server->config->cluster.enabled ? server->config->cluster.name : "";
 	TRY(read_all(&inv, server, view, err));
 	TRY(rotation_record_read(view, arena, &record, err));
-	mark_rotation(out, record);
+	mark_rotation(&inv, record);
 	return CODE_OK;
 }
 

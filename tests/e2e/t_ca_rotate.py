@@ -11,10 +11,10 @@ from history import changes
 from lib import (OUR_AGENT, SERVER, STOCK_AGENT, TD, answer, check, claims, free_port, has, peer_tool, run, same, test,
                  tool, until)
 from logins import Laptop, login_token
-from rotations import FAST_CONTACTS, Rotation, Workload, bundle_keys, check_replaced, ids, listed
+from rotations import FAST_CONTACTS, Rotation, Workload, bundle_keys, check_replaced, ids, listed, split_der
 from t_contacts import received, sequence
 from t_hung_plugins import PluginCluster
-from t_offline_root import Pki, edit
+from t_offline_root import Pki, edit, read
 from t_person import Terminal
 from workloads import create, entry, joined, served
 import wire
@@ -259,6 +259,36 @@ def upstream(world):
     old = ids(server, kind="x509", state="active")
     has("the result", Rotation(world, server, "-kind", "x509").finishes(), "cannot be revoked")
     same("the old CA", ids(server, state="old", tainted=False), old)
+    same("unfinished rotation", listed(server)["rotation_began_at"], 0)
+
+
+@test("ca-rotate-emergency-root", slow=True)
+def emergency_root(world):
+    """An emergency rotation keeps a root that is in use, and revokes a replaced one. Other rotations keep both."""
+    old = Pki(world)
+    server = world.server(plugins=old.plugin, env=FAST_CONTACTS).start()
+    create(server, entry("web"))
+    agent = joined(world, server, binary=OUR_AGENT)
+    workload = Workload(agent)
+
+    def rotate(*flags):
+        return Rotation(world, server, "-kind", "x509", "-yes", *flags).finishes().split("Rotated the CAs")[1]
+
+    has("with the same root", rotate("-emergency"), "the old CAs stay valid")
+    same("the root in use", ids(server, state="upstream", tainted=False), {old.root_id})
+    second = Pki(world, "second")
+    authority(server, "x509", "prepare")
+    until("the workload has both roots", lambda: len(list(split_der(workload.updates[-1][1]))) == 2, 30)
+    authority(server, "x509", "activate", "-authorityID", ids(server, state="prepared").pop())
+    same("a rotation that the planned change has revived", listed(server)["rotation_began_at"], 0)
+    rotate()
+    same("roots after an ordinary rotation", ids(server, state="upstream"), {old.root_id, second.root_id})
+
+    new = Pki(world, "new")
+    result = rotate("-emergency")
+    same("the trust bundle", server.cli("bundle", "show"), read(new.bundle))
+    check("stay valid" not in result and "Replace bootstrap bundles" in result, result)
+    workload.check_uninterrupted(1)  # so the first SVID no longer verifies
     same("unfinished rotation", listed(server)["rotation_began_at"], 0)
 
 

@@ -101,7 +101,7 @@ static enum code check_credentials(struct cli *cli, const struct rotation_plan *
 	for (size_t i = 0; i < plan->all->n_authorities; i++) {
 		const Pb__Authority *a = plan->all->authorities[i];
 
-		if (!a->jwt && a->replace && a->revocable)
+		if (!a->jwt && a->replace && (a->revocable || rotation_may_revoke_roots(plan)))
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "the rotation would invalidate your admin SVID halfway; nothing was changed\n"
 				       "Run the command on a node, or with a login: run `" NAME
@@ -162,9 +162,10 @@ static const struct flag flags[] = {
 	FLAG_BOOL(struct rotate_options, yes, "yes", "Do not ask for confirmation"),
 	FLAG_BOOL(struct rotate_options, restart, "restart",
 		  "Do not continue an unfinished rotation, but also replace the keys that it has created"),
-	FLAG_BOOL(struct rotate_options, emergency, "emergency",
-		  "After a compromise: wait only briefly, and only for agents. Offline agents, JWT-SVIDs in use and "
-		  "federated trust domains can fail. Implies -restart"),
+	FLAG_BOOL(
+		struct rotate_options, emergency, "emergency",
+		"After a compromise: wait only briefly, and only for agents, and also revoke upstream roots that no "
+		"member uses. Offline agents, JWT-SVIDs in use and federated trust domains can fail. Implies -restart"),
 	FLAG_BOOL(struct rotate_options, foreign, "foreign",
 		  "Also revoke authorities that no node is known to have created, such as the JWT keys of nested "
 		  "servers. Implies -restart"),

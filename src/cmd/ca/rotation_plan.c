@@ -40,6 +40,15 @@ struct lines {
 
 /* --- steps --- */
 
+bool rotation_may_revoke_roots(const struct rotation_plan *plan)
+{
+	bool has_root = false;
+
+	for (size_t i = 0; i < plan->all->n_authorities; i++)
+		has_root |= plan->all->authorities[i]->root_id[0] != '\0';
+	return has_root && plan->policy->emergency && plan->kinds[false] && !inventory_has_upstream_keys(plan->all);
+}
+
 struct work {
 	size_t first, prepare, activate, taint, revoke;
 	int64_t first_issued_s, prepared_issued_s; /* the newest of those that wait for their activation */
@@ -153,6 +162,8 @@ static struct lines list_steps(const struct rotation_plan *plan, bool jwt, struc
 		add_wait(&steps, work.tokens_left_s, "the JWT-SVIDs of the old keys to expire");
 	if (work.revoke > 0)
 		ADD_LINE(&steps, "Revoke %s", rotation_count(work.revoke, jwt, arena));
+	if (!jwt && rotation_may_revoke_roots(plan))
+		ADD_LINE(&steps, "Taint and revoke each upstream root that no member uses any more");
 	return steps;
 }
 
@@ -180,7 +191,12 @@ static void warn_of_remainder(struct lines *warnings, const struct rotation_plan
 			 a->state != PB__AUTHORITY__STATE__UPSTREAM && (a->replace || !authority_is_in_use(a)))
 			valid_until_s[a->jwt] = MAX(valid_until_s[a->jwt], a->expires_at);
 	}
-	if (valid_until_s[false] != 0)
+	if (valid_until_s[false] != 0 && rotation_may_revoke_roots(plan))
+		ADD_LINE(warnings,
+			 "the old CAs stay valid until %s if a member still uses their upstream root. To revoke them, "
+			 "give every node an upstream CA with a new root, and then run `" NAME " ca rotate -emergency`",
+			 go_time_rfc3339(valid_until_s[false], when));
+	else if (valid_until_s[false] != 0)
 		ADD_LINE(warnings,
 			 "CAs below an upstream CA cannot be revoked, so the old CAs stay valid until %s. After a "
 			 "compromise, also rotate the upstream CA",

@@ -17,6 +17,9 @@ struct rotation_plan {
 	bool jwt_disabled; /* so the JWT keys are left out */
 };
 
+/* Only the new CAs show whether the members still use an upstream root. */
+bool rotation_may_revoke_roots(const struct rotation_plan *plan);
+
 void rotation_print_plan(const struct rotation_plan *plan, FILE *out, struct arena *arena);
 void rotation_print_plan_json(const struct rotation_plan *plan, struct arena *arena);
 

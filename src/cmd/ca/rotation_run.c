@@ -387,6 +387,21 @@ static enum code run_rounds(struct run *run, const Pb__BeginRotationRequest *beg
 	return err_set(err, CODE_CANCELLED, "interrupted");
 }
 
+/* Adds to the plan the upstream roots that the rotation has revoked, and the CAs below them. */
+static void note_revoked_roots(const struct rotation_plan *plan, const Pb__Authorities *after)
+{
+	for (size_t i = 0; i < plan->all->n_authorities; i++) {
+		Pb__Authority *a = plan->all->authorities[i];
+		bool remains = false;
+
+		for (size_t k = 0; k < after->n_authorities; k++)
+			remains |= strcmp(after->authorities[k]->id, a->id) == 0;
+		if (!a->jwt && !remains && a->expires_at > after->now &&
+		    (a->state == PB__AUTHORITY__STATE__UPSTREAM || a->root_id[0] != '\0'))
+			a->replace = a->revocable = true;
+	}
+}
+
 /* Adoptions are read last, because the old CAs can cause one until they are tainted. */
 static void print_result(const struct run *run, const Pb__Authorities *after)
 {
@@ -395,6 +410,7 @@ static void print_result(const struct run *run, const Pb__Authorities *after)
 
 	if (plan->policy->emergency && plan->kinds[false])
 		result.adopted = rotation_adopted_agents(run->cli, after->now);
+	note_revoked_roots(plan, after);
 	rotation_print_result(plan, &result, cli_json(run->cli), run->cli->arena);
 }
 

@@ -190,7 +190,7 @@ static bool has_tainted_svid(const struct rotation_agent *agent, const Pb__Autho
 			continue;
 		if (authority_is_in_use(ca))
 			return false;
-		tainted |= ca->replace && ca->tainted;
+		tainted |= ca->tainted && (ca->replace || ca->root_id[0] != '\0');
 	}
 	return tainted;
 }
