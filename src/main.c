@@ -133,8 +133,8 @@ static const struct command commands[] = {
 	  .examples = "cluster demote n3" },
 	{ "cluster leave", "Removes this node from the cluster", &cmd_cluster_leave, .ours = true,
 	  .description = "Removes the node that you call from the cluster; run it on that node. The node can join "
-			 "again only after `trefoil reset`. Its CA stays valid until it expires or you run "
-			 "`trefoil cluster remove NAME -revoke` on a remaining member.",
+			 "again only after `trefoil reset`. It deletes its CA keys and JWT keys. If they are in "
+			 "an HSM or a plugin, the command exits with 1, and `trefoil cluster remove` must revoke them.",
 	  .examples = "cluster leave" },
 	{ "cluster promote", "Makes a signer or a spare a voter", &cmd_cluster_promote, .ours = true,
 	  .description = "Makes a signer or a spare a voter. To give a spare the vote of a failed voter, use "
@@ -151,10 +151,11 @@ static const struct command commands[] = {
 		      "cluster recover -dataDir /var/lib/trefoil" },
 	{ "cluster remove", "Removes a member, whether it is running or not", &cmd_cluster_remove, .ours = true,
 	  .description = "Removes a member from the cluster, after a leadership transfer if it leads; run it on a "
-			 "healthy voter. The removed node can join again only after `trefoil reset`. Its CA and "
-			 "JWT key stay valid until they expire, unless you pass -revoke, which cannot be undone.",
+			 "healthy voter. The removed node can join again only after `trefoil reset`. The command "
+			 "taints the member's CAs and JWT keys, waits for agents, and revokes the keys. This cannot be "
+			 "undone.",
 	  .examples = "# Remove a lost node and revoke its CA and JWT key\n"
-		      "cluster remove n3 -revoke" },
+		      "cluster remove n3" },
 	{ "cluster replace", "Gives a voter's vote to a spare", &cmd_cluster_replace, .ours = true,
 	  .description = "Makes the voter OLD a spare, and gives its vote to the spare NEW. Without NEW, the leader "
 			 "chooses a spare. The command also works while the autopilot is paused.",

@@ -418,7 +418,7 @@ func (o *operations) nextRepair(last bool) task {
 			o.err = fmt.Errorf("%s has exited: see %s", name, n.LogFile())
 			return nil
 		} else if !n.Runs() && (!hasVote(o.view.Role(name)) || len(o.members(hasVote)) > 2) {
-			return o.cli(at, name, "cluster", "remove", name)
+			return o.remove(at, name)
 		}
 	}
 	reserves := o.healthy(func(role string) bool { return role == "signer" || role == "spare" })
@@ -431,7 +431,7 @@ func (o *operations) nextRepair(last bool) task {
 	case o.settingsPending.Load():
 		return o.repairSettings(at)
 	case last && len(signers) > 0:
-		return o.cli(at, signers[0], "cluster", "remove", signers[0])
+		return o.remove(at, signers[0])
 	case last && slices.ContainsFunc(o.view.Problems, isRotating):
 		return o.finishRotation(at)
 	}

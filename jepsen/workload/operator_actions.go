@@ -27,7 +27,7 @@ type action func(o *operations, at string) task
 var actions = []action{
 	onMember("remove"), onMember("demote"), onMember("replace"), onMember("transfer"),
 	nil, nil,
-	func(o *operations, at string) task { return o.revoke(at, pick(o.dice, o.members(anyRole))) },
+	func(o *operations, at string) task { return o.remove(at, pick(o.dice, o.members(anyRole)), "-revoke") },
 	func(o *operations, at string) task { return o.cli(at, at, "cluster", "leave") },
 	func(o *operations, at string) task {
 		name := o.prefer(func(role string) bool { return !hasVote(role) })
@@ -129,6 +129,9 @@ func (o *operations) injectDuring(tasks []task, delay time.Duration) {
 func onMember(verb string) action {
 	return func(o *operations, at string) task {
 		name := pick(o.dice, slices.Concat(o.members(anyRole), o.healthy(hasVote))) // those can cost the quorum
+		if verb == "remove" {
+			return o.remove(at, name)
+		}
 		return o.cli(at, name, "cluster", verb, name)
 	}
 }
@@ -161,7 +164,7 @@ func (o *operations) run(at, target string, cli cluster.CLI) command {
 	switch {
 	case err != nil:
 		c.Outcome, c.Error = history.Failed, err.Error()
-	case exit.Code == 0 || c.verb() == "remove" && c.Output != "": // -revoke may fail after the removal
+	case exit.Code == 0 || (c.verb() == "remove" || c.verb() == "leave") && c.Output != "": // the keys may remain
 		c.Outcome = history.OK
 	case exit.Code == 1:
 		c.Outcome = history.Failed
@@ -192,11 +195,11 @@ func rotateCA(o *operations, at string) task {
 	return o.interrupted(at, time.Duration(2+o.dice.IntN(6))*time.Second, rotation...)
 }
 
-// revoke runs `cluster remove -revoke`. A fixed -renewIn would be too long for a short run, or too short for a busy
+// remove runs `cluster remove`. A fixed -renewIn would be too long for a short run, or too short for a busy
 // machine. So the operator interrupts the wait when the agent has renewed, and repeats the command to finish. If
 // the agent does not renew soon, for example because its server is cut off, the keys stay tainted.
-func (o *operations) revoke(at, name string, flags ...string) task {
-	args := append([]string{"cluster", "remove", name, "-revoke"}, flags...)
+func (o *operations) remove(at, name string, flags ...string) task {
+	args := append([]string{"cluster", "remove", name}, flags...)
 	revocable := func(a cluster.Orphan) bool { return a.Node == name && a.Upstream == "" }
 	return func() []command {
 		renewed, giveUp := false, time.Now().Add(2*mayHappen)

@@ -168,8 +168,8 @@ func (o *operations) remedyTask(at string, args []string) task {
 	timeout := []string{"-timeout", o.timeoutAt(at).String()}
 	plain := o.cli(at, targetOf(args, at), slices.Concat(args, timeout)...)
 	switch {
-	case startsWith(args, "cluster", "remove") && slices.Contains(args, "-revoke"):
-		return o.revoke(at, args[2], timeout...)
+	case startsWith(args, "cluster", "remove"):
+		return o.remove(at, args[2], timeout...)
 	case startsWith(args, "cluster", "token"):
 		return joinAs(o, at, args[2:]...)
 	case startsWith(args, "ca", "rotate"):

@@ -34,6 +34,10 @@ unsigned rotation_failures(const struct rotation *rotation);
  * a bundle. Thread-safe. `rotation` is NULL only in tests. */
 bool rotation_still_trusts(struct rotation *rotation, struct keyring *keyring, enum authority_kind kind);
 
+/* Deletes the CA keys and JWT keys of a node that has left its cluster. Logs the result, and returns false if keys may
+ * remain. From a task of any loop. */
+bool rotation_delete_keys(struct rotation *rotation);
+
 /* What an operator asks for (LocalAuthority), carried out between passes. */
 enum authority_op {
 	AUTHORITY_STATE,

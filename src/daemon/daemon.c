@@ -396,7 +396,8 @@ static void leave(struct run *run)
 	while (!run->hurry && clock_mono_ms() < end_ms)
 		if (task_sleep(DRAIN_POLL_MS) != CODE_OK)
 			return;
-	pod_await_stop(run->pod, &run->hurry);
+	if (pod_await_stop(run->pod, &run->hurry))
+		rotation_delete_keys(run->server.rotation);
 	replica_view(run->server.replica, &view);
 	if (view.is_leader && replica_request(run->server.replica, &(struct cluster_request){ REQUEST_TRANSFER },
 					      clock_mono_ms() + TRANSFER_MS, &err) != CODE_OK)

@@ -38,9 +38,9 @@ void pod_guard_readiness(struct pod *pod, struct availability *availability);
 
 /* A graceful shutdown that protects the quorum; both calls accept NULL. Call pod_begin_stop at the signal. After
  * `drain_end_ms`, a surplus pod leaves the cluster. pod_await_stop waits in a task until the node may exit, the pod's
- * grace period is almost over, or *hurry is set. */
+ * grace period is almost over, or *hurry is set. It returns whether the node has left the cluster. */
 void pod_begin_stop(struct pod *pod, int64_t drain_end_ms);
-void pod_await_stop(struct pod *pod, const bool *hurry);
+bool pod_await_stop(struct pod *pod, const bool *hurry);
 
 void pod_close(struct pod *pod); /* before replica_stop; NULL is fine */
 void pod_free(struct pod *pod);  /* after it */

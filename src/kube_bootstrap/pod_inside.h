@@ -43,7 +43,7 @@ struct pod {
 	/* stop.c */
 	_Atomic int64_t stop_began_ms; /* 0: the node is not stopping */
 	int64_t drain_end_ms;
-	atomic_bool stop_decided;
+	atomic_bool stop_decided, has_left;
 
 	struct message begin, stop;
 

@@ -119,6 +119,7 @@ static enum code leave(struct stop *stop, const struct replica_cluster *cluster,
 static void retire(const struct stop *stop, struct arena *arena)
 {
 	log_info("This node has left the cluster", KV("subsystem_name", "raft"));
+	stop->pod->has_left = true;
 	node_retire_later(arena_printf(arena, "%s/node", stop->pod->data_dir),
 			  "this node left the cluster when its pod was deleted");
 	file_await_later();
@@ -211,10 +212,10 @@ void pod_begin_stop(struct pod *pod, int64_t drain_end_ms)
 	loop_post(pod->loop, &pod->stop);
 }
 
-void pod_await_stop(struct pod *pod, const bool *hurry)
+bool pod_await_stop(struct pod *pod, const bool *hurry)
 {
 	if (pod == NULL)
-		return;
+		return false;
 	while (!pod->stop_decided && !*hurry) {
 		if (clock_mono_ms() >= pod->stop_began_ms + pod->grace_s * 1000 - EXIT_MS) {
 			log_warn("The pod's grace period is ending; stopping although the cluster may lose its quorum",
@@ -226,4 +227,5 @@ void pod_await_stop(struct pod *pod, const bool *hurry)
 	}
 	pod->stop_decided = true;
 	departure_announce(atomic_load(&pod->replica), DEPARTURE_EXITING);
+	return pod->has_left;
 }

@@ -12,6 +12,9 @@ STEADY_ELECTION_S = 3
 # refusal. With a shorter lifetime, its next attempt can come after the SVID has expired.
 ALONE_TTL = 60
 
+wire.MESSAGES.update({"RemoveRequest": [(1, "name", "string")], "Removed": []})
+wire.METHODS["Cluster.Remove"] = "trefoil.cluster.v1.Cluster/Remove", "RemoveRequest", "Removed"
+
 CONFIG = """server {
   bind_address = "%(host)s" bind_port = "%(port)d" socket_path = "%(sock)s" trust_domain = "%(td)s" data_dir = "%(data)s"
   log_level = "%(log)s"
@@ -82,10 +85,22 @@ class Node(Server):
     def member(self, name):
         return next(m for m in self.status()["members"] if m["name"] == name and m["state"] != "removed")
 
+    def remove(self, name, *flags, **more):
+        """`cluster remove`, without the wait for agents."""
+        return self.cli("cluster", "remove", name, "-renewIn", "0s", *flags, **more)
+
+    def remove_unrevoked(self, name):
+        """Leaves the member's authorities trusted, as the autopilot does."""
+        self.call("Cluster.Remove", {"name": name})
+
     def await_own_authorities(self):
         """Until then, a new member needs another member to sign."""
         for phrase in "X509 CA activated", "JWT key activated":
             self.wait_log(phrase, 30)
+
+    def stored_keys(self):
+        with open(self.data + "/keys.json") as f:
+            return set(json.load(f)["keys"].values())
 
     def token(self, *more):
         return self.cli("cluster", "token", *more).split(": ")[1].strip()

@@ -95,13 +95,13 @@ def learner_serves(w):
     w.attest(n4, "agent")
     for node in c.up():
         problem = wait_problem(node, "learner_waiting", "n4", "n3")
-        has("the remedy", problem["remedy"], "trefoil cluster remove n3 -revoke")
+        has("the remedy", problem["remedy"], "trefoil cluster remove n3`")
     has("status", n4.cli("cluster", "status"), "n4 is waiting to become a voter: n3 is unreachable")
-    until("a leader logs the remedy", lambda: any("cluster remove n3 -revoke" in n.log() for n in c.up()), 20)
+    until("a leader logs the remedy", lambda: any("cluster remove n3`" in n.log() for n in c.up()), 20)
     wait_roles(c.up(), voter="n1 n2 n3", learner="n4")
     until("promote names the remedy",  # a busy machine can miss the short deadline
           lambda: "cluster replace n3 n4" in n4.cli("cluster", "promote", "n4", "-timeout", "2s", code=None)[2], 20)
-    n4.cli("cluster", "remove", "n3")
+    n4.remove("n3", "-revoke")
     wait_roles(c.up(), voter="n1 n2 n4")
     same("waiting learners", problems(n1, "learner_waiting"), [])
     same("swaps", swaps(c), 0)

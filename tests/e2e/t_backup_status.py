@@ -223,7 +223,7 @@ def cluster(w):
     until("n3 lacks only the report of n2", lambda: status(n3)["backups_unreported"] == ["n2"], 30)
     shows("the table", n3.cli("status"), r"^- +n2 +-  - +unknown$")
     n1.cli("cluster", "wait", "-leader")
-    n1.cli("cluster", "remove", "n2")
+    n1.remove("n2")
     same("after the removal", (results(n1), warnings(n1)), ({("n1", "local"): "ok"}, set()))
 
     same("n1 exits", n1.stop(), 0)

@@ -70,7 +70,7 @@ def health_check(node):
 def former_members(name, cluster_has, member_has, revocable):
     @test("ca-advice-former-members-" + name, slow=name != "self-signed")
     def run(w):
-        """Former members get one note. `status -all` and `remove -revoke` revoke what can be revoked, and no more."""
+        """Former members get one note. `status -all` and `cluster remove` revoke what can be revoked, and no more."""
         plugins = {make: make(w) for make in {cluster_has, member_has}}
         switches = member_has is self_signed and cluster_has is not self_signed  # or the members would get no CA
         v1, v2 = two_voters(w, plugins="" if switches else plugins[cluster_has])
@@ -79,19 +79,20 @@ def former_members(name, cluster_has, member_has, revocable):
             restart_with(voter, plugins[cluster_has])
             until("%s prepares a CA" % voter.name, lambda: not prepare(voter), 30)
         in_use = ids(v1, node="v1") | ids(v1, state="upstream")
-        outputs = [v1.cli("cluster", "remove", name, code=None)[2] for name in lost] + [v1.cli("status")]
-        for text in outputs:
-            same("lines about orphaned authorities", [CALM in line and line.startswith("Note: ")
-                                                      for line in text.splitlines() if "orphaned" in line], [True])
-            same("commands", printed_commands(text), [])
+        for name in lost:
+            v1.remove_unrevoked(name)
+        text = v1.cli("status")
+        same("lines about orphaned authorities", [CALM in line and line.startswith("Note: ")
+                                                  for line in text.splitlines() if "orphaned" in line], [True])
+        same("commands", printed_commands(text), [])
         same("the note's members", problem(v1, "orphaned_authority")["members"], ["n2", "n3"])
         health = health_check(v1)
         same("doctor", (health["result"], [f["result"] for f in health["findings"]]), ("ok", ["ok"]))
         has("doctor", v1.cli("doctor"), "NOTE health (n2, n3)")
 
-        status, out, err = v1.cli("cluster", "remove", "n2", "-revoke", "-renewIn", "0s", code=None)
-        same("remove -revoke: " + err, (status, CALM in err, printed_commands(err)), (0, len(revocable) < 2, []))
-        has("remove -revoke", out, "Revoked %d " % len(revocable))
+        status, out, err = v1.remove("n2", code=None)
+        same("remove: " + err, (status, CALM in err, printed_commands(err)), (0, len(revocable) < 2, []))
+        has("remove", out, "Revoked %d " % len(revocable))
         for command in printed_commands(v1.cli("status", "-all")):
             v1.cli(*command)
         for name, own in lost.items():
@@ -170,7 +171,7 @@ def partial_revocation(w):
     has("the error", err, "could not taint JWT authority " + lost["jwt"])
 
     lost = lost_member(w, v1, "n3")
-    v1.cli("cluster", "remove", "n3")
+    v1.remove_unrevoked("n3")
     v1.cli("localauthority", "x509", "taint", "-authorityID", lost["x509"])
     has("the remedy", problem(v1, "rotation_unfinished")["remedy"], "`trefoil status -all`")
     v2.kill()

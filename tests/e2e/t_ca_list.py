@@ -49,7 +49,7 @@ def cluster(world):
     same("one node", [row[:2] for row in table(n2.cli(*show))], [["n2", "jwt"]])
     same("all nodes", [row[0] for row in table(n2.cli(*show, "-cluster"))], ["n1", "n2", "n3"])
 
-    n1.cli("cluster", "remove", "n3")
+    n1.remove_unrevoked("n3")
     same("orphaned", [s for s in states(n1) if s[0] == "n3"], [("n3", kind, "orphaned") for kind in kinds])
     n2.kill()
     until("no quorum", lambda: not n1.status()["quorum"], 20)

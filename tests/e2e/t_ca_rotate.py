@@ -405,7 +405,7 @@ def members(world):
     before = await_authorities(signer, 5)
     removed = nodes.leader()
     voter = next(n for n in nodes.nodes[:3] if n is not removed)
-    has("the removal of the leader", voter.cli("cluster", "remove", removed.name), "Removed " + removed.name)
+    voter.remove_unrevoked(removed.name)
     removed.kill()
     has("on a signer", fails(signer), "is a signer", "send this request to a voter")
     signer.kill()
@@ -440,14 +440,14 @@ def remove_leader(world):
 
     until("three voters", lambda: all(n.status()["voters"] == 3 for n in others), 30)
     leader = nodes.leader()
-    status, out, err = leader.cli("cluster", "remove", leader.name, code=None)
+    status, out, err = leader.remove(leader.name, code=None)
     same("on the leader: " + err, (status, out), (0, "Removed %s; 2 voters left, survives 0 failures\n" % leader.name))
-    has("the advice", err, "Its authorities stay trusted", "-revoke")
+    has("the advice", err, "has deleted its CA keys")
     leader.kill()
 
     leader = nodes.leader()
     mark = leader.mark()
-    has("the refusal", leader.cli("cluster", "remove", leader.name, code=None)[2], "two voters cannot shrink to one")
+    has("the refusal", leader.remove(leader.name, code=None)[2], "two voters cannot shrink to one")
     check("Transferred leadership" not in leader.log(mark), "a refused removal transferred leadership")
 
 

@@ -59,7 +59,7 @@ def clocks(w):
     set_clock(w, "n4", 0)
     late.start("-join", token)
     late.stop()
-    c.nodes[0].cli("cluster", "remove", "n4")
+    c.nodes[0].remove("n4", "-revoke")
 
     for n in others:
         set_clock(w, n.name, 2 * HOUR)

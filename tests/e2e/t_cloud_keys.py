@@ -212,7 +212,7 @@ def shared_identifier(w):
     removed.kill()
     cluster.leader()
     replacement = cluster.join()
-    cluster.nodes[0].cli("cluster", "remove", removed.name, "-yes")
+    cluster.nodes[0].remove(removed.name, "-yes")
     replacement.await_own_authorities()
     one_cluster(cluster.nodes)
     all_keep_their_keys()
@@ -227,7 +227,7 @@ def reused_identifier(w):
     removed = cluster.nodes.pop()
     old = authorities(removed)
     removed.kill()
-    cluster.leader().cli("cluster", "remove", removed.name, "-yes")
+    cluster.leader().remove(removed.name, "-yes")
     tool("rm", "-r", removed.data, removed.path)
     cluster.made -= 1
     replacement = cluster.join()

@@ -81,7 +81,7 @@ def members(w):
     load.targets = [n for n in c.nodes if n is not gone]
     time.sleep(0.1)
     asked = next(n for n in c.nodes if n is not gone)
-    has("remove", asked.cli("cluster", "remove", gone.name), "Removed %s; 3 voters left, survives 1 failure" % gone.name)
+    has("remove", asked.remove(gone.name), "Removed %s; 3 voters left, survives 1 failure" % gone.name)
     gone.exit_code(20)
     has("its last words", gone.log()[-2000:], "no longer a member")
     load.goes_on()
@@ -122,10 +122,12 @@ def leave(w):
         gone = leader if role == "leader" else next(n for n in c.up() if n is not leader)
         load.targets = [n for n in c.up() if n is not gone]
         time.sleep(0.1)
-        mark = gone.mark()
+        gone.await_own_authorities()
+        mark, keys = gone.mark(), gone.stored_keys()
         same("what the %s is told" % role, gone.cli("cluster", "leave"),
              "Removed %s; %d voters left, survives %s\n" % (gone.name, voters, "1 failure" if voters == 3 else "0 failures"))
         check(gone.exit_code(20) != 0, "a supervisor may start it again")
+        same("keys that it has kept", gone.stored_keys() & keys, set())
         has("its last words", gone.log(mark), "state=out", "it is no longer a member",
             "This node is no longer a member")
         load.goes_on()

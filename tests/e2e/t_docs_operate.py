@@ -22,7 +22,7 @@ def setting(sample):
 @types("docs-membership", "docs/operate/membership.md", "docs/incidents/replace-node.md", "docs/operate/autopilot.md",
        limit=600)
 def members(room, membership, replace, autopilot):
-    room.fill["-revoke"] = "-revoke -renewIn 2s"
+    room.fill["cluster remove"] = "cluster remove -renewIn 2s"
     n1, n2, n3 = three(room)
     agent = first_agent(room, n1)
     for heading in "Transfer leadership", "Demote a voter or promote a signer", "Rotate a peer key":

@@ -59,7 +59,7 @@ def verdicts(w):
     out = until("the verdict is degraded", lambda: (got := n1.cli("status", "-check", code=None))[0] == DEGRADED and
                 got[1], 30)
     check(out.startswith("Health           : degraded\n"), out)
-    has("the problem", out, "Warning: n3 ", "\n  Remedy: Check that its process runs", "cluster remove n3 -revoke")
+    has("the problem", out, "Warning: n3 ", "\n  Remedy: Check that its process runs", "cluster remove n3`")
     until("the metrics agree", lambda: sorted(n1.gauges("trefoil_cluster_problem")) == [0, 0, 1], 30)
     same("the metric of the verdict", n1.gauges("trefoil_cluster_healthy"), [0])
     until("the leader logs it", lambda: any("Member is unhealthy" in n.log() for n in (n1, n2)), 30)
@@ -70,7 +70,7 @@ def verdicts(w):
     n2.start()
     n3.kill()
     await_leader([n1, n2], [n1, n2])
-    n1.cli("cluster", "remove", "n3")
+    n1.remove("n3")
     await_healthy([n1, n2])
     removed = next(m for m in n1.status()["members"] if m["name"] == "n3")
     same("a removed member", (removed["role"], removed["state"], removed["lag"]), ("removed", "removed", 0))

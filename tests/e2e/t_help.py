@@ -134,7 +134,7 @@ def help_layout(w):
     """The connection flags take one line, and a wrong flag gets a pointer instead of the flags."""
     short, full = (help_of("trefoil", "cluster", "remove", flag) for flag in ("-h", "-help-all"))
     check(short.startswith("Removes a member"), short)
-    has("-h", short, "\nUsage: trefoil cluster remove NAME [flags]\n", "\n  trefoil cluster remove n3 -revoke\n")
+    has("-h", short, "\nUsage: trefoil cluster remove NAME [flags]\n", "\n  trefoil cluster remove n3\n")
     same("its flags", re.findall(r"(?m)^  (-\w+)", short), ["-note", "-output", "-renewIn", "-revoke", "-yes"])
     has("its last line", short.splitlines()[-1], "-socketPath", "-help-all")
     has("-help-all", full, "\n  -revoke\n", "\n  -workloadSocket string\n", "/run/trefoil/api.sock")

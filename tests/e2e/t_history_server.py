@@ -277,7 +277,7 @@ def members(w):
     same("demote", newest(), (UID + " on n4", "cluster demote", "n3", {"member updated": 1}))
     n3.cli("cluster", "leave")
     same("leave", newest(), (UID + " on n3", None, "n3", {"member deleted": 1}))
-    n1.cli("cluster", "remove", "n4", "-note", "retired")
+    n1.remove("n4", "-note", "retired")
     same("remove", newest(), (UID + " on n1", "retired", "n4", {"member deleted": 1}))
 
 

@@ -76,7 +76,7 @@ def mixed_joins(w):
     until("only n4 is named", lambda: status(n3)["reason"].endswith("upgrade 'n4' (version 0.2.0)"), 10)
     n4.kill()
     has("the reason while n4 is down", status(n3)["reason"], "'n4'")
-    n2.cli("cluster", "remove", "n4")
+    n2.remove("n4")
     until("the recording starts", lambda: status(n3).get("recording"), 10)
     create(n1, "/recorded")
 

@@ -121,7 +121,7 @@ def wiped(w):
     shutil.rmtree(n3.data)
     refused(n3, words=["this node has no data", "-bootstrap", "-join TOKEN"])
     refused(n3, "-join", n1.token(), words=["a member named 'n3' already exists", "remove that member first"])
-    n1.cli("cluster", "remove", "n3")
+    n1.remove("n3")
     n3.start("-join", n1.token())
     until("n3 votes again", lambda: n1.member("n3")["voter"], 20)
     same("its number is a new one", n1.member("n3")["id"], 4)
@@ -149,7 +149,7 @@ def removed(w):
     c = Cluster(w, steady=True)  # an election would leave the removal's outcome unknown
     n1, n3 = c.nodes[0], c.nodes[2]
     n3.stop()
-    n1.cli("cluster", "remove", "n3")
+    n1.remove("n3")
     words = ["'n3' was removed from the cluster", "to add it again, rejoin it with an empty data directory"]
     refused(n3, words=words)
     refused(n3, "-join", n1.token(), words=words)
@@ -178,7 +178,7 @@ def rolled_back(w):
     shutil.copytree(n3.data + ".old", n3.data)
     refused(n3, words=["'n3' has incarnation number", "was rolled back", "remove the member from the cluster"])
     refused(n3, words=["was rolled back"])
-    n1.cli("cluster", "remove", "n3")
+    n1.remove("n3")
     shutil.rmtree(n3.data)
     n3.start("-join", n1.token())
     until("n3 votes again", lambda: n1.member("n3")["voter"], 20)
@@ -378,7 +378,7 @@ def nine(w):
         c.add("-join", token)
     same("members", sum(m["role"] == "signer" for m in n1.status()["members"]), 7)
     refused(Node(w, "n10"), "-join", tokens[7], words=["already has the maximum of 9 members", "remove one first"])
-    n1.cli("cluster", "remove", "n9")
+    n1.remove("n9")
     same("voters", n1.status()["voters"], 2)
 
 

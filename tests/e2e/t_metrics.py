@@ -70,7 +70,7 @@ def metrics_of_a_cluster(w):
     until("the agent is gone", lambda: scrape(ports[leader.name])["trefoil_agents_connected", ""] == 0, 10)
     other.kill()
     until("the next failure is one too many", lambda: scrape(ports[leader.name])["trefoil_cluster_survives", ""] == 0, 10)
-    leader.cli("cluster", "remove", other.name)
+    leader.remove(other.name, "-revoke")
     until("what is removed is told of no more", lambda: ("trefoil_raft_peer_lag", 'peer="%s"' % other.name) not in scrape(ports[leader.name]), 10)
     follower.kill()
     until("the quorum is lost", lambda: scrape(ports[leader.name])["trefoil_cluster_quorum", ""] == 0, 10)

@@ -193,9 +193,9 @@ def removal_warns(w):
     same("the removal of a member that no agent needs", (code, "agent" in text), (0, False))
 
     second.kill()
-    code, _, text = third.cli("cluster", "remove", second.name, code=None)
+    code, _, text = third.remove(second.name, "-revoke", code=None)
     same("the exit code without a terminal", code, 0)
     has("the warning about a dead member", text, "1 agent may depend on n2", stock_id)
-    code, text = on_terminal(fourth, b"", "cluster", "remove", first.name, "-yes")
+    code, text = on_terminal(fourth, b"", "cluster", "remove", first.name, "-yes", "-renewIn", "0s")
     same("the exit code with -yes", code, 0)
     has("the warning", text, "2 agents will be cut off")

@@ -80,7 +80,7 @@ def lost_one_of_three(w):
     empty(lost)
     has_remedy(other, "replace it")
     lost.kill()
-    other.cli("cluster", "remove", lost.name)
+    other.remove(lost.name)
     shutil.rmtree(lost.data)
     has("the entries", lost.start("-join", other.token()).cli("entry", "show"), "/before")
     one_cluster(c.nodes)

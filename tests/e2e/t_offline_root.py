@@ -348,7 +348,7 @@ def removed_member(w):
     until("all members have an active CA", lambda: all(
         member["x509_authority"] for member in cluster.nodes[0].status()["members"]), 30)
     first, second = cluster.leader_and_follower()
-    first.cli("cluster", "remove", second.name)
+    first.remove(second.name)
     same("the root", {a["upstream_authority_id"] for a in first.status()["stray_authorities"] if a["kind"] == "x509"},
          {pki.root_id})
     series = r'trefoil_x509_authority_not_after_seconds(?=[^}]*node="%s")(?=[^}]*state="%s")'

@@ -41,7 +41,7 @@ def unwell_follower(w, hang, cause):
         wait_fails(node, "-may-stop", "cannot stop '%s': the other voters would have no quorum: %s" %
                    (node.name, unwell.name))
         refused(node, "transfer " + unwell.name, "cannot transfer leadership to '%s'" % unwell.name, cause)
-    until("the remedy", lambda: "cluster remove %s -revoke" % unwell.name in remedies(leader), 20)
+    until("the remedy", lambda: "cluster remove %s`" % unwell.name in remedies(leader), 20)
     has("a transfer without a name", leader.cli("cluster", "transfer"), "Leader: " + healthy.name)
     check_writes(leader, "refused")
     return c, disks, unwell
@@ -69,7 +69,7 @@ def removal_at_hung_disk(w):
     status, _, err = sick.cli("cluster", "demote", spare.name, "-timeout", "10s", code=None)
     same("the exit status of: " + err, status, 0)
     has("the warning", err, "the change was made, but this node lags")
-    status, _, err = sick.cli("cluster", "remove", spare.name, "-timeout", "10s", code=None)
+    status, _, err = sick.remove(spare.name, "-timeout", "10s", code=None)
     same("the exit status of: " + err, status, 2)
     same("the members", sum(m["state"] != "removed" for m in leader.status()["members"]), 3)
     disks.order(sick, "0")
@@ -136,7 +136,7 @@ def cut_off(w):
     isolated = c.leader()
     others = [n for n in c.nodes if n is not isolated]
     cuts.off(isolated, ["peer"])
-    status, _, err = isolated.cli("cluster", "remove", spare.name, "-timeout", "3s", code=None)
+    status, _, err = isolated.remove(spare.name, "-timeout", "3s", code=None)
     check(status != 0 and "recover" not in err, err)
     until("the node knows that it is cut off", lambda: "Do not recover it" in remedies(isolated), 30)
     check("`trefoil cluster" not in remedies(isolated), remedies(isolated))
@@ -172,7 +172,7 @@ def leader_dies(w):
     leader = c.leader()
     down, target, survivor = [n for n in c.nodes if n is not leader]
     down.kill()
-    leader.cli("cluster", "remove", target.name, code=None)
+    leader.remove(target.name, code=None)
     leader.exit_code()
     for node in target, survivor:
         node.kill()
@@ -181,7 +181,7 @@ def leader_dies(w):
         node.spawn()
     until("a new leader", lambda: survivor.listens() and survivor.status()["leader"], 30)
     check_writes(survivor, "continued")
-    has("the command again", survivor.cli("cluster", "remove", target.name), "3 voters left")
+    has("the command again", survivor.remove(target.name), "3 voters left")
 
 
 @for_each_release(test, "operator-older-members", releases=BEFORE_SETTINGS, limit=240)
@@ -202,7 +202,7 @@ def older_members(w, release):
     wait_fails(new, "-may-stop", other.name)
     refused(new, "transfer " + other.name, "it is unreachable")
     other.start()
-    until("the leader is removed", lambda: new.cli("cluster", "remove", leader.name, code=None)[0] == 0, 60)
+    until("the leader is removed", lambda: new.remove(leader.name, code=None)[0] == 0, 60)
     same("waiting learners", problems(new, "learner_waiting"), [])
     check_writes(new, "removed")
 
@@ -215,7 +215,7 @@ def finishes_revocation(w):
     removed = next(n for n in c.nodes if n is not leader)
     until("it has authorities", lambda: leader.member(removed.name)["x509_authority"], 20)
     removed.kill()
-    leader.cli("cluster", "remove", removed.name)
+    leader.remove_unrevoked(removed.name)
     key = next(a["authority_id"] for a in leader.status()["stray_authorities"] if a["kind"] == "jwt")
     leader.cli("localauthority", "jwt", "taint", "-authorityID", key)
     has("the remedy", wait_problem(leader, "rotation_unfinished")["remedy"], "`trefoil status -all`")

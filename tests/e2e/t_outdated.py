@@ -111,7 +111,7 @@ def removal(w):
     with contextlib.closing(Dialing(leaving, w.attest(leaving, "stock")[0])) as link:
         answer(link.call("Entry.GetAuthorizedEntries", [{}]))
         terminal = Terminal(asked, "cluster", "remove", leaving.name).shows("cannot be undone")
-    leader.cli("cluster", "remove", leaving.name, "-yes")
+    leader.remove(leaving.name, "-yes")
     leaving.kill()
     shutil.rmtree(leaving.data)
     leaving.start("-join", leader.token())

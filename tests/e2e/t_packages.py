@@ -26,7 +26,7 @@ def installed(w):
             has("the unit", f.read(), "ExecStart=/opt/trefoil/bin/%s run " % name)
     manual = [path for pattern in ("*.md", "docs/**/*.*") for path in glob.glob(pattern, root_dir=ROOT, recursive=True)]
     same("not installed", [path for path in manual if not os.path.exists(there + "share/doc/trefoil/" + path)], [])
-    for page, words in (("man1/trefoil.1", ["cluster recover", "-spiffeID string", "cluster remove n3 -revoke"]),
+    for page, words in (("man1/trefoil.1", ["cluster recover", "-spiffeID string", "cluster remove n3"]),
                         ("man1/trefoil-agent.1", ["api fetch jwt", "-joinToken string", "agent.env"]),
                         ("man5/trefoil.conf.5", ["trust_domain (string)", "server.federation"])):
         status, text, err = run(["man", "--warnings", "-E", "UTF-8", "-l", there + "share/man/" + page], env=dict(os.environ, MANWIDTH="200", LC_ALL="C.UTF-8"))

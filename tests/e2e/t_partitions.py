@@ -52,7 +52,10 @@ def lost_renewals(w):
 
     check(is_accepted(leader, second["dead"]), "without a command")
     check(not is_accepted(leader, second["cloned"]), "the renewal at the leader wins")
-    leader.cli("cluster", "remove", lost.name)
+    for attempt in "first", "second":  # these agents are not connected, so the CA must stay
+        status, _, err = leader.remove(lost.name, code=None)
+        same("the %s removal: %s" % (attempt, err), (status, "its CA is still trusted" in err), (1, True))
+    same("what is left", [(a["kind"], a["tainted"]) for a in leader.status()["stray_authorities"]], [("x509", False)])
     check(is_accepted(leader, second["removed"]), "after the removal")
     leader.cli("cluster", "remove", lost.name, "-revoke", "-renewIn", "0s")
     same("after the revocation", [name for name in names if is_accepted(leader, second[name])],

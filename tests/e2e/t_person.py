@@ -123,7 +123,7 @@ def waits(w):
     has("the old one", n1.cli("localauthority", "x509", "show", code=None)[2], "1 agent still has an SVID")
 
     n1.cli("cluster", "transfer", "n1")
-    has("remove", Terminal(n1, "cluster", "remove", "n3", "-revoke").shows("Waiting 30 s for agents").ctrl_c(),
+    has("remove", Terminal(n1, "cluster", "remove", "n3").shows("Waiting 30 s for agents").ctrl_c(),
         "run the same command again")
     has("once more", n1.cli("cluster", "remove", "n3", "-revoke", "-renewIn", "0s"), "Revoked 2 authorities")
     table = Terminal(n1, "status").visible_text().partition("Warning")[0]

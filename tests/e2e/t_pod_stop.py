@@ -120,8 +120,11 @@ def scale_down(w):
     s.write(pods[0])
     pods[0].cli("cluster", "transfer", pods[6].name)
     pods[4].kill()
+    pods[6].await_own_authorities()
+    keys = pods[6].stored_keys()
     s.scale_down(3)
     same("exit codes", [pods[n].exit_code() for n in (3, 5, 6)], [0, 0, 0])
+    same("keys that a surplus pod has kept", pods[6].stored_keys() & keys, set())
     s.check_cluster(pods[:3])
     until("the surplus rows are deleted", lambda: set(s.data) == {"cluster", *(p.name for p in pods[:3])}, 20)
     s.scale_down(1)
@@ -162,7 +165,7 @@ def scale_down_mixed(w):
     left = {m["name"] for m in report["members"] if m["state"] != "removed"} - {pod.name for pod in s.pods[:2]}
     check(len(left) <= 1, "surplus members: %s" % left)
     for name in left:
-        s.pods[0].cli("cluster", "remove", name)
+        s.pods[0].remove(name)
     s.check_cluster(s.pods[:2])
 
 
@@ -244,7 +247,7 @@ def remove_at_once(w):
     for node in followers:  # the first removal cannot be committed before the second one has been checked
         node.freeze()
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
-        calls = [pool.submit(leader.cli, "cluster", "remove", node.name, code=None) for node in followers]
+        calls = [pool.submit(leader.remove, node.name, code=None) for node in followers]
         try:
             until("both requests have arrived", lambda: any(call.done() for call in calls)
                   or leader.cli("debug", "tasks").count("run a cluster operation") == 2, 20)

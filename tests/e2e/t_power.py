@@ -28,7 +28,7 @@ def no_task(w):
     has("n1", n1.log(), "Too many requests are in progress; a cluster task is delayed")
     until("n2 leads", lambda: n1.status()["leader"] == "n2", 10)
     n1.cli("cluster", "transfer", "n2")
-    n1.cli("cluster", "remove", "n3")
+    n1.remove("n3")
     same("n3 ends", n3.exit_code(15), 1)
     has("n3", n3.log(), "task=removed", "This node is no longer a member")
 
@@ -98,7 +98,7 @@ def patience(w):
     gone, slow = [n for n in c.nodes if n is not leader]
     kill(slow)
     told = []
-    remove = ("cluster", "remove", gone.name, "-timeout", "1h")
+    remove = ("cluster", "remove", gone.name, "-timeout", "1h", "-renewIn", "0s")
     threading.Thread(target=lambda: told.append(leader.cli(*remove, code=None)), daemon=True).start()
     until("the order waits", lambda: "run a cluster operation" in leader.cli("debug", "tasks"), 20,
           (lambda: told, lambda: "it is not waited for: %s" % told))
@@ -227,7 +227,7 @@ def signer_released(w):
 
 @test("power-removed", limit=180, slow=True)
 def removed(w):
-    """Who removes a member hears what it could still sign with, and how that ends; -revoke ends it."""
+    """`status` shows how to revoke the keys of a former member. `cluster remove` revokes them itself."""
     c = Cluster(w, 4, steady=True)
     n1 = c.leader()
     first, second = [n for n in c.nodes if n is not n1][:2]
@@ -235,17 +235,16 @@ def removed(w):
     for node in (first, second):
         until("%s has authorities" % node.name, lambda: n1.member(node.name)["x509_authority"], 40)
         lost[node.name] = [node.active_authority(kind)["authority_id"] for kind in ("x509", "jwt")]
-    status, out, err = n1.cli("cluster", "remove", first.name, code=None)
-    same("exit status", status, 0)
+    n1.remove_unrevoked(first.name)
     x509, jwt = lost[first.name]
-    has("the note", err, "Note: former member %s left 2 orphaned authorities" % first.name)
+    has("the note", n1.cli("status"), "Note: former member %s left 2 orphaned authorities" % first.name)
     has("status", n1.cli("cluster", "status", "-all"), "former member %s can still sign" % first.name,
         "localauthority x509 taint -authorityID " + x509, "localauthority x509 revoke -authorityID " + x509,
         "localauthority jwt taint -authorityID " + jwt, "localauthority jwt revoke -authorityID " + jwt)
     same("status -output json", sorted(a["authority_id"] for a in n1.status()["stray_authorities"]), sorted(lost[first.name]))
     has("show -cluster", n1.cli("localauthority", "x509", "show", "-cluster"), x509)
 
-    has("revoked", n1.cli("cluster", "remove", second.name, "-revoke", "-renewIn", "1s"), "Removed " + second.name, "Revoked 2 authorities of " + second.name)
+    has("revoked", n1.remove(second.name), "Removed " + second.name, "Revoked 2 authorities of " + second.name)
     bundle = n1.cli("bundle", "show", "-output", "json")
     check(lost[second.name][1] not in bundle, "the JWT key of %s is in the bundle" % second.name)
     same("left", sorted(a["authority_id"] for a in n1.status()["stray_authorities"]), sorted(lost[first.name]))

@@ -32,7 +32,7 @@ def replace_voters(cluster):
     for old in removed:
         new = cluster.join()
         one_cluster(cluster.nodes)
-        new.cli("cluster", "remove", old.name)
+        new.remove(old.name)
         old.kill()
         cluster.nodes.remove(old)
     return removed
@@ -113,7 +113,7 @@ def missed_replacement_advice(w):
     for text in status(signer), status(leader), signer.log(), leader.log(mark):
         check("cluster recover" not in text and "empty data directory" not in text, "unsafe advice:\n" + text[-3000:])
 
-    leader.cli("cluster", "remove", signer.name)  # the manual's remedy
+    leader.remove(signer.name)  # the manual's remedy
     signer.kill()
     shutil.rmtree(signer.data)
     signer.start("-join", leader.token("-signer"))
@@ -186,8 +186,8 @@ def remove_at_lagging_node(w):
     lagging, signer = cluster.nodes[2], absent_signer(cluster)
     cluster.settle()
     gate.is_open.clear()
-    status, _, err = lagging.cli("cluster", "remove", signer.name, "-timeout", "5s", code=None)
+    status, _, err = lagging.remove(signer.name, "-timeout", "5s", code=None)
     gate.is_open.set()
     has("the error", err, "'n4' is no longer a member", "run the command again")
     check(status == 2 and "unknown" not in err, "exit status %d: %s" % (status, err))
-    has("the repetition", lagging.cli("cluster", "remove", signer.name), "Removed n4")
+    has("the repetition", lagging.remove(signer.name), "Removed n4")

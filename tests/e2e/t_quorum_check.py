@@ -43,7 +43,7 @@ def unwell_follower(w, hang, condition):
     same("transfers of leadership", [n.name for n in c.nodes if "Transferred leadership" in n.log()], [])
     check_writes(healthy, "refused")
 
-    healthy.cli("cluster", "remove", unwell.name)
+    healthy.remove(unwell.name)
     check_writes(healthy, "removed")
     disks.order(unwell, "0")
     unwell.kill()
@@ -73,7 +73,7 @@ def five_voters(w):
     check_refused(rest[0], "remove " + target.name, leader.name + " has a stalled disk",
                   stopped.name + " has not answered")
     os.kill(stopped.pid, signal.SIGCONT)
-    until("the removal is accepted", lambda: rest[0].cli("cluster", "remove", target.name, code=None)[0] == 0, 30)
+    until("the removal is accepted", lambda: rest[0].remove(target.name, code=None)[0] == 0, 30)
     check_writes(rest[0], "removed")
     disks.order(leader, "0")
 
@@ -90,6 +90,6 @@ def older_leader(w, release):
     until("it is noticed", lambda: any(p["code"] == "unreachable" for p in new.status()["problems"]), 30)
     for command in "leave", "demote " + new.name, "remove " + old.name:
         check_refused(new, command, unwell.name + " has not answered")
-    new.cli("cluster", "remove", unwell.name)
+    new.remove(unwell.name)
     check_writes(new, "removed")
     unwell.kill()

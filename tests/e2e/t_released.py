@@ -175,7 +175,7 @@ class Program:
 
     def __call__(self, node, *words, output=True):
         argv = [word if isinstance(word, str) else word[0] for word in words]
-        name = " ".join(word if isinstance(word, str) else word[1] for word in words)
+        name = " ".join(word if isinstance(word, str) else word[1] for word in words).strip()
         status, out, _ = node.cli(*argv, *(["-output", "json"] if output else []), code=None)
         parts = {"exit code %d" % status}
         documents = [json.loads(line) for line in out.splitlines()] if output and out.startswith(("{", "[")) else []
@@ -266,7 +266,7 @@ def program(w):
     p(n, "cluster", "promote", "n3")
     p(n, "cluster", "rotate-key")
     p(n, "cluster", "remove", "nobody")
-    p(n, "cluster", "remove", "n3")
+    p(n, "cluster", "remove", "n3", ("-renewIn=0s", ""))
     snapshot, nonsense = (w.dir + "/state.snap", "FILE"), (w.write("nonsense", "x" * 1000), "NONSENSE")
     p(n, "snapshot", "save", snapshot)
     for verb in "inspect", "restore":

@@ -302,7 +302,7 @@ def removed_member(w):
     same("while it is a member", [code(n1, COUNT, who) for who in (before, by_member, legit)], [0, 0, 0])
     (agent, agent_id), (other, _) = w.attest(n1, "agent"), w.attest(n2, "other")
     serial = tool("openssl", "x509", "-in", agent[0], "-noout", "-serial").strip().split("=")[1]
-    n1.cli("cluster", "remove", n2.name)
+    n1.remove_unrevoked(n2.name)
     forged = sign(w, "forged", agent_id, *stolen, "-set_serial", "0x" + serial)
     later = sign(w, "later", ADMIN, *stolen)
     for n in (n1, n3):

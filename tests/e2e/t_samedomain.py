@@ -110,7 +110,7 @@ def broken_into(w):
         check(status == 1 and "unexpected authority ID: the authority belongs to member 'n4'" in err,
               "a present member's: %r" % err)
     door.servers = [n1]
-    n1.cli("cluster", "remove", "n4")
+    n1.remove_unrevoked("n4")
     if signer.alive():
         signer.kill()
     status, out, err = n2.cli("localauthority", "x509", "revoke", "-authorityID", lost["x509"], code=None)

@@ -163,7 +163,7 @@ def halts(w):
     n1.kill()
     same("the command", command.exit_code(), 2)
     has("its error", command.log(), "n1: it has not come back from its restart")
-    cluster.leader(30).cli("cluster", "remove", "n1")
+    cluster.leader(30).remove("n1")
     for node in n2, n3:
         node.kill()
         node.spawn()

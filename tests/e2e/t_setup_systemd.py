@@ -121,7 +121,7 @@ def cluster(w):
             "nothing was changed", "not all cluster members are up: n3")
         n1.run("! grep 8090 /etc/trefoil/server.conf")
         same("the process", main_pid(n1), before[0])
-        n1.run("trefoil cluster remove n3")
+        n1.run("trefoil cluster remove n3 -revoke -renewIn 0s")
         n3.run("rm -r /var/lib/trefoil/*")
         has("a used token on a new node", n3.run(join, code=1), "the cluster token has already been used")
         is_tidy(n3, "inactive", "disabled")

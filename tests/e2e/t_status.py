@@ -105,7 +105,7 @@ def cluster(w):
     n1.cli("cluster", "transfer", "n1")
     create_entry(n1, "web", "spiffe://example.org/nowhere", "unix:uid:1")
     n3.kill()
-    n1.cli("cluster", "remove", "n3")
+    n1.remove_unrevoked("n3")
     text = n1.cli("status")
     check(re.search(r"(?m)^n3 +- +removed ", text) and text.count("orphaned") == 1, text)
     same("orphaned authorities with -all", n1.cli("status", "-all").count("with its orphaned"), 2)

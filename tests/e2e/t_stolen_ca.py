@@ -185,7 +185,7 @@ def members_up(w):
     until("the issuer is down", lambda: is_accepted(leader, forged("away", 11)), 20)
     check(is_accepted(leader, kept_key), "a genuine renewal with the same key")
 
-    leader.cli("cluster", "remove", issuer.name)
+    leader.remove_unrevoked(issuer.name)
     check(is_accepted(leader, forged("removed", 11)), "the issuer is removed")
     clock.set(14 * MINUTE)
     c.exchange_reports()

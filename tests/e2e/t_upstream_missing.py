@@ -115,7 +115,7 @@ def others_down(w):
     until("a new leader", lambda: n2.status()["leader"] in ("n2", "n3"), 30)
     n3.wait_log("Node is out of service", 30, before)
     check("X509 CA prepared" not in n2.log() + n3.log(), "a node has created a CA")
-    until("n1 is removed", lambda: n2.cli("cluster", "remove", "n1", code=None)[0] == 0, 30)
+    until("n1 is removed", lambda: n2.remove("n1", code=None)[0] == 0, 30)
     for node in n2, n3:
         await_chain_length(node, 1)
 

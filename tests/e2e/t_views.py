@@ -163,7 +163,7 @@ def cluster(w):
     compare(first)
     third.kill()
     same("a stopped member", shows(first, "unreachable", third.name)["severity"], "warning")
-    first.cli("cluster", "remove", third.name)
+    first.remove(third.name)
     until("the member is gone", lambda: not problems(first, "unreachable"), 30)
     shows(first, "two_voters", "two voters")
     second.kill()

@@ -158,10 +158,10 @@ TEST(a_remedy_names_a_removal_only_if_the_leader_would_accept_it)
 		uint64_t reader;
 		const char *end; /* of the remedy for n2 */
 	} cases[] = {
-		{ "VVV", ".D.", 1, "remove n2 -revoke`." },
-		{ "VVV", ".H.", 2, "remove n2 -revoke` on a healthy voter." },
-		{ "VVVG", ".D..", 4, "remove n2 -revoke` on a healthy voter." },
-		{ "VSVV", ".D..", 1, "remove n2 -revoke`." },
+		{ "VVV", ".D.", 1, "remove n2`." },
+		{ "VVV", ".H.", 2, "remove n2` on a healthy voter." },
+		{ "VVVG", ".D..", 4, "remove n2` on a healthy voter." },
+		{ "VSVV", ".D..", 1, "remove n2`." },
 		{ "VVV", ".HH", 1, "Repair it." },
 		{ "VSVV", ".DHH", 1, "Repair it." },
 		{ "VV", ".H", 1, "Repair it." },

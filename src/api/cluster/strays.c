@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A removed member keeps its private keys. The list comes from the inventory, so it agrees with `ca list`, and with
+/* A removed member may still have its keys. The list comes from the inventory, so it agrees with `ca list`, and with
  * what the server lets an operator revoke. */
 #include "api/cluster/strays.h"
 
@@ -50,7 +50,7 @@ enum code strays_list(struct call *call, const char *name, Pb__StrayAuthority **
 	return CODE_OK;
 }
 
-/* The remedy names no command. `cluster remove -revoke` would remove a new member that has taken over the name. */
+/* The remedy names no command. `cluster remove` would remove a new member that has taken over the name. */
 Pb__ClusterProblem *strays_note(struct arena *arena, Pb__StrayAuthority *const *strays, size_t n)
 {
 	Pb__ClusterProblem *note = pb_new(&pb__cluster_problem__descriptor, arena);

@@ -6,6 +6,7 @@
 #include "api/cluster/cluster_status.h"
 #include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
+#include "authority/rotate.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/cond.h"
@@ -130,6 +131,7 @@ static enum code remove_member(struct call *call, const char *name, uint64_t id,
 	CALL_AUDIT_ADD(call, KV("member", name));
 	if (out->is_self) {
 		describe_own_removal(&before, out);
+		out->keys_deleted = rotation_delete_keys(call->server->rotation);
 		return CODE_OK;
 	}
 	out->voters = after.voters;

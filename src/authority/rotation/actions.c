@@ -315,6 +315,28 @@ void rotate_retire(struct rotation *r, struct slots *slots, struct slot *slot)
 	stop_signing(r, slots, slot);
 }
 
+/* Each slot gets a new key that no trust bundle has, which deletes the former key. An HSM or a plugin does not confirm
+ * that deletion. */
+bool rotation_delete_keys(struct rotation *r)
+{
+	struct err err = { 0 };
+
+	if (!r->server->config->key_manager->is_local)
+		err_set(&err, CODE_UNIMPLEMENTED, "the keys are in an HSM or a plugin");
+	for (size_t i = 0; i < KEY_SLOTS && err.code == CODE_OK; i++) {
+		OWN_STRUCT(key) key = NULL;
+
+		err.code = key_manager_generate(r->keys, key_slot_name(i), KEY_EC_P256, &key, &err);
+	}
+	if (err.code == CODE_OK)
+		log_info("Deleted this node's CA keys and JWT keys", CA_MANAGER);
+	else
+		log_warn("Cannot delete this node's CA keys and JWT keys; `" NAME
+			 " status -all` on a member shows how to revoke them",
+			 CA_MANAGER, KV("error", err.text));
+	return err.code == CODE_OK;
+}
+
 /* A refusal is final: the authority has left the bundle already, or was never in it. A JWT key that an upstream server
  * has would only come back. */
 enum code rotate_withdraw(struct rotation *r, struct slots *slots, struct err *err)

@@ -180,15 +180,27 @@ static void end_each(struct cli *cli, Pb__StrayAuthority **strays, size_t *n, bo
 }
 
 /* Whoever has an SVID of theirs gets another one in between. */
-static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *removed, int64_t renew_ns, struct err *err)
+static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *removed, bool keeps_cas, int64_t renew_ns,
+				 struct err *err)
 {
 	Pb__StrayAuthority **ended = arena_alloc(cli->arena, (removed->n_authorities + 1) * sizeof *ended);
 	Pb__StrayAuthority **kept = arena_alloc(cli->arena, (removed->n_authorities + 1) * sizeof *kept);
 	size_t n = 0, n_kept = 0;
 
-	for (size_t i = 0; i < removed->n_authorities; i++)
-		*(stray_is_revocable(removed->authorities[i]) ? &ended[n++] : &kept[n_kept++]) =
-			removed->authorities[i];
+	for (size_t i = 0; i < removed->n_authorities; i++) {
+		Pb__StrayAuthority *stray = removed->authorities[i];
+
+		if (!stray_is_revocable(stray))
+			kept[n_kept++] = stray;
+		else if (!keeps_cas || strcmp(stray->kind, "x509") != 0)
+			ended[n++] = stray;
+		else
+			err_set(err, CODE_FAILED_PRECONDITION,
+				"%s is removed, but its CA is still trusted, because a revocation may lock out "
+				"agents that are not connected\nWhen they have connected, or if the keys were "
+				"stolen, run the commands that `" NAME " status -all` prints",
+				removed->name);
+	}
 	interrupt_defer();
 	end_each(cli, ended, &n, false, err);
 	terminal_busy(arena_printf(cli->arena, "Waiting %" PRId64 " s for agents to renew their SVIDs",
@@ -208,45 +220,53 @@ static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *remo
 	return n + n_kept == removed->n_authorities ? CODE_OK : err->code;
 }
 
-static void advise_removed_self(const struct cli *cli, const Pb__ClusterRemoved *removed)
+/* For a node that has removed itself. */
+static enum code check_keys_deleted(const struct cli *cli, const Pb__ClusterRemoved *removed, struct err *err)
 {
+	if (!removed->keys_deleted)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s has left, but could not delete its keys, which are still trusted; disable its "
+			       "service, and run `" NAME " cluster remove %s` on a remaining member to revoke them",
+			       removed->name, removed->name);
 	if (!cli_json(cli))
-		terminal_say("Now disable the service on that node. Its authorities stay trusted until they expire; to "
-			     "revoke them now, run `" NAME " cluster remove %s -revoke` on a remaining member",
-			     removed->name);
+		terminal_say("The node has deleted its CA keys and JWT keys. Now disable its service.");
+	return CODE_OK;
 }
 
 /* A node that has removed itself cannot revoke anything. It refuses further calls, so the next server answers. */
-static enum code ask_another_member(struct cli *cli, const Pb__ClusterRemoveRequest *request,
-				    Pb__ClusterRemoved **removed, struct err *err)
+static bool ask_another_member(struct cli *cli, const Pb__ClusterRemoveRequest *request, Pb__ClusterRemoved **removed)
 {
-	if (reach_by_tcp(cli->reach) && reach_server(cli->reach, 1) != NULL) {
-		client_close(TAKE(cli->client));
-		if (cli_call(cli, RPC(Remove, request, removed), err) == CODE_OK && !(*removed)->is_self)
-			return CODE_OK;
-	}
-	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "%s cannot revoke its own authorities: run the same command on another member", request->name);
+	Pb__ClusterRemoved *again;
+
+	if (!reach_by_tcp(cli->reach) || reach_server(cli->reach, 1) == NULL)
+		return false;
+	client_close(TAKE(cli->client));
+	if (cli_call(cli, RPC(Remove, request, &again), &(struct err){ 0 }) != CODE_OK || again->is_self)
+		return false;
+	*removed = again;
+	return true;
 }
 
 static enum code run_remove(struct cli *cli, const void *options, struct err *err)
 {
 	const struct remove_options *o = options;
 	Pb__ClusterRemoveRequest request = PB__CLUSTER_REMOVE_REQUEST__INIT;
+	struct removal removal = { .force = o->revoke, .yes = o->yes };
 	Pb__ClusterRemoved *removed;
 
-	TRY(one_name(cli, "remove", false, &request.name, err));
-	TRY(stranded_agents_warn(cli, request.name, o->revoke, o->yes, &request.id, err));
+	TRY(one_name(cli, "remove", false, &removal.name, err));
+	TRY(stranded_agents_warn(cli, &removal, err));
+	request.name = removal.name;
+	request.id = removal.id;
 	TRY(change(cli, RPC(Remove, &request, &removed), err));
 	print_removed(cli, removed);
-	if (o->revoke && removed->is_self)
-		TRY(ask_another_member(cli, &request, &removed, err));
+	if (!removed->is_self || ask_another_member(cli, &request, &removed))
+		return end_authorities(cli, removed, removal.keeps_cas, o->renew_ns, err);
 	if (o->revoke)
-		return end_authorities(cli, removed, o->renew_ns, err);
-	if (removed->is_self)
-		advise_removed_self(cli, removed);
-	cluster_print_strays_note(stderr, removed->authorities, removed->n_authorities);
-	return CODE_OK;
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s cannot revoke its own authorities: run the same command on another member",
+			       request.name);
+	return check_keys_deleted(cli, removed, err);
 }
 
 /* The node that receives the call leaves, whatever name the user has typed. */
@@ -267,16 +287,15 @@ static enum code check_own_name(struct cli *cli, const char *name, struct err *e
 static enum code run_leave(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__ClusterLeaveRequest request = PB__CLUSTER_LEAVE_REQUEST__INIT;
+	struct removal removal = { .yes = ((const struct remove_options *)options)->yes };
 	Pb__ClusterRemoved *removed;
 
 	if (cli->rest.argc > 0)
 		TRY(check_own_name(cli, cli->rest.argv[0], err));
-	TRY(stranded_agents_warn(cli, NULL, false, ((const struct remove_options *)options)->yes, &(uint64_t){ 0 },
-				 err));
+	TRY(stranded_agents_warn(cli, &removal, err));
 	TRY(change(cli, RPC(Leave, &request, &removed), err));
 	print_removed(cli, removed);
-	advise_removed_self(cli, removed);
-	return CODE_OK;
+	return check_keys_deleted(cli, removed, err);
 }
 
 static const struct flag name_flags[] = { CLI_FLAGS(struct remove_options), FLAG_END };
@@ -286,9 +305,10 @@ static const struct flag leave_flags[] = { CLI_CHANGE_FLAGS(struct remove_option
 static const struct flag remove_flags[] = {
 	CLI_CHANGE_FLAGS(struct remove_options),
 	YES_FLAG,
-	FLAG_BOOL(struct remove_options, revoke, "revoke", "Also taint and revoke the member's CAs and JWT keys"),
+	FLAG_BOOL(struct remove_options, revoke, "revoke",
+		  "After a theft: revoke the member's CAs even if that may lock out agents that are not connected"),
 	FLAG_DURATION(struct remove_options, renew_ns, "renewIn", 30 * GO_SECOND,
-		      "With -revoke: how long to wait between tainting and revoking, so that agents can renew"),
+		      "How long to wait between tainting and revoking, so that agents can renew"),
 	FLAG_END,
 };
 const struct cli_command cmd_cluster_remove = { { "cluster remove", remove_flags, "NAME" },

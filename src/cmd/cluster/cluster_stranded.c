@@ -80,28 +80,44 @@ static bool warn_of_revocation(struct cli *cli, const struct rotation_agents *ag
 			add(&absent, agent);
 	print_group(&absent, arena_printf(cli->arena, "may have renewed at %s while it was cut off", leaving->name));
 	if (absent.n > 0)
-		terminal_say(
-			"After -revoke, such an agent needs a new token if it is SPIRE's agent, or older than "
-			"Trefoil 0.5.0.\nUnless the keys were stolen, omit -revoke until these agents have connected.");
+		terminal_say("If the member's CA is revoked before such an agent connects, the agent needs a new token "
+			     "if it is SPIRE's agent, or older than Trefoil 0.5.0.");
 	return absent.n > 0;
 }
 
+/* After a taint, the cluster no longer adopts the SVIDs that a lost member has renewed. */
+static bool is_lost_with_ca(const Pb__ClusterStatus *status, const Pb__ClusterMember *member)
+{
+	for (size_t i = 0; i < status->n_stray_authorities && member_state_of(member) == STATE_REMOVED; i++) {
+		const Pb__StrayAuthority *stray = status->stray_authorities[i];
+
+		if (strcmp(stray->node, member->name) == 0 && strcmp(stray->kind, "x509") == 0 && !stray->tainted)
+			return true;
+	}
+	return member_state_of(member) == STATE_UNREACHABLE;
+}
+
 /* Returns whether an agent will be cut off. A doubt is no reason to ask, because any offline agent raises one. */
-static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__ClusterMember *leaving, bool revoke)
+static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__ClusterMember *leaving,
+		 struct removal *removal)
 {
 	struct agent_group stranded = { 0 }, unknown = { 0 };
 	struct rotation_agents agents;
 	struct err why = { 0 };
-	bool may_lock_out;
+	bool may_lock_out = is_lost_with_ca(status, leaving);
 
 	cli->replies = cli->replies ?: cli->arena;
 	if (rotation_agents_fetch(cli, 0, NULL, &agents, &why) != CODE_OK) {
 		terminal_say("Note: cannot check whether agents depend on %s: %s", printable(leaving->name),
 			     printable(cli_reason(&why)));
+		removal->keeps_cas = may_lock_out && !removal->force;
 		return false;
 	}
-	may_lock_out = revoke && agents.n > 0 && member_state_of(leaving) == STATE_UNREACHABLE &&
-		       warn_of_revocation(cli, &agents, leaving);
+	may_lock_out = may_lock_out && agents.n > 0 && warn_of_revocation(cli, &agents, leaving);
+	removal->keeps_cas = may_lock_out && !removal->force;
+	may_lock_out &= removal->force;
+	if (member_state_of(leaving) == STATE_REMOVED)
+		return may_lock_out;
 	for (size_t i = 0; i < agents.n; i++) {
 		if (!rotation_agent_counts(&agents.items[i], clock_wall_s()))
 			continue;
@@ -124,9 +140,21 @@ static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__Clu
 	return may_lock_out || stranded.n > 0;
 }
 
-enum code stranded_agents_warn(struct cli *cli, const char *name, bool revoke, bool yes, uint64_t *id, struct err *err)
+/* The present member of that name, or else the last one that was removed. */
+static const Pb__ClusterMember *find_member(const Pb__ClusterStatus *status, const char *name)
+{
+	const Pb__ClusterMember *found = NULL;
+
+	for (size_t i = 0; i < status->n_members && (found == NULL || member_state_of(found) == STATE_REMOVED); i++)
+		if (strcmp(status->members[i]->name, name) == 0)
+			found = status->members[i];
+	return found;
+}
+
+enum code stranded_agents_warn(struct cli *cli, struct removal *removal, struct err *err)
 {
 	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	const Pb__ClusterMember *member;
 	const Pb__ClusterStatus *status;
 	enum code rc = cli_call(cli, RPC(Status, &request, &status), err);
 
@@ -134,14 +162,10 @@ enum code stranded_agents_warn(struct cli *cli, const char *name, bool revoke, b
 		return cli->sent ? CODE_OK : rc;
 	if (!status->quorum || status->totals == NULL || status->totals->agents == 0)
 		return CODE_OK;
-	for (size_t i = 0; i < status->n_members; i++) {
-		const Pb__ClusterMember *member = status->members[i];
-
-		if (member_state_of(member) == STATE_REMOVED || strcmp(member->name, name ?: status->node) != 0 ||
-		    !warn(cli, status, member, revoke) || yes || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO))
-			continue;
-		*id = member->id;
-		return cli_confirm(cli, "The removal cannot be undone.", err);
-	}
-	return CODE_OK;
+	member = find_member(status, removal->name ?: status->node);
+	if (member == NULL || !warn(cli, status, member, removal) || removal->yes || !isatty(STDIN_FILENO) ||
+	    !isatty(STDERR_FILENO))
+		return CODE_OK;
+	removal->id = member->id;
+	return cli_confirm(cli, "The removal cannot be undone.", err);
 }

@@ -6,10 +6,18 @@
 #include "cluster.pb-c.h"
 #include "contacts.pb-c.h"
 
-/* Before the removal of a member (NULL: the node that answers): warns on standard error about the agents that it may
- * cut off. On a terminal it then asks, unless `yes` is set. Fails only if the user declines or no server is reached.
- * If it asks, it sets *id to the member that the question was about. */
-enum code stranded_agents_warn(struct cli *cli, const char *name, bool revoke, bool yes, uint64_t *id, struct err *err);
+struct removal {
+	const char *name; /* NULL: the node that answers */
+	bool force;       /* revoke the member's CAs even if that may lock agents out */
+	bool yes;
+	/* Results */
+	uint64_t id;    /* of the member that a question was about; 0: there was none */
+	bool keeps_cas; /* agents may still need the member's CAs, so they must not be tainted yet */
+};
+
+/* Before the removal of a member: warns on standard error about the agents that it may cut off. On a terminal it then
+ * asks, unless `yes` is set. Fails only if the user declines or no server is reached. */
+enum code stranded_agents_warn(struct cli *cli, struct removal *removal, struct err *err);
 
 /* Whether the agent knows the address of `leaving`, and otherwise only addresses of removed members. */
 bool agent_depends_on(const Pb__AgentContact *agent, const Pb__ClusterMember *leaving, const Pb__ClusterStatus *status);

@@ -159,7 +159,7 @@ const char *membership_advise_removal(const struct membership_state *state, uint
 
 	if (member == NULL || !membership_accepts(state, (struct membership_request){ REQUEST_REMOVE, id }))
 		return remedy;
-	return arena_printf(arena, "%s If it is permanently lost, run `" NAME " cluster remove %s -revoke`%s.", remedy,
+	return arena_printf(arena, "%s If it is permanently lost, run `" NAME " cluster remove %s`%s.", remedy,
 			    member->name,
 			    here == NULL || here == member || here->role == ROLE_SIGNER ? " on a healthy voter" : "");
 }

@@ -490,7 +490,7 @@ def remove_unnoticed(sim):
     away, gone, *rest = sim.dice.sample(sim.form(5).nodes, 5)
     sim.cut_off(away)
     sim.leader(among=[gone, *rest])
-    rest[0].cli("cluster", "remove", gone.name)
+    rest[0].cli("cluster", "remove", gone.name, "-renewIn", "0s")
     sim.kill(gone)
     sim.leader(among=rest)
     return away, gone, rest[0]
