@@ -21,6 +21,7 @@
 #include "proto/pb.h"
 #include "raft/link/link.h"
 #include "server/admin_ids.h"
+#include "store/expiry.h"
 #include "store/role.h"
 
 #include <pthread.h>
@@ -214,7 +215,7 @@ static enum code has_admin_entry_or_role(const struct server *server, const char
 	TRY(replica_reader(server->replica, &reader, err));
 	rc = view_open(reader, &view, err);
 	if (rc == CODE_OK) {
-		rc = view_caller_rights(view, id, admin, &downstream, err);
+		rc = view_stored_rights(view, id, admin, &downstream, err);
 		if (rc == CODE_OK && !*admin)
 			rc = view_is_role_member(view, id, admin, err);
 		view_close(view);

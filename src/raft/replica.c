@@ -29,6 +29,7 @@
 #include "raft/snapshot_install.h"
 #include "raft/snapshot_send.h"
 #include "raft/status.h"
+#include "store/expiry.h"
 
 #include <stdlib.h>
 
@@ -60,9 +61,16 @@ bool replica_warning_is_due(int64_t *next_ms, int64_t delay_ms)
 	return true;
 }
 
+static int64_t cluster_time_ms(void *replica)
+{
+	return replica_now_ms(replica);
+}
+
 enum code replica_reader(struct replica *r, struct reader **out, struct err *err)
 {
-	return reader_follow(r->seat, out, err);
+	TRY(reader_follow(r->seat, out, err));
+	reader_set_clock(*out, cluster_time_ms, r);
+	return CODE_OK;
 }
 
 const char *replica_state_path(struct replica *r, struct arena *arena)

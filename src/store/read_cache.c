@@ -8,6 +8,8 @@
  *   an entry and its parent        a reader      that parent
  *   the trust domain's bundle      a reader      nothing else
  *
+ * The parents and the bundle also have a period (store/expiry.h). An entry's own expiry is checked at each use.
+ *
  * Entries are shared by all connections of a reader, because many agents use the entries of one node alias. */
 #include "store/read_cache.h"
 
@@ -37,6 +39,7 @@ struct cached_record {
 
 struct cached_parents {
 	uint64_t moment;
+	struct period period;
 	uint32_t numbers[PARENTS_MAX];
 	size_t n_numbers, n_topics;
 	uint64_t topics[];
@@ -56,6 +59,7 @@ struct cached_entry {
 
 struct reader_cache {
 	uint64_t bundle_moment;
+	struct period bundle_period;
 	struct buf bundle; /* empty: not cached */
 	struct cached_entry *entries[ENTRY_SLOTS];
 };
@@ -149,9 +153,9 @@ enum code cached_agent(struct reader *reader, struct view **view, struct agent_c
 
 /* --- the parents whose entries an agent may have --- */
 
-static bool parents_are_current(const struct cached_parents *parents)
+static bool parents_are_current(const struct reader *reader, const struct cached_parents *parents)
 {
-	if (parents == NULL)
+	if (parents == NULL || !period_is_current(parents->period, reader))
 		return false;
 	for (size_t i = 0; i < parents->n_topics; i++)
 		if (!topic_untouched(parents->topics[i], parents->moment))
@@ -160,11 +164,11 @@ static bool parents_are_current(const struct cached_parents *parents)
 }
 
 /* Call this after the entry was read. The parent was then authorized at the time of that read, too. */
-static bool has_parent(const struct agent_cache *cache, const struct entry_at *at)
+static bool has_parent(const struct reader *reader, const struct agent_cache *cache, const struct entry_at *at)
 {
 	for (size_t i = 0; cache->parents != NULL && i < cache->parents->n_numbers; i++)
 		if (cache->parents->numbers[i] == at->key >> 32)
-			return parents_are_current(cache->parents);
+			return parents_are_current(reader, cache->parents);
 	return false;
 }
 
@@ -176,8 +180,9 @@ static void add_topic(struct cached_parents *parents, uint64_t topic)
 	parents->topics[parents->n_topics++] = topic;
 }
 
-/* Parents that are still current were also authorized at `moment`, so one moment serves for all of them. */
-static void keep_parent(struct agent_cache *cache, const struct entry_at *at, const struct buf *topics, uint64_t moment)
+/* Parents that are still current were also authorized at the view's moment, so one moment serves for all of them. */
+static void keep_parent(struct agent_cache *cache, const struct entry_at *at, const struct buf *topics,
+			const struct view *view)
 {
 	struct cached_parents *parents = cache->parents;
 	size_t n = topics_count(topics);
@@ -185,13 +190,14 @@ static void keep_parent(struct agent_cache *cache, const struct entry_at *at, co
 
 	if (n > TOPICS_MAX)
 		return;
-	extends =
-		parents_are_current(parents) && parents->n_numbers < PARENTS_MAX && parents->n_topics + n <= TOPICS_MAX;
+	extends = parents_are_current(view->reader, parents) && parents->n_numbers < PARENTS_MAX &&
+		  parents->n_topics + n <= TOPICS_MAX;
 	parents =
 		xrealloc(parents, sizeof *parents + ((extends ? parents->n_topics : 0) + n) * sizeof *parents->topics);
 	if (!extends)
 		parents->n_numbers = parents->n_topics = 0;
-	parents->moment = moment;
+	parents->moment = view->moment;
+	parents->period = extends ? period_overlap(parents->period, view->period) : view->period;
 	parents->numbers[parents->n_numbers++] = (uint32_t)(at->key >> 32);
 	for (size_t i = 0; i < n; i++)
 		add_topic(parents, topics_at(topics, i));
@@ -244,9 +250,16 @@ void reader_cache_entry(struct view *view, int64_t key, struct span blob)
 }
 
 /* Returns NULL if the caches cannot authorize the entry, or if it is damaged. */
-static Pb__Entry *decode_if_authorized(const struct agent_cache *cache, const struct entry_at *at, struct arena *arena)
+static Pb__Entry *decode_if_authorized(const struct reader *reader, const struct agent_cache *cache,
+				       const struct entry_at *at, struct arena *arena)
 {
-	return at->found && has_parent(cache, at) ? message_unpack(&pb__entry__descriptor, at->blob, arena) : NULL;
+	Pb__Entry *entry;
+
+	if (!at->found || !has_parent(reader, cache, at))
+		return NULL;
+	entry = message_unpack(&pb__entry__descriptor, at->blob, arena);
+	return entry != NULL && period_is_current((struct period){ .until_s = entry->expires_at }, reader) ? entry
+													   : NULL;
 }
 
 static enum code read_entry(struct view *view, struct agent_cache *cache, struct cached_entry **slot,
@@ -258,10 +271,10 @@ static enum code read_entry(struct view *view, struct agent_cache *cache, struct
 	Pb__Entry *entry;
 
 	TRY(entry_by_id(view->db, entry_id, arena, &at, err));
-	entry = decode_if_authorized(cache, &at, arena);
+	entry = decode_if_authorized(view->reader, cache, &at, arena);
 	if (entry == NULL) {
 		TRY(view_authorize(view, agent_id, entry_id, &at, 0, &topics, arena, &entry, err));
-		keep_parent(cache, &at, &topics, view->moment);
+		keep_parent(cache, &at, &topics, view);
 	}
 	keep_entry(slot, entry_id, &at, view->moment);
 	*out = entry;
@@ -278,7 +291,7 @@ enum code cached_authorized_entry(struct reader *reader, struct view **view, str
 	struct entry_at at;
 
 	if (may_cache && find_entry(*slot, entry_id, &at))
-		entry = decode_if_authorized(agent_cache_of(cache), &at, arena);
+		entry = decode_if_authorized(reader, agent_cache_of(cache), &at, arena);
 	if (entry != NULL) {
 		*out = entry;
 		return CODE_OK;

@@ -5,8 +5,8 @@
 #include "store/view.h"
 
 /* Caches for what agents read in every call. Each function returns exactly what a view that is opened now would return:
- * a cached value is used only while none of its topics has changed (store/topics.h), and never because of its age.
- * Only successful reads are cached.
+ * a cached value is used only while none of its topics has changed (store/topics.h), and nothing that it depends on
+ * has expired (store/expiry.h). Only successful reads are cached.
  *
  * *view is NULL or an open view of `reader`. After a cache miss it is open, and the caller closes it. */
 

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "store/codec.h"
 #include "store/db.h"
+#include "store/expiry.h"
 #include "store/view.h"
 
 #include <pthread.h>
@@ -21,6 +22,8 @@ struct view {
 	struct arena *arena; /* for what a view keeps; made at the first use */
 	struct start *start; /* view_authorized.c: where the walk of the last agent begins */
 	size_t entries_to_cache; /* see cache_listed_entries */
+	int64_t now_s;           /* view_now_s; 0 until its first use */
+	struct period period;
 };
 
 struct reader {
@@ -29,6 +32,8 @@ struct reader {
 	bool open;
 	struct reader_cache *cache; /* read_cache.c; NULL until its first use */
 	void *verdicts;             /* served_bundle.c */
+	int64_t (*now_ms)(void *ctx); /* see reader_set_clock */
+	void *clock_ctx;
 
 	/* One that follows the seat of the state (current_file.c); else seat is NULL. */
 	struct seat *seat;
@@ -49,7 +54,7 @@ void reader_cache_free(struct reader_cache *cache); /* NULL is fine */
 void reader_cache_entry(struct view *view, int64_t key, struct span blob);
 
 /* The steps of view_authorized_entry after entry_by_id. If the entry is authorized, so is every entry of its parent
- * until one of the topics is published that this adds to `topics` (may be NULL). */
+ * until one of the topics is published that this adds to `topics` (may be NULL), and within the view's period. */
 struct entry_at;
 enum code view_authorize(struct view *view, const char *agent_id, const char *entry_id, const struct entry_at *at,
 			 int64_t now_s, struct buf *topics, struct arena *arena, Pb__Entry **out, struct err *err);

@@ -58,6 +58,7 @@ const char schema_selector_index[] =
 /* The records of a change but its first one. */
 #define LATER_RECORDS "SELECT * FROM history_record WHERE later AND change = ?1 AND number > ?2 ORDER BY number"
 #define ENTRY_COLUMNS "SELECT seq, key, blob FROM entry "
+#define EXPIRING_COLUMNS "SELECT seq, key, blob, expires_at FROM entry "
 #define AGENT_COLUMNS                                                                                                  \
 	"SELECT id, seq, attestation_type, version, serial, not_before, not_after, new_serial, new_not_before,"        \
 	" new_not_after, can_reattest, incarnation FROM agent "
@@ -109,10 +110,12 @@ static const char *const texts[SQL_COUNT] = {
 		" EXISTS(SELECT 1 FROM parent WHERE id = ?3)",
 	[SQL_ENTRY_SIMILAR] = ENTRY_COLUMNS
 	"WHERE spiffe_id = ?1 AND similar = ?2 AND key BETWEEN ?3 << 32 AND (?3 << 32) + 4294967295",
-	[SQL_ENTRY_BY_SPIFFE_ID] = ENTRY_COLUMNS "WHERE spiffe_id = ?",
+	[SQL_ENTRY_BY_SPIFFE_ID] = EXPIRING_COLUMNS "WHERE spiffe_id = ?",
 	[SQL_ENTRY_SPIFFE_IDS_BETWEEN] = "SELECT key FROM entry WHERE spiffe_id >= ?1 AND spiffe_id < ?2",
 	[SQL_ENTRY_RIGHTS] = "SELECT max(admin), max(downstream) FROM entry WHERE spiffe_id = ? AND admin + downstream",
-	[SQL_ENTRY_CHILDREN] = ENTRY_COLUMNS "WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295",
+	[SQL_ENTRY_RIGHTS_AT] = "SELECT max(admin), max(downstream) FROM entry INDEXED BY entry_rights"
+				" WHERE spiffe_id = ?1 AND admin + downstream AND (expires_at = 0 OR expires_at > ?2)",
+	[SQL_ENTRY_CHILDREN] = EXPIRING_COLUMNS "WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295",
 	[SQL_ENTRY_CHILDREN_AFTER] =
 		ENTRY_COLUMNS "WHERE key > (?1 << 32) + ?2 AND key <= (?1 << 32) + 4294967295 ORDER BY key",
 	[SQL_ENTRY_ALL] = ENTRY_COLUMNS "WHERE seq > ? ORDER BY seq",
@@ -124,8 +127,8 @@ static const char *const texts[SQL_COUNT] = {
 		"SELECT key FROM entry WHERE expires_at AND expires_at < ? ORDER BY expires_at, key LIMIT ?",
 	[SQL_ENTRY_IS_NAMED] = "SELECT 1 FROM entry WHERE spiffe_id = ? AND NOT EXISTS "
 			       "(SELECT 1 FROM alias WHERE alias.key = entry.key) LIMIT 1",
-	[SQL_ALIAS_BY_SELECTOR] =
-		"SELECT entry.key, entry.spiffe_id, entry.blob FROM alias JOIN entry ON entry.key = alias.key WHERE alias.selector = ?",
+	[SQL_ALIAS_BY_SELECTOR] = "SELECT entry.key, entry.spiffe_id, entry.blob, entry.expires_at"
+				  " FROM alias JOIN entry ON entry.key = alias.key WHERE alias.selector = ?",
 	[SQL_ALIAS_FILED] = "SELECT count(*) FROM (SELECT 1 FROM alias WHERE selector = ? LIMIT 1000)",
 	[SQL_FEDERATES_COUNT] = "SELECT count(*) FROM federates WHERE td = ?",
 	[SQL_FEDERATES_KEYS] = "SELECT key FROM federates WHERE td = ?",

@@ -565,8 +565,3 @@ enum code view_entry_count(struct view *view, const struct entry_filter *filter,
 	*out = n;
 	return CODE_OK;
 }
-
-enum code view_caller_rights(struct view *view, const char *spiffe_id, bool *admin, bool *downstream, struct err *err)
-{
-	return rights_by_entry(view->db, spiffe_id, admin, downstream, err);
-}

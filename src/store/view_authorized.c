@@ -2,7 +2,7 @@
 /* What an agent may have. Entries form a tree by parent id; the agent begins at its own id and at the SPIFFE ids of the
  * node aliases whose selectors it has all of, and goes down: each entry that it meets may be a parent again. A parent
  * is visited once, so circles end. From below, a single entry is authorized if the way up reaches one of the
- * beginnings. Parents are numbers here (schema.c). */
+ * beginnings. An expired entry counts as deleted. Parents are numbers here (schema.c). */
 #include "store/reader.h"
 #include "store/state.h"
 
@@ -105,7 +105,8 @@ static enum code add_aliases_of(struct view *view, const char *selector, const s
 		if (!row)
 			return CODE_OK;
 		if (!selectors_match(column_blob(&q, 2), ENTRY_SELECTORS, has,
-				     PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET))
+				     PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET) ||
+		    view_has_expired(view, column_int(&q, 3)))
 			continue;
 		TRY(add_parent(view, column_text(&q, 1), start, err));
 	}
@@ -187,12 +188,14 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 
 	TRY(query_open(view->db, SQL_ENTRY_CHILDREN, &q, err));
 	query_int(&q, 1, parent);
-	for (;; first = false) {
+	for (;;) {
 		struct entry_row out;
 
 		TRY(query_step(&q, &row, err));
 		if (!row)
 			return CODE_OK;
+		if (view_has_expired(view, column_int(&q, 3)))
+			continue;
 		if (view->entries_to_cache > 0)
 			reader_cache_entry(view, column_int(&q, 1), column_blob(&q, 2));
 		if (!deeper && !first) { /* nothing of the row has to be looked at */
@@ -202,6 +205,7 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 		TRY(entry_row_fill(view, (uint64_t)column_int(&q, 0), column_blob(&q, 2), &texts, &out, err));
 		if (parent_is_server(out.parent_id))
 			return CODE_OK; /* aliases are never given out */
+		first = false;
 		if (deeper)
 			TRY(add_named(view, out.spiffe_id, parents, err));
 		if (visitor != NULL)
@@ -260,7 +264,7 @@ static enum code add_above(struct view *view, int64_t number, struct numbers *se
 		if (!row)
 			return CODE_OK;
 		TRY(entry_row_fill(view, 0, column_blob(&q, 2), &texts, &out, err));
-		if (!parent_is_server(out.parent_id))
+		if (!parent_is_server(out.parent_id) && !view_has_expired(view, column_int(&q, 3)))
 			numbers_add(seen, column_int(&q, 1) >> 32);
 	}
 }
@@ -301,7 +305,8 @@ enum code view_authorize(struct view *view, const char *agent_id, const char *en
 
 	if (at->found && entry == NULL)
 		return err_set(err, CODE_DATA_LOSS, "entry '%s' in '%s' is damaged", entry_id, view->db->path);
-	if (at->found && !parent_is_server(spiffe_id_text(entry->parent_id, arena)))
+	if (at->found && !view_has_expired(view, entry->expires_at) &&
+	    !parent_is_server(spiffe_id_text(entry->parent_id, arena)))
 		TRY(is_below_agent(view, agent_id, now_s, at->key >> 32, topics, &yes, err));
 	if (!yes)
 		return err_set(err, CODE_NOT_FOUND, "entry not found or not authorized");

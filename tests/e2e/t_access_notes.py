@@ -10,17 +10,11 @@ from roles import RoleCaller, role_caller
 from t_person import Terminal
 
 
-@test("expired-entry-until-pruned")
+@test("expired-entry-is-pruned")
 def expired_entry(w):
-    s = w.server(env={"TREFOIL_SET": "prune.entries_ms=3600000"}).start()
-    caller, (agent, agent_id) = RoleCaller(w, s, "admin"), w.attest(s, "agent")
-    entry_id = create_entry(s, "callers/admin", agent_id, "unix:uid:1", more=["-admin", "-entryExpiry", "1"])
-    caller.cli("entry", "count")
-    s.call("SVID.NewJWTSVID", {"entry_id": entry_id, "audience": ["a"]}, agent)
-
-    s = w.server("pruning", home="pruning", env={"TREFOIL_SET": "prune.entries_ms=50"}).start()
+    s = w.server(env={"TREFOIL_SET": "prune.entries_ms=50"}).start()
     caller = RoleCaller(w, s, "pruned")
-    create_entry(s, "callers/pruned", agent_id, "unix:uid:1", more=["-admin", "-entryExpiry", "1"])
+    create_entry(s, "callers/pruned", ID + "/host", "unix:uid:1", more=["-admin", "-entryExpiry", "1"])
     until("the entry is pruned", lambda: not stored(s), 30)
     has("after pruning", caller.error("entry", "count"), "authorization denied")
 

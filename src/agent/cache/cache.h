@@ -26,6 +26,7 @@ struct record { /* an entry */
 	const char *filed;                      /* the selector under which it is found */
 	struct svid *svid;                      /* NULL: none. It may have ended: record_svid */
 	int64_t revision, created_at;
+	int64_t expires_at_s;        /* 0: never; see cache_put_entry */
 	uint8_t hash[SYNC_HASH_LEN]; /* see agent/sync/delta.c; zeros: none */
 	int64_t refused_ms; /* when the server last refused its SVID; 0: it has not */
 	uint32_t rank;      /* in the round `used`; see agent_use_svid */
@@ -80,6 +81,7 @@ enum { CACHE_BUCKETS = 4096 };
 struct cache {
 	struct record *by_id[CACHE_BUCKETS], *by_selector[CACHE_BUCKETS];
 	size_t n_records, n_svids, n_stored, n_by_name; /* n_stored: of n_svids; n_by_name: records that name a user or a group */
+	size_t n_expired;                               /* of n_records, as of the last cache_check_entry_expiry */
 	/* Removed or replaced records whose SVID may still be in an SVIDStore, linked by next_by_id. They are saved
 	 * with the cache, so that a restart loses no deletion. */
 	struct record *departed;
@@ -123,6 +125,13 @@ const struct svid *record_svid(const struct record *record);                    
 
 /* Those for callers whose selectors are all among these, by their ids. */
 size_t cache_match(const struct cache *cache, const char *selectors, struct arena *arena, struct record ***out);
+
+/* --- expiry: an expired record stays until a server stops sending it, but no caller gets it --- */
+
+struct record *cache_put_entry(struct cache *cache, const Pb__Entry *entry); /* cache_put, with the entry's expiry */
+size_t cache_match_unexpired(const struct cache *cache, const char *selectors, struct arena *arena,
+			     struct record ***out);
+void cache_check_entry_expiry(struct cache *cache); /* counts an expiry as a change */
 
 /* --- bundles --- */
 

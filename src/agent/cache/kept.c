@@ -259,7 +259,7 @@ static void take(struct cache *cache, const Pb__Kept *message)
 	if (message->bundle != NULL)
 		cache_put_bundle(cache, message->bundle);
 	else if (message->entry != NULL)
-		cache_put(cache, message->entry);
+		cache_put_entry(cache, message->entry);
 	else if (message->jwt != NULL && message->jwt->key.len == JWT_KEY_LEN)
 		cache_put_jwt(cache, message->jwt);
 	else if (message->gone_bundle[0] != '\0')

@@ -23,7 +23,8 @@ enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *a
 	TRY(attestation_of_caller(call, err));
 	TRY(rate_limit_check(call, err));
 	TRY(rpc_reserve(call, arena_used(arena), err));
-	if (needs_identity && cache_match(call->agent->cache, call->attestation->selectors, arena, &records) == 0) {
+	if (needs_identity &&
+	    cache_match_unexpired(call->agent->cache, call->attestation->selectors, arena, &records) == 0) {
 		agent_ask_server(call->agent);
 		TRY(rpc_reserve(call, arena_used(arena), err));
 	}
@@ -77,7 +78,7 @@ void identities_of(struct agent *agent, const char *selectors, unsigned how, str
 {
 	struct bundle *own = cache_bundle(agent->cache, agent->config->trust_domain);
 	struct record **all;
-	size_t n = cache_match(agent->cache, selectors, arena, &all), n_bundles = 0;
+	size_t n = cache_match_unexpired(agent->cache, selectors, arena, &all), n_bundles = 0;
 
 	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
 		n_bundles++;

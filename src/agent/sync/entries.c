@@ -60,7 +60,7 @@ struct record *store_entry(struct agent *agent, const Pb__Entry *entry, struct e
 
 	if (!is_new && record_equals(record, entry))
 		return record;
-	record = cache_put(agent->cache, entry);
+	record = cache_put_entry(agent->cache, entry);
 	if (record == NULL) {
 		log_warn("Received malformed entry from SPIRE server; are the server and agent versions compatible?",
 			 MANAGER, KV("entry_id", entry->id));

@@ -513,6 +513,7 @@ static enum code tidy(struct agent *agent, struct err *err __attribute__((unused
 	watch_clock(agent);
 	persist_watch(agent);
 	tidy_svids(agent);
+	cache_check_entry_expiry(agent->cache);
 	cache_check_bundle_expiry(agent->cache);
 	report_prune(agent);
 	if (clock_mono_ms() >= kept_purge_due_ms(agent->cache))

@@ -56,7 +56,7 @@ static bool has_entry(const struct agent *agent, const char *selectors)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct record **records;
 
-	return cache_match(agent->cache, selectors, arena, &records) > 0;
+	return cache_match_unexpired(agent->cache, selectors, arena, &records) > 0;
 }
 
 void report_refusal(struct agent *agent, const char *selectors, uint64_t failed)

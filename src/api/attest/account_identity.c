@@ -4,6 +4,7 @@
 
 #include "server/admin_ids.h"
 #include "server/server.h"
+#include "store/expiry.h"
 #include "store/role.h"
 
 enum code account_identity(struct call *call, const struct kube_account *account, struct spiffe_id *out)
@@ -42,10 +43,12 @@ static enum code add_entry(const struct entry_row *row, void *ctx, struct err *e
 	bool banned;
 
 	TRY(pb_parse(&pb__entry__descriptor, row->blob, known->arena, (void **)&entry, err));
+	known->rights |= row->admin || row->downstream; /* as in view_stored_rights */
+	if (view_has_expired(known->view, entry->expires_at))
+		return CODE_OK;
 	if (entry->x509_svid_ttl > 0 && (known->ttl_s == 0 || entry->x509_svid_ttl < known->ttl_s))
 		known->ttl_s = entry->x509_svid_ttl;
 	known->entries = true;
-	known->rights |= row->admin || row->downstream;
 	if (known->in_reach)
 		return CODE_OK;
 	TRY(is_banned(known->view, row->parent_id, known->arena, &banned, err));

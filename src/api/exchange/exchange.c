@@ -17,6 +17,7 @@
 #include "ca/csr.h"
 #include "server/admin_ids.h"
 #include "server/holder_table.h"
+#include "store/expiry.h"
 #include "store/object.h"
 #include "store/role.h"
 
@@ -117,7 +118,7 @@ static enum code decide(struct call *call, struct view *view, const struct oidc_
 		TRY(use_template(call, view, token, out));
 	if (wanted != NULL && strcmp(wanted, out->id.text) != 0)
 		return DENY(call, "no entry with the requested SPIFFE ID matches the token's claims");
-	TRY(view_caller_rights(view, out->id.text, &admin, &downstream, call->err));
+	TRY(view_stored_rights(view, out->id.text, &admin, &downstream, call->err));
 	if (admin || downstream || admin_ids_have(call->server, out->id.text))
 		return DENY(call, "%s has admin or downstream rights, which no token can get; use a role instead",
 			    out->id.text);

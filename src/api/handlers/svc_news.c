@@ -26,6 +26,7 @@
 #include "base/task.h"
 #include "news.pb-c.h"
 #include "server/server.h"
+#include "store/expiry.h"
 #include "store/topics.h"
 
 #include <pthread.h>
@@ -41,9 +42,10 @@ enum {
 	RECONNECTS_PER_S = 2000, /* of this node's agents, if they all lose their connections */
 	FEW = 64,                /* agents that one topic concerns */
 	BULK_IN_A_TURN = 8,
-	MEMBERS_MS = 200, /* between two reads of the members */
-	LOOK_MS = 25,     /* between two looks at what has changed */
-	TURN_MS = 2,      /* of answering, before others have their turn */
+	MEMBERS_MS = 200,  /* between two reads of the members */
+	LOOK_MS = 25,      /* between two looks at what has changed */
+	TURN_MS = 2,       /* of answering, before others have their turn */
+	CLOCK_STEP_S = 60, /* a larger step of the clock is news for all */
 	SHELVES = 16381,
 	PINGS_PER_S = 300,         /* of all waiting agents; also bounds the reconnects after a pause of this server */
 	PING_LEAST_MS = 1400,      /* an agent then notices a silent server within 3 s */
@@ -82,6 +84,7 @@ struct news {
 	struct task *task; /* while there are watches */
 	size_t n_watches;
 	uint64_t cursor;
+	int64_t now_s; /* expiries up to this time have been announced */
 	struct cluster_facts cluster;
 	struct link due; /* watches that have become stale: a call may wait there */
 	struct link bulk; /* the same, because of a topic that concerns many */
@@ -169,6 +172,8 @@ static enum code refresh(struct call *call, struct news_watch *watch)
 	if (watch->history_id == 0)
 		TRY(read_history_id(view, &watch->history_id, call->err));
 	TRY(view_authorized_topics(view, call->caller->id, call_agent_now_s(call), &topics, call->err));
+	if (view_period(view).until_s != 0)
+		topics_add(&topics, topic_of_second(view_period(view).until_s));
 	return subscribe(call, watch, &topics);
 }
 
@@ -255,6 +260,19 @@ static void read_cluster(const struct server *server, struct cluster_facts *out)
 	}
 }
 
+/* An agent cannot see that its node alias, or another entry above its own, has expired. */
+static void announce_expiries(struct news *news)
+{
+	int64_t now_s = reader_now_s(news->api->reader);
+
+	if (llabs(now_s - news->now_s) > CLOCK_STEP_S)
+		make_stale(news, TOPIC_ALL);
+	else
+		for (int64_t second = news->now_s + 1; second <= now_s; second++)
+			make_stale(news, topic_of_second(second));
+	news->now_s = now_s;
+}
+
 static void take_in(struct news *news)
 {
 	OWN_BUF topics = { 0 };
@@ -267,6 +285,7 @@ static void take_in(struct news *news)
 		if (news->cluster.sum != before)
 			make_stale(news, TOPIC_ALL);
 	}
+	announce_expiries(news);
 	topics_since(&news->cursor, &topics);
 	for (size_t i = 0; i < topics_count(&topics); i++)
 		make_stale(news, topics_at(&topics, i));
@@ -345,8 +364,10 @@ void news_free(struct news *news)
 
 static bool begin_watch(struct news *news, struct call_conn *conn)
 {
-	if (news->task == NULL)
+	if (news->task == NULL) {
+		news->now_s = reader_now_s(conn->api->reader);
 		news->task = task_spawn(conn->api->loop, "news", run, news);
+	}
 	if (news->task == NULL || !quota_begin_watch(conn->grpc.account))
 		return false;
 	conn->watch = xcalloc(1, sizeof *conn->watch);

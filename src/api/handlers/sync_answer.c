@@ -7,6 +7,7 @@
 #include "base/memory.h"
 #include "proto/mask.h"
 #include "proto/pb_wire.h"
+#include "server/server.h"
 #include "store/topics.h"
 
 #include <pthread.h>
@@ -76,6 +77,7 @@ static enum code fill(struct call *call, struct view *view, bool may_keep, struc
 
 	add_page(answer);
 	TRY(call_authorized_blobs(call, view, add_entry, &making));
+	answer->period = view_period(view);
 	if (!answer->has_revisions) {
 		buf_done(&answer->pages[0]);
 		answer->pages[0] = entries;
@@ -150,7 +152,8 @@ enum code sync_answer_of(struct call *call, uint32_t set, struct sync_answer **o
 	OWN_STRUCT(view) view = NULL;
 
 	if (conn != NULL && conn->synced != NULL) {
-		if (conn->synced->set == set && topics_untouched(&conn->synced->topics, conn->synced->moment)) {
+		if (conn->synced->set == set && topics_untouched(&conn->synced->topics, conn->synced->moment) &&
+		    period_is_current(conn->synced->period, call->api->reader)) {
 			conn->synced->refs++;
 			*out = conn->synced;
 			return CODE_OK;

@@ -3,6 +3,7 @@
 #define API_HANDLERS_SYNC_ANSWER_H
 
 #include "api/call/call.h"
+#include "store/expiry.h"
 
 /* What SyncAuthorizedEntries answers first: up to a page of entries, else the revisions of all. An agent asks every few seconds and mostly
  * gets the same, so its connection keeps the answer until a change concerns it. On the connection's loop. */
@@ -18,6 +19,7 @@ struct sync_answer {
 	unsigned refs;
 	uint32_t set;
 	uint64_t moment; /* topics_now */
+	struct period period;
 	struct buf topics;
 	size_t kept_bytes;
 };

@@ -10,6 +10,7 @@
 #include "cmd/explain/explain_selectors.h"
 #include "cmd/input/entry_set.h"
 #include "entry_checks.pb-c.h"
+#include "store/object.h"
 
 enum { CLIMBS_MAX = 2000, NAMED_MAX = 3 };
 enum { POLL_GAP_S = 60 }; /* SPIRE's agent may have no connection between two syncs */
@@ -200,10 +201,26 @@ static bool is_circular(const struct chain *chain, const Pb__SPIFFEID *parent, i
 	return false;
 }
 
+/* An expired entry also breaks the chain as a node alias or a parent. `name` is how the finding refers to it. */
+static bool say_if_expired(struct chain *chain, const Pb__Entry *entry, const char *name)
+{
+	char time[GO_TIME_MAX];
+
+	if (!entry_has_expired(entry, clock_wall_s()))
+		return false;
+	SAY(chain, LINK_BROKEN, "%s expired at %s and will be pruned within minutes", name,
+	    go_time_utc(entry->expires_at, time));
+	LABEL(chain, "expired");
+	ADVISE(chain, "To keep it, run `" NAME " entry edit -entryID %s -entryExpiry 0`", entry->id);
+	return true;
+}
+
 static enum code climb_by(struct chain *chain, const Pb__Entry *entry, int depth, struct err *err)
 {
 	const char *id = id_text(chain, entry->spiffe_id);
 
+	if (say_if_expired(chain, entry, arena_printf(chain->cli->arena, "the entry of the parent ID %s", id)))
+		return CODE_OK;
 	chain->alias = entry_is_token_alias(entry) ? entry->spiffe_id->path : NULL;
 	if (entry_is_for_nodes(entry))
 		return climb_to_nodes(chain, entry, err);
@@ -350,6 +367,8 @@ enum code chain_climb_from(struct chain *chain, const Pb__Entry *entry, struct e
 	OWN_BUF key = { 0 };
 	void **known;
 
+	if (say_if_expired(chain, entry, "the entry"))
+		return CODE_OK;
 	chain->alias = entry_is_token_alias(entry) ? entry->spiffe_id->path : NULL;
 	if (entry_is_for_nodes(entry))
 		return climb_to_nodes(chain, entry, err);

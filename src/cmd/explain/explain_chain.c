@@ -222,24 +222,13 @@ static void look_at_selectors(struct chain *chain, const Pb__Entry *entry)
 /* The checks that hold for all workloads and all servers. */
 static enum code check_entry(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
-	char time[GO_TIME_MAX];
-
 	chain->needs = entry->selectors;
 	chain->n_needs = entry->n_selectors < SELECTORS_CHECKED ? entry->n_selectors : SELECTORS_CHECKED;
 	if (entry->store_svid || entry_is_for_nodes(entry) || chain_issuer_of(entry) != NULL ||
 	    (entry->n_selectors == 1 && strcmp(entry->selectors[0]->type, "spiffe_id") == 0))
 		chain->n_needs = 0;
 	look_at_selectors(chain, entry);
-	if (is_broken(chain))
-		return CODE_OK;
-	if (!entry_has_expired(entry, clock_wall_s()))
-		return chain_climb_from(chain, entry, err);
-	SAY(chain, LINK_BROKEN,
-	    "the entry expired at %s and will be pruned within minutes; agents get SVIDs for it only until then",
-	    go_time_utc(entry->expires_at, time));
-	LABEL(chain, "expired");
-	ADVISE(chain, "To keep it, run `" NAME " entry edit -entryID %s -entryExpiry 0`", entry->id);
-	return CODE_OK;
+	return is_broken(chain) ? CODE_OK : chain_climb_from(chain, entry, err);
 }
 
 enum code explain_entry(struct lookups *lookups, const Pb__Entry *entry, const struct explain_step **problem,
