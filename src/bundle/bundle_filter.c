@@ -8,6 +8,8 @@
 #include "ca/x509.h"
 #include "proto/pb.h"
 
+enum { JWT_KEY_GRACE_S = 300 }; /* verifiers accept a token for a short time after it has expired */
+
 static void note(struct unusable *found, const char *kind, const char *name, const struct err *why, struct arena *arena)
 {
 	if (found->n++ == 0)
@@ -62,4 +64,13 @@ struct unusable bundle_filter(Pb__Bundle *bundle, const struct span *needed, siz
 	if (found.n > 0)
 		*bundle = kept;
 	return found;
+}
+
+int64_t jwt_key_end_s(const Pb__JWTKey *key, int64_t last_ca_s)
+{
+	int64_t cas_end_s = last_ca_s != 0 ? last_ca_s + 1 : 0, end_s;
+
+	if (key->expires_at == 0 || __builtin_add_overflow(key->expires_at, JWT_KEY_GRACE_S, &end_s))
+		return cas_end_s;
+	return cas_end_s != 0 && cas_end_s < end_s ? cas_end_s : end_s;
 }

@@ -38,8 +38,7 @@ enum {
 	H2_UNREAD = 64 << 10,
 	H2_HEAD = 5, /* see h2_send */
 	SWEEP_MS = 10 * 1000,
-	EXPIRED_KEY_S = 300, /* verifiers accept a token for a short time after it has expired */
-	MANY_KEYS = 80,      /* AWS IAM and Microsoft Entra take at most 100 */
+	MANY_KEYS = 80, /* AWS IAM and Microsoft Entra take at most 100 */
 	MANY_KEYS_WARNING_MS = 3600 * 1000,
 	H2_CALM = 0xb, /* ENHANCE_YOUR_CALM */
 };
@@ -65,7 +64,6 @@ struct endpoint {
 	char address[256];
 	struct document {
 		uint64_t version; /* of `body`; 0: there is none */
-		int64_t until_s;  /* when a key has to leave it */
 		struct buf body;
 	} bundle, roots, keys; /* `roots` is PEM, and `keys` is for OpenID Connect */
 	int64_t warned_ms;
@@ -87,26 +85,11 @@ static struct page plain(int status, const char *text)
 	return (struct page){ status, "text/plain; charset=utf-8", { (const uint8_t *)text, strlen(text) } };
 }
 
-/* A key stays in the bundle for a day after it has expired. Returns when the next one has to go. */
-static int64_t remove_expired_keys(struct endpoint *e, Pb__Bundle *bundle)
+static void warn_of_many_keys(struct endpoint *e, size_t n)
 {
-	int64_t now_s = replica_now_ms(e->server->replica) / 1000, next_s = INT64_MAX;
-	size_t n = 0;
-
-	for (size_t i = 0; i < bundle->n_jwt_authorities; i++) {
-		int64_t expires_at = bundle->jwt_authorities[i]->expires_at;
-
-		if (expires_at != 0 && expires_at <= now_s - EXPIRED_KEY_S)
-			continue;
-		if (expires_at != 0 && expires_at < next_s - EXPIRED_KEY_S)
-			next_s = expires_at + EXPIRED_KEY_S;
-		bundle->jwt_authorities[n++] = bundle->jwt_authorities[i];
-	}
-	bundle->n_jwt_authorities = n;
 	if (n >= MANY_KEYS && log_is_due(&e->warned_ms, MANY_KEYS_WARNING_MS))
 		log_warn("The OIDC key set has many keys, and AWS and Azure accept at most 100; raise ca_ttl",
 			 KV_NUM("keys", (int64_t)n), KV("subsystem_name", "endpoints"));
-	return next_s;
 }
 
 static enum code make_body(struct endpoint *e, struct view *view, uint64_t version, struct document *document, struct err *err)
@@ -118,7 +101,8 @@ static enum code make_body(struct endpoint *e, struct view *view, uint64_t versi
 
 	TRY(view_served_bundle(view, e->server->td, arena, &bundle, err));
 	bundle->refresh_hint = e->server->config->bundle_endpoint.refresh_hint_s;
-	document->until_s = document == &e->keys ? remove_expired_keys(e, bundle) : INT64_MAX;
+	if (document == &e->keys)
+		warn_of_many_keys(e, bundle->n_jwt_authorities);
 	for (size_t i = 0; document == &e->roots && i < bundle->n_x509_authorities; i++) {
 		const ProtobufCBinaryData *der = &bundle->x509_authorities[i]->asn1;
 
@@ -142,9 +126,8 @@ static enum code refresh_body(struct endpoint *e, struct document *document, str
 	uint64_t version;
 
 	TRY(view_open(e->reader, &view, err));
-	TRY(view_bundle_version(view, e->server->td, &version, err));
-	if (version != 0 && version == document->version &&
-	    replica_now_ms(e->server->replica) / 1000 < document->until_s)
+	TRY(view_served_version(view, e->server->td, &version, err));
+	if (version != 0 && version == document->version)
 		return CODE_OK;
 	return make_body(e, view, version, document, err);
 }

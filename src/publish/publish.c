@@ -88,7 +88,7 @@ static enum code read_version(const struct publisher *p, uint64_t *version, stru
 	OWN_STRUCT(view) view = NULL;
 
 	TRY(view_open(p->reader, &view, err));
-	return view_bundle_version(view, p->server->td, version, err);
+	return view_served_version(view, p->server->td, version, err);
 }
 
 static enum code read_document(const struct publisher *p, uint64_t *version, struct buf *document, struct err *err)
@@ -98,7 +98,7 @@ static enum code read_document(const struct publisher *p, uint64_t *version, str
 	Pb__Bundle *bundle;
 
 	TRY(view_open(p->reader, &view, err));
-	TRY(view_bundle_version(view, p->server->td, version, err));
+	TRY(view_served_version(view, p->server->td, version, err));
 	TRY(view_served_bundle(view, p->server->td, arena, &bundle, err));
 	return publish_document(bundle, p->place->format, p->place->refresh_hint_s, document, err);
 }

@@ -309,7 +309,8 @@ enum code cached_bundle_blob(struct reader *reader, struct view **view, const ch
 {
 	struct reader_cache *cache = reader_cache_of(reader);
 
-	if (cache->bundle.len > 0 && topic_untouched(TOPIC_ALL, cache->bundle_moment)) {
+	if (cache->bundle.len > 0 && topic_untouched(TOPIC_ALL, cache->bundle_moment) &&
+	    period_is_current(cache->bundle_period, reader)) {
 		*out = buf_span(&cache->bundle);
 		return CODE_OK;
 	}
@@ -318,5 +319,6 @@ enum code cached_bundle_blob(struct reader *reader, struct view **view, const ch
 	buf_done(&cache->bundle);
 	buf_append(&cache->bundle, out->data, out->len);
 	cache->bundle_moment = (*view)->moment;
+	cache->bundle_period = (*view)->period;
 	return CODE_OK;
 }

@@ -2,6 +2,7 @@
 /* Checking a CA costs far more than serving it, so each reader keeps the verdict on each bundle's current version. */
 #include "store/served_bundle.h"
 
+#include "bundle/bundle_facts.h"
 #include "bundle/bundle_filter.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
@@ -15,8 +16,10 @@
 struct verdict {
 	char *td;
 	uint64_t version;
-	struct buf cause; /* empty: the stored bundle is served */
-	struct buf blob;
+	struct period period;
+	size_t n_expired; /* JWT keys */
+	struct buf cause; /* see view_unusable_authority */
+	struct buf blob;  /* empty: the stored bundle is served */
 };
 
 static int by_trust_domain(const void *a, const void *b)
@@ -70,24 +73,47 @@ static enum code read_issuers(struct view *view, struct arena *arena, struct iss
 	}
 }
 
-static enum code judge(struct view *view, struct verdict *verdict, struct err *err)
+static enum code remove_unusable(struct view *view, struct verdict *verdict, Pb__Bundle *bundle, struct arena *arena,
+				 struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	struct issuers issuers = { 0 };
-	Pb__Bundle *bundle, copy;
+	Pb__Bundle copy = *bundle;
 	OWN_QUERY meta = { 0 };
 	bool row;
 
-	TRY(view_bundle(view, verdict->td, arena, &bundle, err));
-	copy = *bundle;
-	verdict->cause.len = verdict->blob.len = 0;
 	if (bundle_filter(&copy, NULL, 0, arena).n == 0)
 		return CODE_OK;
 	TRY(query_first(view->db, SQL_META_GET, NULL, &meta, &row, err));
 	if (row && strcmp(verdict->td, column_text(&meta, 0)) == 0) /* the local trust domain */
 		TRY(read_issuers(view, arena, &issuers, err));
 	buf_puts(&verdict->cause, bundle_filter(bundle, issuers.names, issuers.n, arena).cause);
-	pb_encode(bundle, &verdict->blob);
+	return CODE_OK;
+}
+
+static void remove_expired_keys(struct verdict *verdict, Pb__Bundle *bundle, int64_t now_s, struct arena *arena)
+{
+	int64_t last_ca_s = bundle_facts(bundle, verdict->td, NULL, arena).expires_at_s;
+	size_t n = 0;
+
+	verdict->period = (struct period){ 0 };
+	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
+		if (!period_has_expired(&verdict->period, jwt_key_end_s(bundle->jwt_authorities[i], last_ca_s), now_s))
+			bundle->jwt_authorities[n++] = bundle->jwt_authorities[i];
+	verdict->n_expired = bundle->n_jwt_authorities - n;
+	bundle->n_jwt_authorities = n;
+}
+
+static enum code judge(struct view *view, struct verdict *verdict, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Bundle *bundle;
+
+	TRY(view_bundle(view, verdict->td, arena, &bundle, err));
+	verdict->version = verdict->cause.len = verdict->blob.len = 0;
+	TRY(remove_unusable(view, verdict, bundle, arena, err));
+	remove_expired_keys(verdict, bundle, view_now_s(view), arena);
+	if (verdict->cause.len > 0 || verdict->n_expired > 0)
+		pb_encode(bundle, &verdict->blob);
 	return CODE_OK;
 }
 
@@ -106,10 +132,23 @@ static enum code find_verdict(struct view *view, const char *td, struct verdict 
 		if (found == NULL)
 			abort(); /* out of memory */
 	}
-	if ((*found)->version != version)
+	if ((*found)->version != version || !period_is_current((*found)->period, view->reader))
 		TRY(judge(view, *found, err));
 	(*found)->version = version;
+	view->period = period_overlap(view->period, (*found)->period);
 	*out = *found;
+	return CODE_OK;
+}
+
+enum code view_served_version(struct view *view, const char *td, uint64_t *out, struct err *err)
+{
+	struct verdict *verdict;
+
+	TRY(view_bundle_version(view, td, out, err));
+	if (*out == 0)
+		return CODE_OK;
+	TRY(find_verdict(view, td, &verdict, err));
+	*out += (uint64_t)verdict->n_expired << 36; /* above the revision, and below the file's number */
 	return CODE_OK;
 }
 
@@ -118,7 +157,7 @@ enum code view_served_blob(struct view *view, const char *td, struct arena *aren
 	struct verdict *verdict;
 
 	TRY(find_verdict(view, td, &verdict, err));
-	if (verdict->cause.len == 0)
+	if (verdict->blob.len == 0)
 		return view_bundle_blob(view, td, arena, out, err);
 	*out = (struct span){ arena_memdup(arena, verdict->blob.data, verdict->blob.len), verdict->blob.len };
 	return CODE_OK;
@@ -129,7 +168,7 @@ enum code view_served_bundle(struct view *view, const char *td, struct arena *ar
 	struct verdict *verdict;
 
 	TRY(find_verdict(view, td, &verdict, err));
-	if (verdict->cause.len == 0)
+	if (verdict->blob.len == 0)
 		return view_bundle(view, td, arena, out, err);
 	return pb_parse(&pb__bundle__descriptor, buf_span(&verdict->blob), arena, (void **)out, err);
 }

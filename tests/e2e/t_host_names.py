@@ -130,7 +130,7 @@ def oidc_keys(w):
     key = s.call("Bundle.GetBundle")["jwt_authorities"][0]
     expired = dict(key, key_id="expired", expires_at=key["expires_at"] - 25 * 3600)
     s.call("Bundle.AppendBundle", {"jwt_authorities": [expired] + [dict(key, key_id="k%d" % n) for n in range(79)]})
-    has("the bundle", str(http_get("https://localhost:%d/" % port, ca)[1]), "expired")
+    same("the bundle has the expired key", "expired" in str(http_get("https://localhost:%d/" % port, ca)[1]), False)
     connection = http.client.HTTPSConnection("localhost", port, context=ssl.create_default_context(cafile=ca))
     connection.request("GET", "/keys")
     response = connection.getresponse()

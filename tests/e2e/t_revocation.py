@@ -203,8 +203,10 @@ def shorter_ttl(w):
 def early_prune(w):
     s = w.server(env={"TREFOIL_SET": "rotate.prune_ms=200"}).start()
     expired = dict(s.call("Bundle.GetBundle")["jwt_authorities"][0], key_id="expired", expires_at=1)
-    same("the keys", len(s.call("Bundle.AppendBundle", {"jwt_authorities": [expired]})["jwt_authorities"]), 2)
-    until("the key is pruned", lambda: len(s.call("Bundle.GetBundle")["jwt_authorities"]) == 1, 10)
+    appended = s.call("Bundle.AppendBundle", {"jwt_authorities": [expired]})
+    same("the keys", len(appended["jwt_authorities"]), 2)
+    sequence = int(appended["sequence_number"])  # GetBundle omits the key anyway
+    until("the key is pruned", lambda: int(s.call("Bundle.GetBundle")["sequence_number"]) > sequence, 10)
 
 
 def replace(level, kind):

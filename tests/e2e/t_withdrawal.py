@@ -57,20 +57,20 @@ class Partner:
     def has_only_cas(self):
         self.store("x509_authorities")
 
-    def expires(self):
+    def expires(self, seconds=2):
         """The peer's certificate outlives its CA, as one from a stolen key would. No write marks the moment."""
         der = base64.b64decode(self.keys["x509_authorities"][0]["asn1"])
         not_after = re.findall(rb"\x17\x0d(\d{12})Z", der)[1]
-        der = der.replace(not_after, time.strftime("%y%m%d%H%M%S", time.gmtime(time.time() + 2)).encode())
+        der = der.replace(not_after, time.strftime("%y%m%d%H%M%S", time.gmtime(time.time() + seconds)).encode())
         self.store("jwt_authorities", x509_authorities=[{"asn1": base64.b64encode(der).decode()}])
 
     def leaves_the_entry(self):
         self.site.cli("entry", "edit", "/web", "-federatesWith", "")
 
 
-# The event, and whether the partner's certificates and its tokens remain valid. JWT keys have no expiry in a bundle.
+# The event, and whether the partner's certificates and its tokens remain valid.
 EVENTS = ((Partner.is_emptied, False, False), (Partner.has_only_jwt_keys, False, True),
-          (Partner.has_only_cas, True, False), (Partner.expires, False, True),
+          (Partner.has_only_cas, True, False), (Partner.expires, False, False),
           (Partner.leaves_the_entry, False, False), (Partner.is_removed, False, False))
 
 

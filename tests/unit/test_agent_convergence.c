@@ -359,7 +359,7 @@ LIFE_TEST(svids_of_an_authority_that_was_activated_since_the_last_sync_come_with
 	server.ca = new_ca("three");
 	add_to_bundle(server.bundle, server.ca);
 	assert_string_not_equal(fetch_jwt("x", NULL), "");
-	CHECK(bundle_jwt_key(cache_bundle(agent.cache, TD)->message, "three") != NULL);
+	CHECK(bundle_jwt_key(cache_bundle(agent.cache, TD), "three") != NULL);
 }
 
 LIFE_TEST(svids_of_an_authority_that_the_bundle_lacks_are_not_served)

@@ -7,6 +7,7 @@
 #include "base/json_writer.h"
 #include "base/log.h"
 #include "base/sum.h"
+#include "bundle/bundle_filter.h"
 #include "bundle/jwks.h"
 #include "ca/der.h"
 #include "ca/x509.h"
@@ -53,12 +54,36 @@ static void list_tainted(struct bundle *bundle, struct arena *arena)
 			bundle->tainted[bundle->n_tainted++] = facts.key_id;
 }
 
-const Pb__JWTKey *bundle_jwt_key(const Pb__Bundle *bundle, const char *kid)
+static bool is_unexpired(const struct bundle *bundle, const Pb__JWTKey *key)
 {
-	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
-		if (strcmp(bundle->jwt_authorities[i]->key_id, kid) == 0)
-			return bundle->jwt_authorities[i];
+	int64_t end_s = jwt_key_end_s(key, bundle->expires_at_s);
+
+	return end_s == 0 || clock_wall_s() < end_s;
+}
+
+const Pb__JWTKey *bundle_jwt_key(const struct bundle *bundle, const char *kid)
+{
+	Pb__JWTKey *const *keys = bundle->message->jwt_authorities;
+
+	for (size_t i = 0; i < bundle->message->n_jwt_authorities; i++)
+		if (strcmp(keys[i]->key_id, kid) == 0 && is_unexpired(bundle, keys[i]))
+			return keys[i];
 	return NULL;
+}
+
+static uint64_t sum_jwt_keys(const struct bundle *bundle)
+{
+	uint64_t sum = sum_add(0, bundle->id, strlen(bundle->id));
+
+	for (size_t i = 0; i < bundle->message->n_jwt_authorities; i++) {
+		const Pb__JWTKey *key = bundle->message->jwt_authorities[i];
+
+		if (!is_unexpired(bundle, key))
+			continue;
+		sum = sum_add(sum, key->key_id, strlen(key->key_id));
+		sum = sum_add(sum, key->public_key.data, key->public_key.len);
+	}
+	return sum;
 }
 
 /* Some verifiers, such as Java's, ignore the expiry of a root. */
@@ -99,13 +124,8 @@ bool cache_put_bundle(struct cache *cache, const Pb__Bundle *message)
 	bundle->roots = copy(&bytes, arena);
 	bundle->expires_at_s = last_expiry_s(bundle->roots);
 	bundle->has_valid_ca = has_valid_ca(bundle);
-	bundle->jwt_sum = sum_add(0, bundle->id, strlen(bundle->id));
-	bundle->x509_sum = sum_add(bundle->jwt_sum, bytes.data, bytes.len);
-	for (size_t i = 0; i < message->n_jwt_authorities; i++) {
-		const Pb__JWTKey *key = message->jwt_authorities[i];
-
-		bundle->jwt_sum = sum_add(sum_add(bundle->jwt_sum, key->key_id, strlen(key->key_id)), key->public_key.data, key->public_key.len);
-	}
+	bundle->jwt_sum = sum_jwt_keys(bundle);
+	bundle->x509_sum = sum_add(sum_add(0, bundle->id, strlen(bundle->id)), bytes.data, bytes.len);
 	list_tainted(bundle, arena);
 	bundle->arena = TAKE(arena);
 	at = take_out(cache, message->trust_domain);
@@ -126,10 +146,14 @@ void cache_remove_bundle(struct cache *cache, const char *name)
 void cache_check_bundle_expiry(struct cache *cache)
 {
 	for (struct bundle *bundle = cache->bundles; bundle != NULL; bundle = bundle->next) {
-		if (bundle->has_valid_ca != has_valid_ca(bundle)) {
-			bundle->has_valid_ca = !bundle->has_valid_ca;
-			cache->changes++;
-		}
+		uint64_t jwt_sum = sum_jwt_keys(bundle);
+
+		if (bundle->has_valid_ca == has_valid_ca(bundle) && bundle->jwt_sum == jwt_sum)
+			continue;
+		bundle->has_valid_ca = has_valid_ca(bundle);
+		bundle->jwt_sum = jwt_sum;
+		bundle->jwks.len = 0;
+		cache->changes++;
 	}
 }
 
@@ -153,7 +177,12 @@ struct span bundle_jwks(struct bundle *bundle)
 
 	if (bundle->jwks.len > 0)
 		return bundle->jwks;
-	keys.n_x509_authorities = 0;
+	keys.n_x509_authorities = keys.n_jwt_authorities = 0;
+	keys.jwt_authorities = NULL;
+	for (size_t i = 0; i < bundle->message->n_jwt_authorities; i++)
+		if (is_unexpired(bundle, bundle->message->jwt_authorities[i]))
+			ARENA_PUSH(bundle->arena, keys.jwt_authorities, keys.n_jwt_authorities,
+				   bundle->message->jwt_authorities[i]);
 	if (jwks_write(&keys, JWKS_PLAIN, &text, &err) != CODE_OK) { /* the bundles of others are served all the same */
 		log_error("Failed to encode the JWT keys of a bundle; serving an empty key set",
 			  KV("trust_domain_id", bundle->id), KV("error", err.text));

@@ -138,11 +138,11 @@ void cache_check_entry_expiry(struct cache *cache); /* counts an expiry as a cha
 struct bundle *cache_bundle(const struct cache *cache, const char *name);
 bool cache_put_bundle(struct cache *cache, const Pb__Bundle *message); /* false: it is there already */
 void cache_remove_bundle(struct cache *cache, const char *name);
-void cache_check_bundle_expiry(struct cache *cache); /* updates has_valid_ca */
+void cache_check_bundle_expiry(struct cache *cache); /* updates has_valid_ca and the JWKS */
 /* A bundle without keys that is not in the cache, for a trust domain that a response must name. */
 struct bundle *bundle_new_empty(const char *name, struct arena *arena);
-struct span bundle_jwks(struct bundle *bundle); /* of its JWT keys */
-const Pb__JWTKey *bundle_jwt_key(const Pb__Bundle *bundle, const char *kid); /* NULL: none */
+struct span bundle_jwks(struct bundle *bundle);                                 /* of its unexpired JWT keys */
+const Pb__JWTKey *bundle_jwt_key(const struct bundle *bundle, const char *kid); /* NULL: none, or it has expired */
 
 /* --- JWT-SVIDs --- */
 

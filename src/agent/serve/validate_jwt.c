@@ -45,14 +45,14 @@ static const char *text_of(const struct json *value)
 
 static enum code check_signature(const struct identities *ids, const char *td, const struct jws *jws, struct arena *arena, struct err *err)
 {
-	const Pb__Bundle *bundle = NULL;
+	const struct bundle *bundle = NULL;
 	OWN(EVP_PKEY) public = NULL;
 	const Pb__JWTKey *key;
 	const uint8_t *at;
 
 	for (size_t i = 0; i < ids->n_bundles; i++)
 		if (strcmp(ids->bundles[i]->message->trust_domain, td) == 0)
-			bundle = ids->bundles[i]->message;
+			bundle = ids->bundles[i];
 	if (bundle == NULL)
 		return err_because(err, CODE_INVALID_ARGUMENT, REASON_NO_BUNDLE,
 				   "no keys found for trust domain \"%s\"", td);

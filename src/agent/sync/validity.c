@@ -175,8 +175,7 @@ static const Pb__JWTKey *signing_key(const struct agent *agent, const char *toke
 	const struct bundle *own = own_bundle(agent);
 	struct jws jws;
 
-	return own != NULL && jws_read(token, arena, &jws, NULL) == CODE_OK ? bundle_jwt_key(own->message, jws.kid)
-									    : NULL;
+	return own != NULL && jws_read(token, arena, &jws, NULL) == CODE_OK ? bundle_jwt_key(own, jws.kid) : NULL;
 }
 
 bool jwt_may_be_cached(const struct agent *agent, const char *token)
