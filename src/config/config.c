@@ -533,9 +533,21 @@ static void note_finding(struct check *c, const struct finding *f)
 		     "Configuration key is set more than once in one block; the last value applies, and lists are "
 		     "concatenated",
 		     KV("key", f->key), KV_NUM("line", f->pos.line));
-	else if (f->kind == FINDING_EMPTY && f->remark != NULL)
+}
+
+/* Stored settings, which have no line, must still open. `settings set` refuses a new empty value. */
+static enum code check_restrictions(struct check *c, struct err *err)
+{
+	for (const struct finding *f = c->decoder.findings; f != NULL; f = f->next) {
+		if (f->kind != FINDING_EMPTY || f->remark == NULL)
+			continue;
+		if (f->pos.line > 0)
+			return err_set(err, CODE_INVALID_ARGUMENT, "%s (line %d)" IS_EMPTY, f->key, f->pos.line,
+				       f->remark);
 		NOTE(c, LOG_WARN, "Configuration key is empty and restricts nothing", KV("key", f->key),
-		     KV("effect", f->remark), KV_NUM("line", f->pos.line));
+		     KV("effect", f->remark));
+	}
+	return CODE_OK;
 }
 
 enum code check_refusals(struct check *c, struct err *err)
@@ -557,7 +569,9 @@ enum code check_findings(struct check *c, struct err *err)
 {
 	for (const struct finding *f = c->decoder.findings; f != NULL; f = f->next)
 		note_finding(c, f);
-	return check_refusals(c, err);
+	TRY(check_refusals(c, err));
+	TRY(check_spelling(c, err));
+	return check_restrictions(c, err);
 }
 
 static enum code check_effects(struct check *c, struct err *err)

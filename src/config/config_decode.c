@@ -337,6 +337,13 @@ static enum code decode_other(struct decoder *d, const struct section *section, 
 			   key->path, item, &unused, err);
 }
 
+void allow_empty(struct decoder *d, const char *path)
+{
+	for (struct finding *f = d->findings; f != NULL; f = f->next)
+		if (f->kind == FINDING_EMPTY && strcmp(f->key, path) == 0)
+			f->remark = NULL;
+}
+
 static void note_empty_restriction(struct decoder *d, const struct option *option, const char *path,
 				   const struct hcl_item *item, void *target)
 {
@@ -346,9 +353,8 @@ static void note_empty_restriction(struct decoder *d, const struct option *optio
 
 	if (is_empty && (!item->value->null || option->empty_counts))
 		found(d, FINDING_EMPTY, path, item->keys[0].pos)->remark = option->if_empty;
-	for (struct finding *earlier = d->findings; earlier != NULL && !is_empty; earlier = earlier->next)
-		if (earlier->kind == FINDING_EMPTY && strcmp(earlier->key, path) == 0)
-			earlier->remark = NULL;
+	if (!is_empty)
+		allow_empty(d, path);
 }
 
 enum code decode_items(struct decoder *d, const struct section *section, const char *path, const struct hcl_item *items,

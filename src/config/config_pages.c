@@ -51,6 +51,10 @@ static enum code check_metrics_tls(struct check *c, const struct raw_prometheus_
 			       "cert_file and key_file must both be configured unless use_spire_svid is enabled");
 	if (raw->authorized_spiffe_ids.n > 0 && raw->client_ca_file != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "client_ca_file cannot be configured with authorized_spiffe_ids");
+	if (raw->authorized_spiffe_ids.n > 0)
+		allow_empty(&c->decoder, "telemetry.Prometheus.tls.client_ca_file");
+	if (raw->client_ca_file != NULL)
+		allow_empty(&c->decoder, "telemetry.Prometheus.tls.authorized_spiffe_ids");
 	for (size_t i = 0; i < raw->authorized_spiffe_ids.n; i++)
 		if (id_parse(raw->authorized_spiffe_ids.items[i], c->arena, &id, err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid authorized SPIFFE ID %s",

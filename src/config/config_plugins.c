@@ -204,6 +204,8 @@ static enum code add_plugin(struct list *list, const char *type, const struct hc
 		look_for_program(c, plugin, item->value->body.data != NULL); /* shared blocks have no source text */
 	if (raw.plugin_cmd != NULL || plugin->cmd != NULL)
 		TRY(fill_external(c, &raw, items, plugin, err));
+	if (!plugin->enabled || plugin->cmd == NULL)
+		allow_empty(&c->decoder, arena_printf(c->arena, "plugins.%s.%s.plugin_checksum", type, name));
 	judge(c, plugin, item->keys[0].pos);
 	return CODE_OK;
 }

@@ -219,11 +219,11 @@ extern const struct section section_pod_certificates;
 /* Something in the file that deserves a line: found by the decoder, in the order of the file. */
 enum finding_kind {
 	FINDING_UNKNOWN, /* an error of config_load */
-	FINDING_UNREAD,  /* unknown too, but SPIRE says nothing: a warning */
+	FINDING_UNREAD,  /* unknown too, but SPIRE says nothing: a warning, except for check_spelling */
 	FINDING_IGNORED,
 	FINDING_REFUSED,
 	FINDING_REPEATED,
-	FINDING_EMPTY, /* of a RESTRICTION; without a remark, a later value has replaced the empty one */
+	FINDING_EMPTY, /* of a RESTRICTION; without a remark, it is harmless (allow_empty) */
 };
 
 struct finding {
@@ -310,6 +310,10 @@ enum code check_unknown(struct check *c, struct err *err);
 enum code check_findings(struct check *c, struct err *err);
 /* Only the refusals. Call it before checks that would blame another key for the absence of a refused one. */
 enum code check_refusals(struct check *c, struct err *err);
+
+/* Refuses an unknown key that SPIRE would ignore, if it resembles a key of its block. A misspelled key leaves the
+ * default in force, such as no encryption. */
+enum code check_spelling(struct check *c, struct err *err);
 
 /* After a failed check: appends the unknown keys directly below `path` to the error, because they may be its cause.
  * Returns the error's code. */

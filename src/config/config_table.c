@@ -282,10 +282,10 @@ static const struct option prometheus_tls_options[] = {
 	OPT(BOOL, raw_prometheus_tls, use_spire_svid, "use_spire_svid", "false",
 	    "Present the server's or agent's own X509-SVID instead of `cert_file` and `key_file`"),
 	RESTRICTION(STRING, raw_prometheus_tls, client_ca_file, "client_ca_file", NULL,
-		    "any client can read the metrics, unless authorized_spiffe_ids has an ID",
+		    "any client can read the metrics",
 		    "PEM file with CA certificates. Clients must present a certificate from one of these CAs"),
 	RESTRICTION(STRINGS, raw_prometheus_tls, authorized_spiffe_ids, "authorized_spiffe_ids", NULL,
-		    "any client can read the metrics, unless client_ca_file is set",
+		    "any client can read the metrics",
 		    "Clients must present an X509-SVID with one of these SPIFFE IDs. Cannot be combined with "
 		    "`client_ca_file`"),
 	END,

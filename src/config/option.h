@@ -63,7 +63,8 @@ const char *labelled_twice(const struct blocks *blocks, const struct section *se
 	  .initial = (initial_),                                                                                       \
 	  .help = (help_) }
 /* A string or list that restricts nothing if it is empty. An unset variable or template value often causes that, so an
- * empty value gets a warning, which states the effect `if_empty`. */
+ * empty value is refused. The error is the key and IS_EMPTY, which states the effect `if_empty`. */
+#define IS_EMPTY " is empty, so %s; give it a value"
 #define RESTRICTION(type_, of, member, key_, initial_, if_empty_, help_)                                               \
 	{ .key = (key_),                                                                                               \
 	  .type = OPTION_##type_,                                                                                      \

@@ -70,6 +70,9 @@ void add_note(struct check *c, enum log_level level, const char *msg, const stru
 /* Whether the file has an unknown key in a plugin's data whose name contains `word`. */
 bool plugin_has_unknown_key(const struct check *c, const char *type, const char *word);
 
+/* Withdraws the refusal of an empty RESTRICTION, because another value makes it harmless. */
+void allow_empty(struct decoder *d, const char *path);
+
 /* "KEY is required", unless it has a value. */
 enum code plugin_require(const char *value, const char *key, struct err *err);
 

@@ -151,6 +151,16 @@ enum code settings_set(struct settings *settings, const char *key, const char *v
 	return CODE_OK;
 }
 
+enum code settings_check_restriction(const struct settings *settings, const char *key, struct err *err)
+{
+	const struct setting_key resolved = setting_key_of_text(key, settings->arena);
+	const struct shared_setting *item = resolved.if_empty != NULL ? settings_find(settings, resolved.text) : NULL;
+
+	if (item != NULL && (strcmp(item->value, "\"\"") == 0 || strcmp(item->value, "[]") == 0))
+		return REFUSE(err, "%s" IS_EMPTY, resolved.text, resolved.if_empty);
+	return CODE_OK;
+}
+
 static bool is_within(const struct settings *settings, size_t i, struct strings block)
 {
 	struct shared_setting *item = &settings->items[i];

@@ -24,6 +24,7 @@ struct setting_key {
 	 * both. This is the number of its names, also for a key that is refused; 0: there is none. */
 	size_t unit;
 	unsigned traits;
+	const char *if_empty; /* of a RESTRICTION */
 };
 
 /* settings_keys.c */

@@ -165,6 +165,7 @@ static const struct section *take_option(struct walk *walk, const struct section
 		return NULL;
 	add_name(walk, option->key);
 	walk->key.type = option->type <= OPTION_STRINGS ? option->type : OPTION_BLOCK;
+	walk->key.if_empty = option->if_empty;
 	if (strcmp(option->key, "kube_config_file") == 0) /* a kubeconfig can have an exec section */
 		walk->key.kind = SETTING_PROGRAM;
 	if (strcmp(option->key, "access_key_id") == 0 || strcmp(option->key, "secret_access_key") == 0)

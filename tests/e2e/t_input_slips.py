@@ -2,15 +2,14 @@
 """A slip in a file or in a configuration never grants or deletes more without a word."""
 import json
 import os
-import re
+import pathlib
 
 from apply_files import ID, apply, converges, entries_file, entry, many, refused, related, relationship, stored
-from lib import OUR_AGENT, SERVER, check, has, run, same, test
+from lib import SERVER, has, run, same, test
 from t_config_current import agent, plugin, server
 
 FUTURE = 4102444800
 PARTNER = {"trustDomain": "a.test", "bundleEndpointURL": "https://127.0.0.1:1/", "bundleEndpointProfile": "https_web"}
-EMPTY = r'is empty and restricts nothing.* key="?([\w.]+)'
 
 
 def spire_name(w):
@@ -119,39 +118,96 @@ def metrics(keys):
     return 'telemetry { Prometheus { host = "127.0.0.1" port = 0 tls { use_spire_svid = true %s } } }' % keys
 
 
+def verdict(w, binary, config):
+    status, out, err = run([binary, "validate", "-config", w.write("test.conf", config.replace("DIR", w.dir))])
+    return status, out + err
+
+
+def rejects(w, program, *says):
+    """`validate` and `run` both refuse the configuration."""
+    status, output = verdict(w, *program)
+    same("the status of validate for %s\n%s" % (program[1], output), status, 1)
+    status, out, err = run([program[0], "run", "-config", w.dir + "/test.conf"])
+    same("the status of run", status, 1)
+    for text in output, out + err:
+        has("the error", text, *says)
+
+
+def accepts(w, program):
+    status, output = verdict(w, *program)
+    same("the status of validate for %s\n%s" % (program[1], output), status, 0)
+
+
+def both(keys="", node='NodeAttestor "join_token" {}', top=""):
+    return server(keys, node, top), agent("insecure_bootstrap = true " + keys, node, top=top)
+
+
 @test("slips-empty-restrictions")
 def empty_restrictions(w):
     """Each key that restricts nothing if it is empty, in both programs."""
-    def warned(binary, config):
-        path = w.write("test.conf", config.replace("DIR", w.dir))
-        status, out, err = run([binary, "validate", "-config", path])
-        same("the status: " + out + err, status, 0)
-        return sorted(re.findall(EMPTY, out + err))
-
-    tls = 'tls_config { min_tls_version = "" cipher_suites = [] curve_preferences = [] }'
-    telemetry = metrics('authorized_spiffe_ids = [] client_ca_file = ""')
+    external = 'NodeAttestor "other" { plugin_cmd = "DIR/plugin" plugin_checksum = "" }'
+    for key, programs in (("min_tls_version", both('tls_config { min_tls_version = "" }')),
+                          ("cipher_suites", both("tls_config { cipher_suites = [] }")),
+                          ("curve_preferences", both("tls_config { curve_preferences = [] }")),
+                          ("authorized_spiffe_ids", both(top=metrics("authorized_spiffe_ids = []"))),
+                          ("client_ca_file", both(top=metrics('client_ca_file = ""'))),
+                          ("plugin_checksum", both(node=external))):
+        for program in programs:
+            rejects(w, program, key + " (line", "is empty, so")
     x509pop = plugin("NodeAttestor", "x509pop", 'mode = "spiffe" spiffe_prefix = ""')
-    checksum = 'NodeAttestor "join_token" { plugin_checksum = "" }'
-
-    def shared(block):
-        return (["%s.tls_config.%s" % (block, key) for key in ("min_tls_version", "cipher_suites", "curve_preferences")]
-                + ["telemetry.Prometheus.tls.authorized_spiffe_ids", "telemetry.Prometheus.tls.client_ca_file",
-                   "plugins.NodeAttestor.join_token.plugin_checksum"])
-
-    prefix = "plugins.NodeAttestor.x509pop.plugin_data.spiffe_prefix"
+    rejects(w, server(plugins=x509pop), "spiffe_prefix (line", "every workload can attest")
     endpoint = 'federation { bundle_endpoint { address = "" port = 8443 profile "https_spiffe" {} } }'
-    binary, config = server(tls + endpoint, x509pop + checksum,
-                            telemetry + ' cluster { name = "n1" bind_address = "" advertise = "127.0.0.1:8082" }')
-    same("the server's keys", warned(binary, config.replace('bind_address = "127.0.0.1"', 'bind_address = ""')),
-         sorted(shared("server") + [prefix, "server.bind_address", "cluster.bind_address",
-                                    "server.federation.bundle_endpoint.address"]))
-    same("the agent's keys", warned(*agent("insecure_bootstrap = true " + tls, checksum, top=telemetry)),
-         sorted(shared("agent")))
-    later = metrics('authorized_spiffe_ids = [] authorized_spiffe_ids = ["%s/a"]' % ID)
-    same("keys with a value, and lists that allow nobody",
-         warned(*server("admin_ids = []", x509pop.replace('""', '"/"'), later)), [])
+    for key, (binary, config) in (
+            ("bundle_endpoint.address", server(endpoint)), ("server.bind_address", server('bind_address = ""')),
+            ("cluster.bind_address", server(top='cluster { name = "n1" bind_address = "" advertise = "127.0.0.1:1" }'))):
+        status, output = verdict(w, binary, config)  # not `run`, which must never listen on all interfaces here
+        same("the status for " + key, status, 1)
+        has("the error", output, key + " (line", "all interfaces")
 
-    s = w.server(server=tls, plugins=x509pop).start()
-    check(prefix in re.findall(EMPTY, s.log()), s.log())
-    a = w.agent(s, binary=OUR_AGENT, agent=tls).start(s.cli("token", "generate", "-spiffeID", ID + "/host").split()[1])
-    check("agent.tls_config.cipher_suites" in re.findall(EMPTY, a.log()), a.log())
+    ids = 'authorized_spiffe_ids = ["%s/a"]' % ID
+    for program in (server("admin_ids = []", x509pop.replace('""', '"/"')),
+                    *both(top=metrics("authorized_spiffe_ids = [] " + ids)),
+                    *both(top=metrics('client_ca_file = "" ' + ids)),
+                    *both(node='NodeAttestor "join_token" { plugin_checksum = "" }')):
+        accepts(w, program)
+
+
+@test("slips-empty-shared-restriction", slow=True)
+def empty_shared_restriction(w):
+    """A new value is refused, and one that is already stored does not keep the server from starting."""
+    s, data = w.server().start(), "plugins.NodeAttestor.x509pop.plugin_data."
+    status, _, err = s.cli("settings", "set", data + "mode=spiffe", data + 'spiffe_prefix=""', code=None)
+    same("the status of settings set", status, 1)
+    has("the error", err, "spiffe_prefix is empty, so every workload can attest")
+    s.cli("settings", "set", data + "mode=spiffe", data + "spiffe_prefix=/agents")
+    s.stop()
+    saved = pathlib.Path(s.data, "settings")
+    saved.write_text(saved.read_text().replace('"/agents"', '""'))
+    status, out, err = run([SERVER, "validate", "-config", s.conf])
+    same("the status of validate: " + out + err, status, 0)
+    has("the warning", out + err, "is empty and restricts nothing")
+
+
+@test("slips-misspelled-keys")
+def misspelled_keys(w):
+    """SPIRE ignores unknown keys in these blocks, so the default would apply."""
+    def disk(key):
+        binary, config = server()
+        keys = plugin("KeyManager", "disk", 'keys_path = "DIR/keys.json" %s = "DIR/key"' % key)
+        return binary, config.replace('KeyManager "memory" {}', keys)
+
+    x509pop = plugin("NodeAttestor", "x509pop", 'mode = "spiffe" verify_client_ips = true')
+    for meant, programs in (
+            ("encryption_key_file", [disk("encyption_key_file")]),
+            ("verify_client_ip", [server(plugins=x509pop)]),
+            ("min_tls_version", both('tls_config { min_tls_versoin = "VersionTLS13" }')),
+            ("min_tls_version", both('tls_config { min_tls = "VersionTLS13" }')),
+            ("cipher_suites", both('tls_config { cipherSuites = ["a"] }')),
+            ("plugin_checksum", both(node='NodeAttestor "join_token" { plugin_chekcsum = "00" }')),
+            ("auth_opa_policy_engine", [server("experimental { auth_opa_policy_engin {} }")]),
+            ("admin_ids", [server('"admin_id" = []')])):
+        for program in programs:
+            rejects(w, program, "is unknown", "did you mean", meant)
+    datastore = plugin("DataStore", "sql", 'database_type = "sqlite3" connection_string = "a" max_open_con = 1')
+    for program in *both('tls_config { comment = "a" }'), server(plugins=datastore):
+        accepts(w, program)

@@ -30,7 +30,7 @@ static const struct option options[] = {
 	  .type = OPTION_STRING,
 	  .offset = offsetof(struct keys, spiffe_prefix),
 	  .empty_counts = true,
-	  .if_empty = "in spiffe mode, every workload can attest as an agent; if you want that, write /",
+	  .if_empty = "every workload can attest as an agent, as with \"/\"",
 	  .help = "In `spiffe` mode, only SVIDs under this path prefix may attest. Default: `/spire-exchange`" },
 	OPT(INT, keys, max_intermediates, "max_intermediates", NULL,
 	    "Maximum number of intermediate certificates in an agent's chain. Default: 4 (SPIRE 1.14)"),
@@ -130,6 +130,8 @@ static enum code check(struct check *c, void *data, struct err *err)
 		files[attestor.files.n++] = keys->ca_bundle_paths.items[i];
 	attestor.files.items = files;
 	c->out->attesting_path = attesting_path(keys, c->arena);
+	if (c->out->attesting_path == NULL)
+		allow_empty(&c->decoder, "plugins.NodeAttestor.x509pop.plugin_data.spiffe_prefix");
 	attest_add(c, &attestor);
 	return CODE_OK;
 }
