@@ -125,7 +125,7 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 	[JOB_ISSUER_RULES] = {
 		"issuer_rules", JOB_CONDITION, "unsafe rules of issuer",
 		"Correct the issuer with `" NAME " settings set`, or in the file. Until then, its tokens "
-		"get SVIDs only through entries that name your organization or project.",
+		"get SVIDs only through entries with a claim that " NAME " knows to name a customer.",
 	},
 	[JOB_KUBERNETES] = {
 		"kubernetes_failing", JOB_RETRIED, "cannot use the Kubernetes API for",

@@ -21,7 +21,8 @@ static const struct option issuer_options[] = {
 	OPT(BOOL, config_issuer, single_tenant, "single_tenant", NULL,
 	    "Only your own organization can get tokens from this issuer"),
 	OPT(STRING, config_issuer, customer_claim, "customer_claim", NULL,
-	    "For a shared issuer that Trefoil does not know: the claim in `require` that names your organization"),
+	    "The claim in `require` that names your organization. An issuer that Trefoil does not know needs this key "
+	    "or `single_tenant`"),
 	OPT(STRING, config_issuer, path, "path", NULL,
 	    "Template for the path of the SPIFFE ID, such as `/github/{repository_id}`. The exchange uses it only if "
 	    "no entry matches. For a claim that is no valid path segment, write `{sha256:CLAIM}`"),
@@ -126,6 +127,9 @@ static const char *find_flaw(const struct config_issuer *issuer, struct arena *a
 {
 	const char *claim = issuer_recommended_claim(issuer, arena);
 
+	if (issuer->is_unconfirmed)
+		return "other customers may share this issuer, so set its customer_claim to the claim in require that "
+		       "names your organization; if only you can get its tokens, set single_tenant = true instead";
 	if (claim == NULL)
 		return NULL;
 	for (const struct claim_list *rule = issuer->require; rule != NULL; rule = rule->next)
@@ -180,7 +184,8 @@ static enum code check_issuer(struct check *c, struct config_issuer *issuer, str
 	TRY(read_map(c, "claims", &issuer->raw_claims, &issuer->claims, err));
 	TRY(check_customer_claim(c, issuer, err));
 	issuer->flaw = find_flaw(issuer, c->arena);
-	if (!limits_tenants(issuer->require) && issuer->single_tenant != TRI_TRUE && issuer->flaw != NULL)
+	if (!limits_tenants(issuer->require) && issuer->single_tenant != TRI_TRUE && !issuer->is_unconfirmed &&
+	    issuer->flaw != NULL)
 		return INVALID(err, "%s", issuer->flaw);
 	if (!limits_tenants(issuer->require) && issuer->single_tenant != TRI_TRUE)
 		return INVALID(err, "require must name a claim that only your organization's tokens have, such as "
@@ -194,6 +199,7 @@ static enum code check_issuer(struct check *c, struct config_issuer *issuer, str
 
 enum code check_issuers(struct check *c, const char *key, struct blocks *issuers, struct err *err)
 {
+	const struct settings stored = settings_split(c->out->applied_settings ?: "", c->arena);
 	struct config_issuer *all = issuers->items;
 
 	if (issuers->n == 0)
@@ -202,6 +208,8 @@ enum code check_issuers(struct check *c, const char *key, struct blocks *issuers
 		if (check_issuer(c, &all[i], err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "issuer %s", go_quoted(c->arena, all[i].name));
 		all[i].key = setting_labelled(key, all[i].name, c->arena);
+		if (all[i].is_unconfirmed && !settings_have(&stored, all[i].key))
+			return INVALID(err, "issuer \"%s\": %s", all[i].name, all[i].flaw);
 		for (size_t k = 0; k < i; k++)
 			if (strcmp(all[k].name, all[i].name) == 0 ||
 			    (strcmp(all[k].url, all[i].url) == 0 && strcmp(all[k].audience, all[i].audience) == 0))
@@ -320,31 +328,15 @@ struct strings issuer_files(const struct config *config, struct arena *arena)
 	return paths;
 }
 
-struct strings unconfirmed_issuers(const struct config *config, struct arena *arena)
-{
-	const struct config_issuer *issuer;
-	struct strings keys = { 0 };
-
-	for (size_t i = 0; (issuer = nth_issuer(config, i)) != NULL; i++)
-		if (issuer->is_unconfirmed)
-			ARENA_PUSH(arena, keys.items, keys.n, arena_strdup(arena, issuer->key));
-	return keys;
-}
-
 /* The lines have the form of preflight_warn, because the same commands print both. */
 struct strings issuer_warnings(const struct config *config, struct arena *arena)
 {
 	const struct config_issuer *issuer;
 	struct strings lines = { 0 };
 
-	for (size_t i = 0; (issuer = nth_issuer(config, i)) != NULL; i++) {
+	for (size_t i = 0; (issuer = nth_issuer(config, i)) != NULL; i++)
 		if (issuer->flaw != NULL)
 			ARENA_PUSH(arena, lines.items, lines.n,
 				   arena_printf(arena, UNSAFE_ISSUER " (issuer %s): %s", issuer->name, issuer->flaw));
-		if (issuer->is_unconfirmed)
-			ARENA_PUSH(arena, lines.items, lines.n,
-				   arena_printf(arena, UNCONFIRMED_ISSUER " (issuer %s): " UNCONFIRMED_REMEDY,
-						issuer->key));
-	}
 	return lines;
 }

@@ -11,12 +11,6 @@
 #define OIDC_SELECTOR "oidc"
 #define HASHED_CLAIM "{sha256:" /* in a path, for a value such as an ARN */
 
-/* The notice for an issuer that `is_unconfirmed`. It changes no decision and no exit code. */
-#define UNCONFIRMED_ISSUER "Trefoil cannot tell whether an issuer's rules name a customer"
-#define UNCONFIRMED_REMEDY                                                                                             \
-	"If others can get tokens from the issuer, set its customer_claim to the claim in require that names your "    \
-	"organization. Otherwise set its single_tenant to true. Set the key where the issuer is defined: in the "      \
-	"file, or with `" NAME " settings set`."
 #define UNSAFE_ISSUER "An issuer has unsafe rules, so its tokens may be refused"
 
 /* A map from the names of claims to lists. */
@@ -42,7 +36,9 @@ struct config_issuer {
 	/* Why the rules are unsafe, or NULL. Earlier releases accepted such rules, so the server still starts. But a
 	 * token then gets an SVID only through an entry that names the customer. */
 	const char *flaw;
-	bool is_unconfirmed; /* no known shared issuer, and the user has set neither customer_claim nor single_tenant */
+	/* The flaw is that this is no known shared issuer, and has neither customer_claim nor single_tenant. No entry
+	 * is then known to name the customer. Only stored settings can have this flaw. */
+	bool is_unconfirmed;
 };
 
 struct config_exchange {
@@ -70,8 +66,7 @@ const char *issuers_summary(const struct blocks *issuers, struct arena *arena);
 const struct blocks *exchange_issuers(const struct config *config); /* or NULL */
 
 /* These cover the exchange and the attestor. */
-struct strings issuer_files(const struct config *config, struct arena *arena);        /* ca_file and jwks_file */
-struct strings unconfirmed_issuers(const struct config *config, struct arena *arena); /* their keys */
-struct strings issuer_warnings(const struct config *config, struct arena *arena);     /* unsafe or unconfirmed */
+struct strings issuer_files(const struct config *config, struct arena *arena);    /* ca_file and jwks_file */
+struct strings issuer_warnings(const struct config *config, struct arena *arena); /* of the flaws */
 
 #endif

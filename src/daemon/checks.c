@@ -339,14 +339,17 @@ static enum code check_issuers_of(struct preflight *preflight, const struct bloc
 		const struct config_issuer *issuer = (const struct config_issuer *)issuers->items + i;
 
 		TRY(preflight_feature(preflight, issuer->key, oidc_read_files(oidc, i, err), err));
-		if (issuer->is_unconfirmed)
-			preflight_warn(preflight, PREFLIGHT_MINOR, UNCONFIRMED_ISSUER, "issuer", issuer->key,
-				       UNCONFIRMED_REMEDY);
 		if (issuer->flaw == NULL)
 			continue;
 		if (preflight->old_settings != NULL &&
 		    settings_differ_in(preflight->old_settings, preflight->config->settings, issuer->key))
 			return err_set(err, CODE_INVALID_ARGUMENT, "issuer \"%s\": %s", issuer->name, issuer->flaw);
+		/* The node would start, but `restart` must not stop one that still accepts these tokens. */
+		if (issuer->is_unconfirmed && preflight->mode == PREFLIGHT_VALIDATE && !preflight->skips_features)
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "all tokens of the shared setting %s would be refused: %s. Use `" NAME
+				       " settings set`",
+				       issuer->key, issuer->flaw);
 		preflight_warn(preflight, PREFLIGHT_MINOR, UNSAFE_ISSUER, "issuer", issuer->name, issuer->flaw);
 	}
 	return CODE_OK;

@@ -13,7 +13,7 @@ from sites import authority, web_pair
 from web import Web
 
 AUDIENCE = "https://spire.example.org"
-OWNER = 'require = { repository_owner_id = ["4711"] }'
+OWNER = 'require = { repository_owner_id = ["4711"] } customer_claim = "repository_owner_id"'
 ENDPOINT = """federation { bundle_endpoint { address = "127.0.0.1" port = %d
   profile "https_web" { serving_cert_file { cert_file_path = "%s" key_file_path = "%s" } } } }"""
 

@@ -16,7 +16,7 @@ from t_confinement import Hook
 from t_plugins import PLUGIN
 
 OK, DENIED, UNAUTHENTICATED = 0, 7, 16
-INSTANCE = 'require = { repository_owner_id = ["4711"] } path = "/{instance}"'
+INSTANCE = 'require = { repository_owner_id = ["4711"] } customer_claim = "repository_owner_id" path = "/{instance}"'
 UNLIMITED = "ratelimit { attestation = false }"
 AGENTS = "spiffe://%s/spire/agent/oidc/" % TD
 USED = "this instance has already attested"
@@ -79,7 +79,7 @@ def kubernetes(w):
     s = w.server(server='agent_ttl = "60s" audit_log_enabled = true', plugins=attestor("""issuer "kube" {
       url = "https://kubernetes.default.svc" audience = "spire-server" jwks_file = "%s" path = "/{pod}"
       claims = { pod = ["kubernetes.io", "pod", "uid"] hostname = ["kubernetes.io", "node", "name"] }
-      require = { sub = ["system:serviceaccount:spire:spire-agent"] } }""" % keys)).start()
+      single_tenant = true require = { sub = ["system:serviceaccount:spire:spire-agent"] } }""" % keys)).start()
     register(s, "web", "oidc:kube:hostname:node-1")
     first, second = (new_agent(w, s, name, token_path=w.write(name + ".jwt", token)) for name in ("first", "second"))
     await_svid(first.start(), "web")

@@ -179,7 +179,7 @@ def new_directory(w):
         s.web_port = port
         key = "exchange.issuer.github."
         s.cli("settings", "set", key + "url=" + issuer.url, key + "audience=" + AUDIENCE, key + "ca_file=" + issuer.ca,
-              key + "require.repository_owner_id=4711")
+              key + "require.repository_owner_id=4711", key + "customer_claim=repository_owner_id")
         rule(s, "ci", "repository_id:99")
         ready(s, issuer.token())
         os.mkdir(inside(s, "/var/lib/ci"))

@@ -235,7 +235,7 @@ def shared_settings(w):
     rule(s, "ci", "repository_id:99")
     rule(s, "bank", "repository_id:1")
     values = {"url": issuer.url, "audience": AUDIENCE, "require.repository_owner_id": "4711",
-              "jwks_file": w.write("jwks.json", json.dumps(issuer.jwks))}
+              "customer_claim": "repository_owner_id", "jwks_file": w.write("jwks.json", json.dumps(issuer.jwks))}
     s.cli("settings", "set", *("exchange.issuer.github.%s=%s" % pair for pair in values.items()))
     bank = issuer.token(repository_id="1")
     for node in cluster.nodes:

@@ -35,6 +35,7 @@ class Exchanges(Cluster):
 
 def share(node, issuer, *more, key=GITHUB):
     values = "url=" + issuer.url, "audience=" + AUDIENCE, "ca_file=" + issuer.ca, "require.repository_owner_id=4711,1"
+    values += ("customer_claim=repository_owner_id",)
     return node.cli("settings", "set", *("%s.%s" % (key, value) for value in values), *more)
 
 
@@ -66,7 +67,7 @@ def taken_port(taken):
 @test("settings-import-and-unset", slow=True)
 def import_and_unset(w):
     issuer = Issuer(w)
-    s = exchange_server(w, issuer.block('require = { repository_owner_id = ["4711"], "%s" = ["ours"] }' % PROJECT))
+    s = exchange_server(w, issuer.block(OWNER.replace("]", '], "%s" = ["ours"]' % PROJECT)))
     rule(s.start(), "job", "repository_id:99")
     ours, theirs = (issuer.token(**{PROJECT: name}) for name in ("ours", "theirs"))
     has("import", s.cli("settings", "import", "-config", s.conf), '%s.require."%s"' % (GITHUB, PROJECT))

@@ -1,11 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Another customer of a shared issuer gets no SVID, and the commands say when Trefoil cannot judge an issuer."""
+"""Another customer of a shared issuer gets no SVID, and an issuer that Trefoil cannot judge is refused."""
 import json
-import pathlib
-import signal
 
 from cluster import Node
-from issuers import AUDIENCE, OWNER, Issuer, endpoint, exchange_server, rule, x509
+from issuers import AUDIENCE, Issuer, endpoint, exchange_server, rule, x509
 from lib import SERVER, check, free_port, has, peer_tool, run, same, test, until
 from problems import clears, shows
 from t_attest_oidc import UNAUTHENTICATED, attest, attestor
@@ -17,7 +15,7 @@ GITHUB, GOOGLE = "https://token.actions.githubusercontent.com", "https://account
 VERCEL, CODEFRESH = "https://oidc.vercel.com", "https://oidc.codefresh.io"
 WORKFLOW = "job_workflow_ref:acme/automation/.github/workflows/deploy.yml@refs/heads/main"
 CLIENT, UUID = "1234-abcd.apps.googleusercontent.com", "0191e7c2-55aa-4c3e-9d10-3b7f6a2c8e41"
-UNSAFE, NOTICE = "has unsafe rules", "cannot tell whether"
+UNSAFE, NOTICE = "has unsafe rules", "other customers may share this issuer"
 
 
 def stand_in(w, url):
@@ -132,46 +130,58 @@ def rules(w):
 
 @test("shared-issuer-unknown", slow=True)
 def unknown(w):
-    """The notice changes no decision and no exit code, and each of its two remedies removes the notice."""
+    """A new issuer needs one of two keys, in the exchange and in the attestor."""
     issuer = Issuer(w)
     s = w.server(server=endpoint(w, port := free_port())).start()
     s.web_port = port
     exchange, agents = "exchange.issuer.github", "plugins.NodeAttestor.oidc.plugin_data.issuer.cloud"
 
-    def share(key, audience):
+    def share(key, audience, *more):
         values = "url=" + issuer.url, "audience=" + audience, "ca_file=" + issuer.ca, "path=/ci/{repository_id}"
-        return settings(s, "set", *("%s.%s" % (key, value) for value in values), key + ".require.tenant=acme")
+        return "set", *("%s.%s" % (key, value) for value in (*values, "require.tenant=acme", *more))
 
-    def named(text):
-        return [key for key in (exchange, agents) if NOTICE in text and key in text]
-
-    def expect(what, warnings, keys):
-        views = {"settings": warnings, "settings show": settings(s, "show"), "validate": validate(s),
-                 "doctor": s.cli("doctor", "-check", "-skip", accepted)}
-        same(what, {view: named(text) for view, text in views.items()}, dict.fromkeys(views, keys))
-
-    checks = json.loads(s.cli("doctor", "-output", "json"))["checks"]
-    accepted = ",".join(each["name"] for each in checks if each["result"] != "ok" and each["name"] != "health")
-    has("the remedy", share(exchange, AUDIENCE), NOTICE, "customer_claim", "single_tenant")
-    expect("two issuers", share(agents, "agents"), [exchange, agents])
+    for key, audience, remedy in (exchange, AUDIENCE, "customer_claim=tenant"), (agents, "a", "single_tenant=true"):
+        has("the error", refused(s, "settings", *share(key, audience)), NOTICE, "customer_claim", "single_tenant")
+        check(UNSAFE not in settings(s, *share(key, audience, remedy)) + validate(s), "a warning remains")
     ready(s, issuer.token(tenant="acme"))
-    expect("a change of rules", settings(s, "set", exchange + ".require.ref=refs/heads/main"), [exchange, agents])
     has("a typo", refused(s, "settings", "set", exchange + ".customer_claim=tenat"), "require must list")
-    expect("customer_claim", settings(s, "set", exchange + ".customer_claim=tenant"), [agents])
-    expect("single_tenant", settings(s, "set", agents + ".single_tenant=true"), [])
     has("a removal", refused(s, "settings", "unset", exchange + ".require.tenant"), "require must list")
     same("the tokens", [x509(s, issuer.token(tenant=tenant))[0] for tenant in ("acme", "other")], [200, 401])
+    has("without the key", settings(s, "unset", exchange + ".customer_claim"), UNSAFE, NOTICE)
+    same("a token without the key", x509(s, issuer.token(tenant="acme"))[0], 403)
 
 
 @test("shared-issuer-unknown-in-file", slow=True)
 def unknown_in_file(w):
-    s = exchange_server(w, Issuer(w).block()).start()
-    has("validate", validate(s), NOTICE)
-    has("doctor", s.cli("doctor"), NOTICE)
-    conf = pathlib.Path(s.conf)
-    conf.write_text(conf.read_text().replace(OWNER, OWNER + ' customer_claim = "repository_owner_id"'))
-    s.child.send_signal(signal.SIGHUP)
-    until("the notice is gone", lambda: NOTICE not in validate(s) + s.cli("doctor") + settings(s, "show"), 20)
+    block = Issuer(w).block(require("ref", "main") + ' path = "/ci/{repository_id}"')
+    for s in exchange_server(w, block), w.server("attestor", plugins=attestor(block)):
+        status, out, err = run([SERVER, "validate", "-config", s.conf])
+        same("the status of validate", status, 1)
+        same("the status of run", s.spawn().exit_code(), 1)
+        for text in out + err, s.log():
+            has("the error", text, NOTICE)
+
+
+@test("shared-issuer-unknown-stored", needs="0.6.0")
+def unknown_stored(w):
+    """`validate` stops the upgrade. A server that starts anyway refuses the issuer's tokens, and says why."""
+    issuer, key = Issuer(w), "exchange.issuer.github."
+    s = w.server(server=endpoint(w, port := free_port()), binary=peer_tool("0.6.0")).start()
+    s.web_port, token = port, issuer.token()
+    settings(s, "set", *(key + value for value in ("url=" + issuer.url, "audience=" + AUDIENCE, "ca_file=" + issuer.ca,
+                                                   "path=/ci/{repository_id}", "require.repository_owner_id=4711")))
+    ready(s, token)
+    status, out, err = run([SERVER, "validate", "-config", s.conf])
+    same("the status of validate", status, 1)
+    has("the error", out + err, NOTICE, "trefoil settings set")
+    s.stop()
+    s.argv[0] = SERVER
+    same("the token", first_answer(s.start(), token), 403)
+    shows(s, "issuer_rules", NOTICE)
+    settings(s, "set", key + "customer_claim=repository_owner_id")
+    clears(s, "issuer_rules")
+    ready(s, token)
+    validate(s)
 
 
 @test("shared-issuer-upgrade", needs="0.5.0", limit=240)

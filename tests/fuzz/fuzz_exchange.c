@@ -64,6 +64,7 @@ static void open_server(void)
 	CHECK_CODE(load("server { " HEAD "federation { bundle_endpoint { profile https_web { serving_cert_file { "
 			"cert_file_path = \"c\" key_file_path = \"k\" } } } } }" PLUGINS
 			"exchange { issuer ci { url = \"https://ci.invalid\" audience = \"a\" path = \"/ci/{pod}\" "
+			"customer_claim = \"owner\" "
 			"require = { owner = [\"4711\"] } claims = { pod = [\"k8s\", \"pod\"] } } }"),
 		   CODE_OK);
 	h->config->exchange = config.exchange;

@@ -12,7 +12,6 @@
 #include "ca/key_cipher.h"
 #include "ca/key_manager.h"
 #include "config/backup.h"
-#include "config/oidc.h"
 #include "monitor/monitor.h"
 #include "server/compared_settings.h"
 
@@ -150,14 +149,6 @@ static void add_config(const struct config *config, struct arena *arena, Pb__Nod
 	}
 }
 
-static void add_issuers(const struct server *server, struct arena *arena, Pb__NodeFacts *out)
-{
-	const struct strings keys = unconfirmed_issuers(server_loaded(server), arena);
-
-	out->unconfirmed_issuers = keys.items;
-	out->n_unconfirmed_issuers = keys.n;
-}
-
 /* `status` compares the autopilot's settings. */
 static void add_shared_settings(const struct server *server, struct arena *arena, Pb__NodeFacts *out)
 {
@@ -181,7 +172,6 @@ Pb__NodeFacts *diagnostics_facts(struct call *call)
 	offload_wait(add_confinement, &(struct confinement_probe){ call->server->config, call->arena, facts });
 	add_agents(call, facts);
 	add_config(call->server->config, call->arena, facts);
-	add_issuers(call->server, call->arena, facts);
 	if (call->server->config->cluster.enabled)
 		add_shared_settings(call->server, call->arena, facts);
 	return facts;

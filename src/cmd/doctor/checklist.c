@@ -9,7 +9,6 @@
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "base/string_list.h"
-#include "config/oidc.h"
 #include "config/settings.h"
 #include "kube/pod_remedy.h"
 #include "preflight/plugin_version.h"
@@ -53,19 +52,6 @@ static const Pb__NodeDiskFacts *disk_facts(struct assessment *a, const Pb__NodeF
 }
 
 /* --- cluster --- */
-
-/* Only a note, because the rules may well be safe. `status` reports those that are known to be unsafe. */
-static void note_issuers(struct assessment *a)
-{
-	for (size_t i = 0; i < a->evidence->n_members; i++) {
-		const Pb__NodeFacts *facts = a->evidence->members[i]->facts;
-
-		a->member = a->evidence->members[i]->name;
-		for (size_t k = 0; facts != NULL && k < facts->n_unconfirmed_issuers; k++)
-			assessment_add(a, RESULT_OK, UNCONFIRMED_REMEDY, UNCONFIRMED_ISSUER ": %s",
-				       facts->unconfirmed_issuers[k]);
-	}
-}
 
 static void check_reports(struct assessment *a)
 {
@@ -441,7 +427,7 @@ static void check_metrics(struct assessment *a, const Pb__NodeFacts *facts)
 
 /* clang-format off */
 const struct checklist_item checklist[] = {
-	{ "health", "The status reports no other problem", "reference/health.md#problems", "*", note_issuers },
+	{ "health", "The status reports no other problem", "reference/health.md#problems", "*" },
 	{ "reports", "Every member reports its settings", "incidents/troubleshooting.md#create-a-support-bundle",
 	  .check_cluster = check_reports },
 	{ "voters", "The cluster has three or five voters", "deploy/cluster.md", "two_voters", check_voters },
