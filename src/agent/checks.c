@@ -170,6 +170,7 @@ enum code agent_checks_run(struct preflight *preflight, struct err *err)
 {
 	static const struct preflight_step steps[] = {
 		{ check_socket_length },
+		{ preflight_socket_owners },
 		{ check_tls_config },
 		{ preflight_metrics_files },
 		{ preflight_plugin_versions, .predicts = true },
@@ -206,6 +207,7 @@ enum code agent_checks_run_files(struct preflight *preflight, struct err *err)
 		if (at->enabled && at->cmd != NULL && strchr(at->cmd, '/') != NULL && access(at->cmd, X_OK) != 0)
 			return err_errno(err, CODE_INVALID_ARGUMENT, errno, "run plugin", at->cmd);
 	TRY(check_socket_length(preflight, err));
+	TRY(preflight_socket_owners(preflight, err));
 	TRY(check_tls_config(preflight, err));
 	return agent_check_data(config, err);
 }

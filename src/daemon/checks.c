@@ -373,6 +373,7 @@ static const struct preflight_step steps[] = {
 	{ initial_entries_check, .predicts = true },
 	{ check_socket, .predicts = true },
 	{ preflight_ports, .predicts = true },
+	{ preflight_socket_owners },
 	{ check_single_pod },
 	{ check_key_exchange },
 	{ check_metrics_files },

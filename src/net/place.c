@@ -7,8 +7,10 @@
 #include "base/log.h"
 #include "base/reason.h"
 #include "base/string_list.h"
+#include "config/config.h"
 
 #include <errno.h>
+#include <libgen.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -76,6 +78,57 @@ enum code place_check_owner(const char *path, struct err *err)
 					   "%s belongs to another user (uid %u), and any user could have created it",
 					   buf_text(&level), (unsigned)st.st_uid);
 		is_shared = stat(buf_text(&level), &st) == 0 && (st.st_mode & S_IWOTH) != 0;
+	}
+	return CODE_OK;
+}
+
+/* Appends the path and each directory above it, as far as they exist. A link can lead below other directories. */
+static void add_levels(const char *path, bool follows_links, struct arena *arena, struct strings *out)
+{
+	char *level = arena_strdup(arena, path), *real;
+
+	for (;; level = dirname(level)) {
+		if (access(level, F_OK) == 0)
+			ARENA_PUSH(arena, out->items, out->n, arena_strdup(arena, level));
+		if (follows_links && (real = realpath(level, NULL)) != NULL) {
+			add_levels(real, false, arena, out);
+			free(real);
+		}
+		if (strcmp(level, "/") == 0 || strcmp(level, ".") == 0)
+			return;
+	}
+}
+
+static bool owns_any(uid_t uid, const struct strings *levels)
+{
+	struct stat st;
+
+	for (size_t i = 0; i < levels->n; i++)
+		if (lstat(levels->items[i], &st) == 0 && st.st_uid == uid)
+			return true;
+	return false;
+}
+
+enum code place_check_directories(const char *path, const char *data_dir, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct strings levels = { 0 }, data_levels = { 0 };
+	struct stat st;
+
+	add_levels(dirname(arena_strdup(arena, path)), true, arena, &levels);
+	add_levels(data_dir, true, arena, &data_levels);
+	for (size_t i = 0; i < levels.n && has_other_users(); i++) {
+		const char *level = levels.items[i];
+		bool is_shared_name;
+
+		if (lstat(level, &st) != 0 || is_trusted_user(st.st_uid) || owns_any(st.st_uid, &data_levels))
+			continue;
+		/* Moving is good advice for a name in /tmp, but not for a home directory. */
+		is_shared_name = place_check_owner(level, &(struct err){ 0 }) != CODE_OK;
+		return err_set(err, CODE_UNAVAILABLE,
+			       "%s belongs to another user (uid %u), so that user could replace the socket %s; "
+			       "%sset a socket path whose directories belong to root or to the service's user",
+			       level, (unsigned)st.st_uid, path, is_shared_name ? "move that directory away, or " : "");
 	}
 	return CODE_OK;
 }

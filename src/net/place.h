@@ -23,6 +23,10 @@ enum code place_prepare(const char *path, struct err *err);
  * place_prepare applies this to the directories. A client applies it to a default path, right before it connects. */
 enum code place_check_owner(const char *path, struct err *err);
 
+/* The owner of any directory on the way to a socket could replace the socket. So each one must belong to a user that
+ * place_check_owner trusts, or to one who could replace `data_dir` anyway. Otherwise: UNAVAILABLE. */
+enum code place_check_directories(const char *path, const char *data_dir, struct err *err);
+
 /* What of it can be known without changing anything. */
 enum code place_check(const char *path, struct err *err);
 

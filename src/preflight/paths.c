@@ -3,6 +3,7 @@
 
 #include "base/file_access.h"
 #include "base/path.h"
+#include "config/agent.h"
 #include "config/password.h"
 #include "net/listener.h"
 #include "net/place.h"
@@ -125,6 +126,33 @@ enum code preflight_socket(struct preflight *preflight, const char *key, const c
 	TRY(listener_unix_check(path, err));
 	TRY(place_check(path, err));
 	return preflight_parent(preflight, key, path, err);
+}
+
+/* A command takes the owner of data_dir for the service's user, if nobody else can write there. */
+static bool knows_service_user(const struct preflight *preflight)
+{
+	struct stat st;
+
+	return preflight->mode == PREFLIGHT_RUN || preflight->mode == PREFLIGHT_SERVICE ||
+	       (stat(preflight->config->data_dir, &st) == 0 && (st.st_mode & (S_IWGRP | S_IWOTH)) == 0);
+}
+
+enum code preflight_socket_owners(struct preflight *preflight, struct err *err)
+{
+	const struct config *config = preflight->config;
+	const char *paths[] = { config->socket_path, config->agent != NULL ? config->agent->admin_socket_path : NULL };
+	struct err why = { 0 };
+
+	for (size_t i = 0; i < sizeof paths / sizeof *paths; i++) {
+		if (paths[i] == NULL || place_check_directories(paths[i], config->data_dir, &why) == CODE_OK)
+			continue;
+		if (knows_service_user(preflight))
+			return err_set(err, why.code, "%s", why.text);
+		preflight_warn(preflight, PREFLIGHT_MINOR,
+			       "A start would fail, unless the service runs as the owner of the socket's directory",
+			       NULL, NULL, why.text);
+	}
+	return CODE_OK;
 }
 
 /* The import creates data_dir and its parents. */

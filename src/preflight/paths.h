@@ -19,6 +19,9 @@ enum code preflight_parent(struct preflight *preflight, const char *key, const c
 /* Whether the program can listen on a UNIX socket at `path`, which may be NULL. */
 enum code preflight_socket(struct preflight *preflight, const char *key, const char *path, struct err *err);
 
+/* A step: refuses a socket below a directory of another user (net/place.h). */
+enum code preflight_socket_owners(struct preflight *preflight, struct err *err);
+
 /* A step: whether the program can open log_file after an import. `run` and `validate` have opened the file already. */
 enum code preflight_log_file(struct preflight *preflight, struct err *err);
 

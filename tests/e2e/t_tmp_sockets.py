@@ -109,6 +109,42 @@ def listeners(w):
         has("the error", process.log(), "belongs to another user", "move that directory away")
 
 
+@test("socket-directory-of-other-user", needs="root")
+def directory_of_other_user(w):
+    """Also outside /tmp, and behind a link. Root may validate the file of a service that runs as another user."""
+    host = Host(w)
+    for name in "theirs/inner", "data":
+        host.path("/run/" + name).mkdir(parents=True)
+    os.chown(host.path("/run/theirs"), OTHER_USER, OTHER_USER)
+    host.path("/run/link").symlink_to("/run/theirs/inner")
+
+    def configs(socket):
+        key = 'socket_path = "%s"' % socket
+        for program, text in (("trefoil", SERVER_CONF % ("a.test", free_port(), "DATA", key)),
+                              ("trefoil-agent", AGENT_CONF % ("a.test", 1, "DATA", key + ' join_token = "a"')),
+                              ("trefoil-agent", AGENT_CONF % ("a.test", 1, "DATA", 'join_token = "a" admin_' + key))):
+            os.chmod(w.write("case.conf", text.replace("/tmp/DATA", "/run/data")), 0o644)
+            yield program
+
+    def verdict(program, command):
+        return host.run(ROOT_USER, program, command, "-config", "/run/w/case.conf")
+
+    for socket in "/run/theirs/api.sock", "/run/theirs/inner/new/api.sock", "/run/link/api.sock":
+        for program in configs(socket):
+            for command in "validate", "run":
+                status, out = verdict(program, command)
+                same("the status of %s %s for %s: %s" % (program, command, socket, out), status, 1)
+                has("the error", out, "/run/theirs belongs to another user (uid %d)" % OTHER_USER)
+    os.chown(host.path("/run/data"), OTHER_USER, OTHER_USER)
+    for program in configs("/run/theirs/api.sock"):
+        status, out = verdict(program, "validate")
+        check(status == 0 and "another user" not in out, out)
+    host.path("/run/data").rmdir()
+    for program in configs("/run/theirs/api.sock"):
+        status, out = verdict(program, "validate")
+        check(status == 0 and "unless the service runs as the owner" in out, out)
+
+
 @test("tmp-sockets-usual", needs="root")
 def usual(w):
     """SPIRE's default paths work for programs that run as root, or under a service account."""
