@@ -27,7 +27,7 @@ func (c *Cluster) Replace(n *Node) error {
 		case s.Leader == n.Name:
 			_, err = other.Command("cluster", "transfer", other.Name)
 		default:
-			_, err = other.Command("cluster", "remove", n.Name, "-renewIn", "3s")
+			_, err = other.Command("cluster", "remove", n.Name, "-renewIn", "3s", "-yes")
 		}
 		return errors.Join(err, errors.New("not yet"))
 	}); err != nil {

@@ -95,7 +95,7 @@ func (m *member) Check(c *cluster.Cluster, ops []history.Op) ([]string, error) {
 		if failed == nil && role == "leader" {
 			_, failed = c.Nodes[0].Command("cluster", "transfer", c.Nodes[0].Name)
 		} else if failed == nil {
-			_, failed = c.Nodes[0].Command("cluster", "remove", m.spare.Name, "-renewIn", "3s")
+			_, failed = c.Nodes[0].Command("cluster", "remove", m.spare.Name, "-renewIn", "3s", "-yes")
 		}
 		if time.Now().After(end) {
 			return append(wrong, fmt.Sprintf("the spare node cannot be removed within %v: %v", changePatience, failed)), err

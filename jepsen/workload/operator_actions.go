@@ -28,7 +28,7 @@ var actions = []action{
 	onMember("remove"), onMember("demote"), onMember("replace"), onMember("transfer"),
 	nil, nil,
 	func(o *operations, at string) task { return o.remove(at, pick(o.dice, o.members(anyRole)), "-revoke") },
-	func(o *operations, at string) task { return o.cli(at, at, "cluster", "leave") },
+	func(o *operations, at string) task { return o.cli(at, at, "cluster", "leave", "-yes") },
 	func(o *operations, at string) task {
 		name := o.prefer(func(role string) bool { return !hasVote(role) })
 		return o.cli(at, name, "cluster", "promote", name)
@@ -199,7 +199,7 @@ func rotateCA(o *operations, at string) task {
 // machine. So the operator interrupts the wait when the agent has renewed, and repeats the command to finish. If
 // the agent does not renew soon, for example because its server is cut off, the keys stay tainted.
 func (o *operations) remove(at, name string, flags ...string) task {
-	args := append([]string{"cluster", "remove", name}, flags...)
+	args := append([]string{"cluster", "remove", name, "-yes"}, flags...)
 	revocable := func(a cluster.Orphan) bool { return a.Node == name && a.Upstream == "" }
 	return func() []command {
 		renewed, giveUp := false, time.Now().Add(2*mayHappen)

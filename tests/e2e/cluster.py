@@ -87,7 +87,7 @@ class Node(Server):
 
     def remove(self, name, *flags, **more):
         """`cluster remove`, without the wait for agents."""
-        return self.cli("cluster", "remove", name, "-renewIn", "0s", *flags, **more)
+        return self.cli("cluster", "remove", name, "-renewIn", "0s", "-yes", *flags, **more)
 
     def remove_unrevoked(self, name):
         """Leaves the member's authorities trusted, as the autopilot does."""

@@ -189,6 +189,7 @@ def removal_warns(w):
     has("the question", text, "2 agents will be cut off", address(first), "server_address", "nothing was changed")
     code, text = on_terminal(third, b"no\n", "cluster", "remove", second.name)
     has("the question", text, "1 agent will be cut off", stock_id + " at 127.0.0.1")
+    has("without a terminal", third.cli("cluster", "remove", second.name, code=None)[2], "cut off", "pass -yes")
     code, text = on_terminal(fifth, b"", "cluster", "leave")
     same("the removal of a member that no agent needs", (code, "agent" in text), (0, False))
 

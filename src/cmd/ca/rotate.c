@@ -8,13 +8,13 @@
  *   rotation_plan.c    the plan and the result */
 #include "base/gotext.h"
 #include "cli/reach.h"
+#include "cli/terminal.h"
 #include "cmd/ca/authorities.h"
 #include "cmd/ca/rotation_run.h"
 #include "cmd/commands.h"
 
 #include <string.h>
 #include <sys/param.h>
-#include <unistd.h>
 
 enum { EMERGENCY_AGENT_WAIT_S = 30, EMERGENCY_SVID_WAIT_S = 10 };
 
@@ -112,15 +112,12 @@ static enum code check_credentials(struct cli *cli, const struct rotation_plan *
 
 static enum code confirm(struct cli *cli, const struct rotate_options *o, struct err *err)
 {
-	if (o->yes)
+	if (o->yes || (!o->emergency && !terminal_can_ask())) /* a plain rotation waits for agents */
 		return CODE_OK;
-	if (isatty(STDIN_FILENO))
-		return cli_confirm(cli, "A rotation cannot be undone.", err);
-	if (o->emergency)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "-emergency can interrupt workloads, and standard input is not a terminal; pass -yes to "
-			       "confirm");
-	return CODE_OK;
+	return cli_confirm(cli,
+			   o->emergency ? "-emergency can interrupt workloads. A rotation cannot be undone."
+					: "A rotation cannot be undone.",
+			   err);
 }
 
 static enum code run(struct cli *cli, const void *options, struct err *err)

@@ -10,7 +10,6 @@
 #include "cmd/ca/rotation_agents.h"
 
 #include <string.h>
-#include <unistd.h>
 
 enum { NAMED_MAX = 5 };
 
@@ -163,8 +162,7 @@ enum code stranded_agents_warn(struct cli *cli, struct removal *removal, struct 
 	if (!status->quorum || status->totals == NULL || status->totals->agents == 0)
 		return CODE_OK;
 	member = find_member(status, removal->name ?: status->node);
-	if (member == NULL || !warn(cli, status, member, removal) || removal->yes || !isatty(STDIN_FILENO) ||
-	    !isatty(STDERR_FILENO))
+	if (member == NULL || !warn(cli, status, member, removal) || removal->yes)
 		return CODE_OK;
 	removal->id = member->id;
 	return cli_confirm(cli, "The removal cannot be undone.", err);

@@ -15,8 +15,8 @@ struct removal {
 	bool keeps_cas; /* agents may still need the member's CAs, so they must not be tainted yet */
 };
 
-/* Before the removal of a member: warns on standard error about the agents that it may cut off. On a terminal it then
- * asks, unless `yes` is set. Fails only if the user declines or no server is reached. */
+/* Before the removal of a member: warns on standard error about the agents that it may cut off. If it surely will, it
+ * asks, unless `yes` is set. Fails only without that consent, or if no server is reached. */
 enum code stranded_agents_warn(struct cli *cli, struct removal *removal, struct err *err);
 
 /* Whether the agent knows the address of `leaving`, and otherwise only addresses of removed members. */
