@@ -25,7 +25,7 @@
 
 #define CLI_SOCKET_PATH "/tmp/spire-server/private/api.sock"
 #define CLI_SERVICE_SOCKET "/run/" NAME "/api.sock" /* of deploy/trefoil.service */
-/* CLI_SOCKET_PATH as the default of -socketPath: by its address it is told from the same path that somebody has typed. */
+/* The default of -socketPath, CLI_SOCKET_PATH. Its address tells it from the same path that somebody has typed. */
 extern const char cli_default_socket[];
 /* Where SPIRE's own commands look since 1.14, when -socketPath does not say. */
 #define CLI_SOCKET_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET"
@@ -150,7 +150,7 @@ struct cli {
 	const char *if_serial; /* METADATA_IF_SERIAL for the next calls; NULL: none */
 	bool reinstates;       /* the same for METADATA_REINSTATE */
 	int exit_code;         /* of a failure, if not 0; else 1 */
-	bool sent, lost;       /* of the last call: it left this process; of (one of) its attempts nobody knows the outcome */
+	bool sent, lost;       /* of the last call: it left this process; an attempt has an unknown outcome */
 	bool said_stale;       /* the warning about it is out */
 	const char *said_pending; /* those whom the last such warning named */
 	/* If set, cli_call only calls this function: for a command that has its own connections, and must not print. */
@@ -171,7 +171,7 @@ extern enum code (*cli_expand_ids)(struct cli *cli, const struct flag_set *set, 
 /* Reads the flags argv[0..argc), runs, prints the error. The exit code. */
 int cli_main(const struct cli_command *command, int argc, char **argv);
 
-/* The one place that knows how a server is reached: by the socket of -socketPath, or by TCP (cli/reach.h); cli_call connects by
+/* Only this knows how to reach a server: by the socket of -socketPath, or by TCP (cli/reach.h); cli_call connects by
  * itself. Checks the flags about it, without connecting; by TCP, calls may be made more than once. */
 enum code cli_reach(struct cli *cli, struct reach **out, struct err *err);
 struct reach_call;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/guess.h"
 
-#include <ctype.h>
+#include "base/spelling.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
@@ -37,25 +38,12 @@ static bool means_the_same(const char *a, const char *b)
 	return false;
 }
 
-/* By so many letters that are missing, too many, wrong or swapped, whatever their case. */
-static bool is_within(const char *a, const char *b, size_t typos)
-{
-	for (; *a != '\0' && tolower((unsigned char)*a) == tolower((unsigned char)*b); a++)
-		b++;
-	if (*a == '\0' || *b == '\0')
-		return strlen(a) + strlen(b) <= typos;
-	if (typos-- == 0)
-		return false;
-	return is_within(a + 1, b, typos) || is_within(a, b + 1, typos) || is_within(a + 1, b + 1, typos) ||
-	       (a[0] == b[1] && a[1] == b[0] && is_within(a + 2, b + 2, typos));
-}
-
 static size_t distance(const char *typed, const char *word)
 {
 	size_t len = strlen(typed);
 
 	for (size_t typos = 0; typos <= TYPOS_MAX && typos <= len / 3; typos++)
-		if (is_within(typed, word, typos))
+		if (spelling_is_within(typed, word, typos))
 			return typos;
 	if (means_the_same(typed, word) || (len >= LEAST_PREFIX && strncasecmp(typed, word, len) == 0))
 		return TYPOS_MAX + 1;

@@ -309,7 +309,7 @@ static bool restricts(const struct flag_set *set, const struct flag *flag)
 	       (!is_lenient(set, flag) || selects_target(set, flag));
 }
 
-/* Under SPIRE's names, a word ends the line, as in Go. The line is refused if it would then do more than it says. */
+/* Under SPIRE's names, a word is dropped with the rest of the line, as in Go, unless the line would then do more. */
 static enum code drop_rest(struct scan *s, struct err *err)
 {
 	const char *word = s->args.items[s->at];

@@ -85,7 +85,7 @@ bool partners_keep_bundle(const struct partners *partners, const char *trust_dom
 		return false;
 	if (p->configured[PARTNER_NOW] || p->related[PARTNER_IN_FILE])
 		return true;
-	/* No relationship remains after the restore, so the trust ends unless the file has keys. */
+	/* No relationship remains after the restore, so the partner stays trusted only if the file has keys. */
 	return p->bundle[PARTNER_IN_FILE].len > 0 && !is_withdrawn(p, PARTNER_IN_FILE) &&
 	       (p->related[PARTNER_NOW] || p->configured[PARTNER_IN_FILE]);
 }

@@ -45,8 +45,9 @@ def slips(w):
     web = create_entry(s, "web", ID + "/node", "a:b")
     ids = w.write("ids.json", json.dumps({"ids": [web]}))
     refuses(s, ["entry", "delete", "-file", ids, "-entryID", "other"], "not both")
+    env = {**os.environ, "TREFOIL_SOCKET": s.sock}
     for flag in "-server", "-socketPath", "-instance":
-        status, _, err = run([SERVER, "entry", "delete", "/web", flag, ""], env={**os.environ, "TREFOIL_SOCKET": s.sock})
+        status, _, err = run([SERVER, "entry", "delete", "/web", flag, ""], env=env)
         same("an empty " + flag, (status, list(stored(s))), (1, [web]))
         has("an empty " + flag, err, flag + " is empty")
     for flag in "-sql", "-to":

@@ -37,10 +37,12 @@ def own_keys(w):
     s.call("Bundle.AppendBundle", {"jwt_authorities": keys})
 
     def fetch(path):
-        return tool("curl", "-fsS", "--noproxy", "*", "--cacert", web_files(w)[0], "https://localhost:%d%s" % (port, path))
+        url = "https://localhost:%d%s" % (port, path)
+        return tool("curl", "-fsS", "--noproxy", "*", "--cacert", web_files(w)[0], url)
 
     def outlets():
-        return [json.dumps(s.call("Bundle.GetBundle")), fetch("/"), fetch("/keys"), published(store, "/spire-bundles/b")]
+        return [json.dumps(s.call("Bundle.GetBundle")), fetch("/"), fetch("/keys"),
+                published(store, "/spire-bundles/b")]
     until("each outlet has the keys", lambda: all('"later"' in text for text in outlets()), 10)
     until("no outlet has the expired key", lambda: not any('"soon"' in text for text in outlets()), 15)
     for text in outlets():

@@ -82,7 +82,8 @@ def issuer_keys(w):
 @test("guards-exchange", slow=True)
 def exchange(w):
     issuer = Issuer(w)
-    s = exchange_server(w, issuer.block('require = { roles = ["ci"] } customer_claim = "roles" path = "/ci/{repository_id}"'),
+    rules = 'require = { roles = ["ci"] } customer_claim = "roles" path = "/ci/{repository_id}"'
+    s = exchange_server(w, issuer.block(rules),
                         server="audit_log_enabled = true").start()
     rule(s, "deployer", "roles:deploy")
     token = issuer.token(roles=["deploy", "ci"])

@@ -164,7 +164,8 @@ def federation(w):
     before, others = entries(s), federated()
     fails(s, ["history", "undo", bundle_set], "bundle other.org: ", "federates with")
     for command in (["bundle", "delete", "-id", "other.org", "-mode", "delete"],
-                    ["bundle", "delete", "-id", "other.org", "-mode", "dissociate"], ["snapshot", "restore", snapshot, "-yes"]):
+                    ["bundle", "delete", "-id", "other.org", "-mode", "dissociate"],
+                    ["snapshot", "restore", snapshot, "-yes"]):
         previous = int(latest(s))
         s.cli(*command)
         same("one change for " + " ".join(command), int(latest(s)), previous + 1)

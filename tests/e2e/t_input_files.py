@@ -91,8 +91,8 @@ def export_at_spire(w):
         {"federationRelationships": [partner(host)]})))
     host.stock_cli("entry", "create", "-data", entry_file(w, "a.json", dict(FULL, entry_id="set.a.full")))
     same("every field", exported(host, "-set", "a"), [FULL])
-    for command in (["entry", "show"], ["federation", "list"]):
-        host.cli("diff", "-set", "a", "-f", "-", stdin=host.stock_cli(*command, "-output", "json"))
+    for name, command in ("a", ["entry", "show"]), ("partners", ["federation", "list"]):
+        host.cli("diff", "-set", name, "-f", "-", stdin=host.stock_cli(*command, "-output", "json"))
 
     host.edit(r"server \{", 'server { initial_entries = "%s"\n' % entry_file(w, "initial.json", entry("ci")))
     host.move()

@@ -159,7 +159,7 @@ def empty_restrictions(w):
     endpoint = 'federation { bundle_endpoint { address = "" port = 8443 profile "https_spiffe" {} } }'
     for key, (binary, config) in (
             ("bundle_endpoint.address", server(endpoint)), ("server.bind_address", server('bind_address = ""')),
-            ("cluster.bind_address", server(top='cluster { name = "n1" bind_address = "" advertise = "127.0.0.1:1" }'))):
+            ("cluster.bind_address", server(top='cluster { name = "n" bind_address = "" advertise = "127.0.0.1:1" }'))):
         status, output = verdict(w, binary, config)  # not `run`, which must never listen on all interfaces here
         same("the status for " + key, status, 1)
         has("the error", output, key + " (line", "all interfaces")

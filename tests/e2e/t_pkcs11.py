@@ -156,6 +156,7 @@ def bad_settings(w):
         (dict(pin_credential="pin"), "exactly one of pin_file and pin_credential"),
         (dict(pin_file=w.dir + "/none"), "cannot read the PIN"),
         (dict(pin_file=w.write("empty", "\n")), "is empty"),
+        (dict(encryption_key_file=""), "encryption_key_file is empty"),
         (dict(pin_file=w.write("lines", PIN + "\nmore\n")), "must contain only the PIN"),
         (dict(sessions=-1), "sessions must be between 1 and 256"),
         (dict(sessions=257), "sessions must be between 1 and 256"),

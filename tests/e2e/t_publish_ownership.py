@@ -8,7 +8,7 @@ import shutil
 import ssl
 
 from kube import CORE, Kube
-from lib import SERVER, check, has, same, test, tool, until
+from lib import SERVER, check, same, test, tool, until
 from problems import clears, shows
 from s3_mock import QUIET, STATIC
 from sites import authority
