@@ -90,7 +90,7 @@ static const struct flag flag_rows[] = {
 const struct flag_set agent_run_flags = {
 	"run", flag_rows,
 	.lenient = "config dataDir joinToken joinTokenFile logFile logFormat logLevel rebootstrapDelay rebootstrapMode "
-		   "serverAddress trustBundle trustBundleFormat trustBundleUrl trustDomain"
+		   "serverAddress socketPath trustBundle trustBundleFormat trustBundleUrl trustDomain"
 };
 const struct flag_set agent_validate_flags = { "validate", flag_rows, "[FILE]", .argument = "config",
 					       .only_reads = true };

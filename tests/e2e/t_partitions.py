@@ -57,7 +57,7 @@ def lost_renewals(w):
         same("the %s removal: %s" % (attempt, err), (status, "its CA is still trusted" in err), (1, True))
     same("what is left", [(a["kind"], a["tainted"]) for a in leader.status()["stray_authorities"]], [("x509", False)])
     check(is_accepted(leader, second["removed"]), "after the removal")
-    leader.cli("cluster", "remove", lost.name, "-revoke", "-renewIn", "0s")
+    leader.cli("cluster", "remove", lost.name, "-revoke", "-renewIn", "0s", "-yes")
     same("after the revocation", [name for name in names if is_accepted(leader, second[name])],
          ["dead", "removed", "kept-key"])
     same("the next renewal", renew(w, leader, "third", second["kept-key"])[0], 0)
@@ -85,7 +85,7 @@ def lost_site(w):
         create_entry(leader, name, name, OWN_UID)
         agents[name].start().wait_x509(name)
     comes_back("stock")
-    status, _, warnings = leader.cli("cluster", "remove", lost.name, "-revoke", "-renewIn", "0s", code=None)
+    status, _, warnings = leader.cli("cluster", "remove", lost.name, "-revoke", "-renewIn", "0s", "-yes", code=None)
     same("the removal", status, 0)
     has("the warning", warnings, "1 agent may have renewed at %s while it was cut off:\n  own" % lost.name)
     comes_back("own")

@@ -133,7 +133,8 @@ def kept_entries(w):
 def widens(w):
     """While /ci/99 has an entry, only tokens that match the entry get that ID."""
     issuer = Issuer(w)
-    s = recording(exchange_server(w, issuer.block('require = { roles = ["ci"] } path = "/ci/{job}"')).start())
+    block = issuer.block('single_tenant = true require = { roles = ["ci"] } path = "/ci/{job}"')
+    s = recording(exchange_server(w, block).start())
     s.cli("bundle", "set", "-id", "other.org", "-format", "spiffe", stdin='{"keys": []}')
     ready(s, issuer.token(roles=["ci"], job="1"))
     pull_request = issuer.token(roles=["ci"], job="99", event="pull")

@@ -39,8 +39,8 @@ LENIENT = {
     "upstreamauthority init": "intermediateTTL rootTTL keyType trustDomain",
     "upstreamauthority renew": "intermediateTTL keyType trustDomain rootCert rootKey",
     "run": "bindAddress config dataDir logFile logFormat logLevel trustDomain join joinToken joinTokenFile "
-           "rebootstrapDelay rebootstrapMode serverAddress trustBundle trustBundleFormat trustBundleUrl",
-    "enroll": "dataDir", "files": "dir group jwt signal socketPath spiffeID", "export spire": "config",
+           "rebootstrapDelay rebootstrapMode serverAddress socketPath trustBundle trustBundleFormat trustBundleUrl",
+    "enroll": "dataDir socketPath", "files": "dir group jwt signal socketPath spiffeID", "export spire": "config",
 }
 LAST_WINS = {"jwt mint": "write", "x509 mint": "write", "login token": "name", "enroll": "config",
              "init": "bindAddress upstream restore", "join": "bindAddress", "reset": "config dataDir",

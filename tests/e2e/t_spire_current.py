@@ -115,7 +115,7 @@ def current_output(w):
     data = {"entry_id": entry_id, "spiffe_id": "spiffe://%s/w" % TD, "parent_id": "spiffe://%s/n" % TD,
             "selectors": shown["selectors"]}
     bundle = dict(json.loads(s.cli("bundle", "show", "-output", "json")), trust_domain="b.test")
-    apply = ("apply", "-set", "s", "-adopt", "-f")
+    apply = ("apply", "-yes", "-set", "s", "-adopt", "-f")
 
     def entries(entry):
         return lambda n: {"entries": [dict(entry, wit_svid_ttl=60 * n)]}

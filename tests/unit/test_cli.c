@@ -134,7 +134,8 @@ TEST(words_pick_the_command_and_the_rest_is_its_own)
 	check("spire-server|b|stray|words", 0, "top: stray words");
 	check("spire-server|a|thing", 0, "thing pretty");
 	check("spire-server|a|thing|-output|JSON", 0, "thing json");
-	check("spire-server|a|thing|stray|-fail", 0, "thing pretty");
+	check("spire-server|a|thing|stray|-output|json", 0, "thing pretty");
+	check("spire-server|a|thing|stray|-fail", 1, "");
 	check("spire-server|a|deep|x|do", 0, "thing pretty");
 	check("spire-server|a|thing|-fail", 1, "thing pretty");
 	check("spire-server|b|--|-h", 0, "top: -- -h");

@@ -121,7 +121,11 @@ static bool federation_step(struct world *w, const char *verb, const char *td, c
 	Pb__BundleDelete unbundle = PB__BUNDLE_DELETE__INIT;
 	Pb__BundleSet set = PB__BUNDLE_SET__INIT;
 	Pb__Bundle bundle = PB__BUNDLE__INIT;
+	Pb__JWTKey key = PB__JWTKEY__INIT, *keys = &key;
 
+	key.key_id = "k";
+	bundle.jwt_authorities = &keys;
+	bundle.n_jwt_authorities = strcmp(value, "empty") != 0;
 	bundle.trust_domain = relationship.trust_domain = unrelate.trust_domain = unbundle.trust_domain = td;
 	bundle.sequence_number = (uint8_t)value[0];
 	relationship.bundle_endpoint_url = value;
@@ -346,6 +350,9 @@ TEST(the_preview_equals_the_result)
 		{ "bundle x, relate x, bundle y, save, bundle x 2, bundle y 2", " ~y", true },
 		{ "bundle x, relate x, save, bundle x 2, unrelate x", " +x/r" },
 		{ "bundle x, save, relate x, bundle x 2", " -x/r", true },
+		/* A withdrawal is reverted, and so is the partner's return. */
+		{ "bundle x, relate x, save, unrelate x, bundle x empty", " ~x +x/r", true },
+		{ "bundle x empty, save, relate x, bundle x", " ~x -x/r", true },
 		{ "relate x, save, bundle x", "" },
 		{ "bundle x, save, configure x, bundle x 2", "" },
 		{ "bundle x, configure x, save, bundle x 2, configure -", "" },

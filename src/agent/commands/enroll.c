@@ -272,6 +272,7 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_agent_enroll = { { "enroll", flags, "TOKEN", .lenient = "dataDir", .last_wins = "config" },
+const struct cli_command cmd_agent_enroll = { { "enroll", flags, "TOKEN", .lenient = "dataDir socketPath",
+						.last_wins = "config" },
 					      sizeof(struct enroll_options),
 					      run };

@@ -93,6 +93,9 @@ static enum code prepare(struct query *q)
 	TRY(call_view(call, &view));
 	TRY(inventory_read_revoked(call->server, view, call->arena, &q->revoked, call->err));
 	TRY(keyed_entries_read(call, view, in->entry_ids, in->n_entry_ids, &q->entries));
+	for (size_t i = 0; i < q->entries.n && in->page == 0; i++)
+		ARENA_PUSH(call->arena, q->out->paths, q->out->n_paths,
+			   path_in_trust_domain(q->entries.items[i].spiffe_id, call->server->td) ?: "");
 	if (in->with_dependents)
 		TRY(add_dependents(q, view));
 	if (in->n_entry_ids == 0 && in->spiffe_id[0] != '\0')

@@ -7,10 +7,10 @@
 #include "cli/input.h"
 #include "cli/listing.h"
 #include "cli/terminal.h"
-#include "cmd/admin/federation_warnings.h"
 #include "cmd/batch_message.h"
 #include "cmd/changes/withdrawal.h"
 #include "cmd/commands.h"
+#include "cmd/explain/federation_warnings.h"
 #include "cmd/explain/widening.h"
 #include "cmd/input/convert.h"
 

@@ -3,11 +3,11 @@
 #include "cli/listing.h"
 #include "cli/terminal.h"
 #include "cmd/admin/federation_data.h"
-#include "cmd/admin/federation_warnings.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/batch_message.h"
 #include "cmd/changes/withdrawal.h"
+#include "cmd/explain/federation_warnings.h"
 
 #include "base/gotext.h"
 #include "trustdomain.pb-c.h"

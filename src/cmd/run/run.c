@@ -28,9 +28,10 @@ static const struct flag run_flag_rows[] = {
 	  .help = "Join a cluster with this cluster token (applies only to a node that has no data yet)" },
 	FLAG_END,
 };
-const struct flag_set run_flags = { "run", run_flag_rows,
-				    .lenient =
-					    "bindAddress config dataDir logFile logFormat logLevel trustDomain join" };
+const struct flag_set run_flags = {
+	"run", run_flag_rows,
+	.lenient = "socketPath bindAddress config dataDir logFile logFormat logLevel trustDomain join"
+};
 
 int cmd_run(int argc, char **argv)
 {

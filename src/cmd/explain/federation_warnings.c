@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cmd/admin/federation_warnings.h"
+#include "cmd/explain/federation_warnings.h"
 
 #include "base/clock.h"
 #include "bundle/bundle_facts.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_ADMIN_FEDERATION_WARNINGS_H
-#define CMD_ADMIN_FEDERATION_WARNINGS_H
+#ifndef CMD_EXPLAIN_FEDERATION_WARNINGS_H
+#define CMD_EXPLAIN_FEDERATION_WARNINGS_H
 
 #include "cli/cli.h"
 #include "cluster.pb-c.h"
