@@ -132,8 +132,8 @@ static const struct command commands[] = {
 			 "vote and has restricted admin rights.",
 	  .examples = "cluster demote n3" },
 	{ "cluster leave", "Removes this node from the cluster", &cmd_cluster_leave, .ours = true,
-	  .description = "Removes the node that you call from the cluster; run it on that node. The node can join "
-			 "again only after `trefoil reset`. It deletes its CA keys and JWT keys. If they are in "
+	  .description = "Removes the node that you call from the cluster; run it on that node. The node deletes "
+			 "its CA keys and JWT keys, and can join again only after `trefoil reset`. If the keys are in "
 			 "an HSM or a plugin, the command exits with 1, and `trefoil cluster remove` must revoke them.",
 	  .examples = "cluster leave" },
 	{ "cluster promote", "Makes a signer or a spare a voter", &cmd_cluster_promote, .ours = true,
@@ -152,8 +152,7 @@ static const struct command commands[] = {
 	{ "cluster remove", "Removes a member, whether it is running or not", &cmd_cluster_remove, .ours = true,
 	  .description = "Removes a member from the cluster, after a leadership transfer if it leads; run it on a "
 			 "healthy voter. The removed node can join again only after `trefoil reset`. The command "
-			 "taints the member's CAs and JWT keys, waits for agents, and revokes the keys. This cannot be "
-			 "undone.",
+			 "taints the member's CAs and JWT keys, waits for agents, and revokes the keys for good.",
 	  .examples = "# Remove a lost node and revoke its CA and JWT key\n"
 		      "cluster remove n3" },
 	{ "cluster replace", "Gives a voter's vote to a spare", &cmd_cluster_replace, .ours = true,
