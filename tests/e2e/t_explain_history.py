@@ -18,7 +18,7 @@ def agent_with_alias(w, server, path):
 
 
 def undo(server, text):
-    server.cli("history", "undo", *re.search(r"run `trefoil history undo (.*?)`", text)[1].split())
+    server.cli("history", "undo", *re.search(r"run `trefoil history undo (.*?)`", text)[1].split(), "-yes")
 
 
 @test("explain-history", slow=True)

@@ -329,10 +329,14 @@ static enum code collect_writes(void *ctx, const struct entry_part *part, struct
 	struct all_writes *all = ctx;
 
 	for (size_t i = 0; i < part->n; i++) {
-		const Pb__Entry *after = part->ids == NULL ? message_copy(part->entries[i], all->arena) : NULL;
-		const struct entry_write write = { after != NULL ? after->id : arena_strdup(all->arena, part->ids[i]),
-						   .after = after };
+		struct entry_write write = { 0 };
 
+		if (part->ids != NULL) {
+			write.id = arena_strdup(all->arena, part->ids[i]);
+		} else {
+			write.after = message_copy(part->entries[i], all->arena);
+			write.id = write.after->id;
+		}
 		ARENA_PUSH(all->arena, all->items, all->n, write);
 	}
 	return CODE_OK;

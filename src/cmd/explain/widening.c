@@ -116,6 +116,9 @@ enum code widening_find(struct cli *cli, const struct entry_write *writes, size_
 		TRY(read_templates(cli, &s.templates, err));
 	for (size_t i = 0; i < n && s.templates.n > 0; i++)
 		TRY(note_write(&s, &writes[i], err));
+	cli->lost = false; /* the calls were reads */
+	if (s.left_paths.n == 0)
+		return CODE_OK;
 	s.written_ids.n = strings_sort_unique(s.written_ids.items, s.written_ids.n);
 	s.kept_paths.n = strings_sort_unique(s.kept_paths.items, s.kept_paths.n);
 	s.left_paths.n = strings_sort_unique(s.left_paths.items, s.left_paths.n);
