@@ -107,7 +107,8 @@ def cli_same_answers(w):
             args = command.split() + output
             stock, ours = s.stock_cli(*args, code=None), s.cli(*args, code=None, binary=as_spire)
             status, out, _ = s.cli(*args, code=None)
-            same("the status and output under our name", (status, out.rstrip()), (stock[0], stock[1].rstrip()))
+            want = 1 if " delete " in command else stock[0]  # with JSON, SPIRE exits with 0 after a failure
+            same("the status and output under our name", (status, out.rstrip()), (want, stock[1].rstrip()))
             check(stock == ours, lambda: "%s:\nstock: %r\nours:  %r" % (" ".join(args), stock, ours))
     same("entries", json.loads(s.stock_cli("entry", "count", "-output", "json")), {"count": 4})
 
