@@ -45,7 +45,7 @@ def start_mysql(host):
 
 def start_service(host):
     host.type("systemctl start spire-server")
-    host.type("until trefoil healthcheck; do sleep 0.5; done")
+    host.type("trefoil healthcheck")
 
 
 def spire_server(room, n, kind, keys=DISK):
@@ -55,6 +55,7 @@ def spire_server(room, n, kind, keys=DISK):
     host.type("echo 10.0.0.8 db.example.org >> /etc/hosts; install -d -o daemon " + DATA)
     host.type("install -D %s /opt/spire/bin/spire-server; cp /bin/true /usr/bin/spire-server" % STOCK_SERVER)
     installed(host).type("cmp /bin/true /usr/bin/spire-server")  # the installation keeps an existing program
+    host.type("export TREFOIL_SOCKET=/tmp/spire-server/private/api.sock")  # its owner is no trusted account
     start_service(host)
     return host
 
