@@ -193,11 +193,13 @@ def compatibility(room, page):
     page.type(host, trial, 0)
 
     host.type("systemctl stop spire-server")
+    host.type("rm -r /tmp/spire-server")  # root does not listen in a directory of SPIRE's user
     host.type("trefoil run -config " + CONF)
     host.type("trefoil bundle set -yes -id spiffe://b.example.com < b.pem")
     page.type(host, trial, 1)
     same("the copied data", contents(), before)
     host.type("trefoil explain -spiffeID " + WEB, "not attested ... trefoil agent token", fails=True)
     host.end_running()
+    host.type("rm -r /tmp/spire-server")
     start_service(host)
     same("SPIRE's CA after the trial", host.type("trefoil bundle show"), authority)
