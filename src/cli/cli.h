@@ -25,7 +25,7 @@
 
 #define CLI_SOCKET_PATH "/tmp/spire-server/private/api.sock"
 #define CLI_SERVICE_SOCKET "/run/" NAME "/api.sock" /* of deploy/trefoil.service */
-/* The default of -socketPath, CLI_SOCKET_PATH. Its address tells it from the same path that somebody has typed. */
+/* The default of -socketPath, CLI_SOCKET_PATH. The same path typed by a user has another address. */
 extern const char cli_default_socket[];
 /* Where SPIRE's own commands look since 1.14, when -socketPath does not say. */
 #define CLI_SOCKET_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET"

@@ -349,11 +349,13 @@ def restore_running(w):
     other = w.server().start()
     bundle = w.write("bundle.pem", c.nodes[0].cli("bundle", "show"))
     cert, key = w.mint(c.nodes[0], "nobody", "spiffe://example.org/nobody")
-    done = run([SERVER, "snapshot", "restore", path, "-yes", "-server", "127.0.0.1:%d" % c.nodes[0].port, "-svid", cert, "-key", key, "-bundle", bundle])
+    done = run([SERVER, "snapshot", "restore", path, "-yes", "-server", "127.0.0.1:%d" % c.nodes[0].port,
+                "-svid", cert, "-key", key, "-bundle", bundle])
     same("who may not", done[0], 1)
     has("who may not", done[2], "authorization denied")
     cert, key = w.mint(c.nodes[0], "operator", "spiffe://example.org/operator")
-    done = run([SERVER, "snapshot", "restore", path, "-yes", "-server", "127.0.0.1:%d" % c.nodes[0].port, "-svid", cert, "-key", key, "-bundle", bundle])
+    done = run([SERVER, "snapshot", "restore", path, "-yes", "-server", "127.0.0.1:%d" % c.nodes[0].port,
+                "-svid", cert, "-key", key, "-bundle", bundle])
     same("an operator: %s" % (done,), done[0], 0)
     has("a single server", restore(other, path), "Restored         : revision")
     same("its entries", sorted(entries(other)), ["/a", "/b", "/c"])
@@ -388,7 +390,8 @@ def restore_killed(w):
         create(asked, "extra%d" % round)
         c.settle()
         changed = save(asked, path + ".changed")["content"]
-        cli = subprocess.Popen([SERVER, "snapshot", "restore", path, "-yes", "-socketPath", asked.sock, "-timeout", "60s"], stdout=subprocess.DEVNULL,
+        cli = subprocess.Popen([SERVER, "snapshot", "restore", path, "-yes", "-socketPath", asked.sock,
+                                "-timeout", "60s"], stdout=subprocess.DEVNULL,
                                stderr=subprocess.DEVNULL)
         time.sleep(delay)  # input: the instant of the kill
         victim.kill()
