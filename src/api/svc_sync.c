@@ -18,6 +18,7 @@
 #include "api/handlers/news.h"
 #include "api/handlers/svc.h"
 #include "api/handlers/sync_answer.h"
+#include "api/order_cutoff.h"
 #include "api/route.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -38,7 +39,7 @@
 
 enum { HASH_LEN = 16 };
 enum { RESPONSE_ITEMS = 1 };                                /* a field of AgentSyncResponse */
-enum item_field { ITEM_HASH = 1, ITEM_ENTRY, ITEM_BUNDLE }; /* the fields of its Item */
+enum item_field { ITEM_HASH = 1, ITEM_ENTRY, ITEM_BUNDLE, ITEM_NUMBER }; /* the fields of its Item */
 
 /* The comparison of what the agent holds with what it should hold. */
 struct diff {
@@ -104,7 +105,7 @@ static bool confirm_held(struct diff *diff, const uint8_t *hash)
 }
 
 /* A response has at least one item, however large, so that each call makes progress. */
-static void add_item(struct diff *diff, enum item_field field, struct span content)
+static void add_item(struct diff *diff, enum item_field field, struct span content, uint32_t number)
 {
 	uint8_t hash[EVP_MAX_MD_SIZE];
 
@@ -119,6 +120,7 @@ static void add_item(struct diff *diff, enum item_field field, struct span conte
 	diff->scratch.len = 0;
 	pb_wire_put_bytes(&diff->scratch, ITEM_HASH, hash, HASH_LEN);
 	pb_wire_put_bytes(&diff->scratch, field, content.data, content.len);
+	pb_wire_put_number(&diff->scratch, ITEM_NUMBER, number);
 	pb_wire_put_bytes(&diff->items, RESPONSE_ITEMS, diff->scratch.data, diff->scratch.len);
 }
 
@@ -144,7 +146,7 @@ static void note_domain(struct diff *diff, struct span name)
 	buf_append(&diff->domains, &copy, sizeof copy);
 }
 
-static enum code add_entry(struct span blob, void *ctx, struct err *err)
+static enum code add_entry(struct span blob, uint32_t number, void *ctx, struct err *err)
 {
 	struct pb_wire_field field;
 
@@ -154,7 +156,7 @@ static enum code add_entry(struct span blob, void *ctx, struct err *err)
 		if (field.number == ENTRY_FEDERATES_WITH)
 			note_domain(ctx, field.bytes);
 	}
-	add_item(ctx, ITEM_ENTRY, blob);
+	add_item(ctx, ITEM_ENTRY, blob, number);
 	return CODE_OK;
 }
 
@@ -177,7 +179,7 @@ static enum code add_own_bundle(struct diff *diff, struct buf *bundle)
 	const Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 
 	TRY(dispatch_part(diff->call, route_of(bundle_get_own), bundle_get_own, &request, NULL, bundle));
-	add_item(diff, ITEM_BUNDLE, buf_span(bundle));
+	add_item(diff, ITEM_BUNDLE, buf_span(bundle), 0);
 	return CODE_OK;
 }
 
@@ -190,7 +192,7 @@ static enum code add_federated_bundle(struct diff *diff, const char *name)
 	request.trust_domain = name;
 	rc = dispatch_part(diff->call, route_of(bundle_get_federated), bundle_get_federated, &request, NULL, &bundle);
 	if (rc == CODE_OK)
-		add_item(diff, ITEM_BUNDLE, buf_span(&bundle));
+		add_item(diff, ITEM_BUNDLE, buf_span(&bundle), 0);
 	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
 }
 
@@ -314,6 +316,8 @@ enum code news_sync(struct call *call, const void *request, void *reply)
 	TRY(check_request(req, call->err));
 	if (req->renewal != NULL)
 		renew(call, req->renewal, reply);
+	if (req->lacks_cutoff && !task_cancelled())
+		TRY(order_cutoff_of(call, req->replaces_agent, &((Pb__AgentSyncResponse *)reply)->order_cutoff));
 	if (!req->sign_only && !task_cancelled())
 		TRY(add_state(call, req, reply));
 	if (req->n_keys > 0 && !task_cancelled())

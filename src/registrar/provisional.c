@@ -118,7 +118,7 @@ enum code provisional_blobs(struct view *view, const char *agent_id, blob_fn *ea
 	arena = arena_new();
 	for (const struct provisional_entry *at = copy_entries(agent_id, NULL, arena); at != NULL; at = at->next)
 		if (applies(view, at, arena))
-			TRY(each(at->blob, ctx, err));
+			TRY(each(at->blob, 0, ctx, err));
 	return CODE_OK;
 }
 

@@ -69,6 +69,7 @@ struct holder {
 	char *problems;          /* texts, each with its terminator; the first one is empty */
 	uint32_t problem_bytes;
 	uint32_t full_until_s; /* when the last SVID expires that had no room in signed_rows */
+	uint64_t order_cutoff; /* of the last report */
 	bool has_reported, is_reporting;
 	char id[];
 };
@@ -420,8 +421,10 @@ void holders_take_report(const char *agent_id, struct span holdings, const struc
 	LOCKED(lock_of(bucket_of(agent_id)));
 	struct holder *holder = find(agent_id, true);
 
-	if (holder != NULL)
-		replace_report(holder, &rows, &problems);
+	if (holder == NULL)
+		return;
+	holder->order_cutoff = report->order_cutoff;
+	replace_report(holder, &rows, &problems);
 }
 
 void holders_note_disconnect(const char *agent_id)
@@ -569,6 +572,7 @@ static void search_bucket(struct search *s, size_t bucket)
 		out.id = arena_strdup(s->arena, holder->id);
 		out.bucket = (uint32_t)bucket;
 		out.is_reporting = holder->is_reporting;
+		out.order_cutoff = holder->is_reporting ? holder->order_cutoff : 0;
 		ARENA_PUSH(s->arena, s->out->holders, s->out->n_holders, arena_memdup(s->arena, &out, sizeof out));
 	}
 }

@@ -17,9 +17,14 @@
 enum { PAGED_FROM = 500 };
 #define TOMBSTONES "deleted entries" /* in place of a caller, which is empty or a SPIFFE ID */
 
+int64_t creation_s(int64_t stamp_ms)
+{
+	return (stamp_ms + 500) / 1000;
+}
+
 int64_t entry_creation_s(const struct store *store)
 {
-	return (store->now_ms + 500) / 1000;
+	return creation_s(store->now_ms);
 }
 
 bool entry_versions_matter(const struct store *store)

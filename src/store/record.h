@@ -5,10 +5,11 @@
 #include "command.pb-c.h"
 #include "store/view.h"
 
-/* A small message about authorities, stored as the only entry of a CA journal that belongs to no node. Members of every
+/* A small message, stored as the only entry of a CA journal that belongs to no node. Members of every
  * release can therefore store it, snapshots include it, and it is pruned like any journal whose entries have
  * expired. */
 
+#define RECORD_OF_ORDER "entry-order"        /* Pb__OrderRecord */
 #define RECORD_OF_RESTORE "restore"          /* Pb__RestoreRecord */
 #define RECORD_OF_REVOCATIONS "revocations"  /* Pb__Revocations */
 #define RECORD_OF_UPSTREAM "upstream-bundle" /* Pb__UpstreamRecord */

@@ -191,6 +191,7 @@ enum code join_read(struct db *db, struct span hash, struct arena *arena, Pb__Jo
 enum code rights_by_entry(struct db *db, const char *spiffe_id, bool *admin, bool *downstream, struct err *err);
 
 /* The versions of entries (entry_versions.c). */
+int64_t creation_s(int64_t stamp_ms);
 int64_t entry_creation_s(const struct store *store);   /* created_at of an entry that is created now */
 bool entry_versions_matter(const struct store *store); /* a change must not reuse a version */
 enum code entry_leave_tombstone(struct store *store, const Pb__Entry *entry, struct err *err); /* before its deletion */

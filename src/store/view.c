@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Readers, views, and reading entries. */
 #include "base/string_list.h"
+#include "proto/entry_age.h"
 #include "store/reader.h"
 #include "store/role.h"
 #include "store/selector_index.h"
@@ -146,6 +147,16 @@ enum code entry_row_fill(struct view *view, uint64_t seq, struct span blob, stru
 		.admin = peek.admin,
 		.downstream = peek.downstream,
 	};
+	return CODE_OK;
+}
+
+enum code view_newest_age(struct view *view, uint64_t *out, struct err *err)
+{
+	OWN_QUERY meta = { 0 };
+	bool row;
+
+	TRY(query_first(view->db, SQL_META_GET, NULL, &meta, &row, err));
+	*out = row ? entry_age(creation_s(column_int(&meta, 2)), (uint32_t)column_int(&meta, 5)) : 0;
 	return CODE_OK;
 }
 

@@ -52,6 +52,8 @@ struct entry_filter { /* all NULL/0: every entry. ANDed */
 /* INTERNAL, with SPIRE's text: the filter has an unknown match behavior. */
 enum code entry_filter_check(const struct entry_filter *filter, struct err *err);
 
+/* The entry_age that no present entry exceeds, and that each later entry does. */
+enum code view_newest_age(struct view *view, uint64_t *out, struct err *err);
 enum code view_entry(struct view *view, const char *id, struct arena *arena, Pb__Entry **out, struct err *err);
 /* Matching entries above `after` in order of creation, `limit` of them (0: all). */
 enum code view_entries(struct view *view, const struct entry_filter *filter, uint64_t after, size_t limit,
@@ -62,7 +64,7 @@ enum code view_entry_count(struct view *view, const struct entry_filter *filter,
 
 /* What an agent may have (spire-api.md 4.2 "Authorized entries"): node aliases that apply, then down the tree, each
  * once. `now_s` decides whether the agent is unexpired (aliases apply to unexpired agents only). */
-typedef enum code blob_fn(struct span blob, void *ctx, struct err *err);
+typedef enum code blob_fn(struct span blob, uint32_t number, void *ctx, struct err *err); /* number: its seq, or 0 */
 enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx, struct err *err);
 /* Adds the topics (store/topics.h) of all changes after which that walk, the agent's record or a bundle may be another. */
 enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out, struct err *err);

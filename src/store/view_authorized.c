@@ -199,7 +199,7 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 		if (view->entries_to_cache > 0)
 			reader_cache_entry(view, column_int(&q, 1), column_blob(&q, 2));
 		if (!deeper && !first) { /* nothing of the row has to be looked at */
-			TRY(visitor->blob(column_blob(&q, 2), visitor->ctx, err));
+			TRY(visitor->blob(column_blob(&q, 2), (uint32_t)column_int(&q, 0), visitor->ctx, err));
 			continue;
 		}
 		TRY(entry_row_fill(view, (uint64_t)column_int(&q, 0), column_blob(&q, 2), &texts, &out, err));
@@ -209,7 +209,7 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 		if (deeper)
 			TRY(add_named(view, out.spiffe_id, parents, err));
 		if (visitor != NULL)
-			TRY(visitor->blob(out.blob, visitor->ctx, err));
+			TRY(visitor->blob(out.blob, (uint32_t)out.seq, visitor->ctx, err));
 	}
 }
 

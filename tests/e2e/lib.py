@@ -26,7 +26,7 @@ SANITIZED = "asan" in SERVER or "tsan" in SERVER  # memory is not measured then,
 GUARD_LOOPS = False  # `run` sets it; benchmarks and the simulator use this module too, and must run without the guard
 SLOW = 4 if SANITIZED else 1
 # Deadlines only guard against hangs. They are all stretched, so that a busy machine meets them.
-PATIENCE = 6
+PATIENCE = int(os.environ.get("PATIENCE", 6))
 
 SEED = int(os.environ.get("SEED") or 1)  # of all random choices; the runner seeds `random` with it
 

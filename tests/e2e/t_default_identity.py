@@ -14,15 +14,23 @@ from workloads import Caller, ask, names
 
 OWN_GID = "unix:gid:%d" % os.getgid()
 REPLACES = "as the default identity"
+BY_ID = 'experimental { use_sync_authorized_entries = false sync_interval = "200ms" }'  # like SPIRE's agent
+
+
+def gets(agent, *identities):
+    until("the workload gets %s" % (identities,),
+          lambda: isinstance(got := ask(agent), bytes) and names(got) == list(identities), 40)
 
 
 class Service:
     """A workload on the agent web1 that keeps a stream open."""
 
-    def __init__(self, w, first="payments"):
-        self.server = w.server(server="experimental { agent_spiffe_id_as_selector = true }").start()
+    def __init__(self, w, first, ready):
+        """ready: runs before the first entry is created."""
+        self.server = w.server().start()
         recording(self.server)
         self.agent = named_agent(w, self.server, "web1")
+        ready(self.server)
         create(self.server, first)
         self.gets(first)
         self.caller = Caller(self.agent)
@@ -31,8 +39,7 @@ class Service:
 
     def gets(self, *identities, watched=False):
         """Waits until the agent serves the identities in this order, and the server knows that they are in use."""
-        until("the workload gets %s" % (identities,),
-              lambda: isinstance(got := ask(self.agent), bytes) and names(got) == list(identities), 40)
+        gets(self.agent, *identities)
         for name in identities if watched else ():
             becomes(lambda: holders(self.server, "/" + name)[:1], [("web1", "in use", 1)])
 
@@ -48,66 +55,75 @@ def quiet(what, err):
 
 @test("default-identity")
 def new_entry(w):
-    """A generated ID precedes the ID `payments`. Both remedies work."""
-    service = Service(w)
-    s = service.server
+    """At an agent that syncs like SPIRE's, a generated ID precedes the ID `payments`. Both remedies work."""
+    s = w.server().start()
+    agent = named_agent(w, s, "web1", agent=BY_ID)
+    create(s, "payments")
+    gets(agent, "payments")
     flags = "entry", "create", "-spiffeID", "/monitoring", "-parentID", "/host/web1", "-selector", OWN_UID
     status, out, err = s.cli(*flags, "-output", "json", code=None, entry_warnings=True)
     same("the result", (status, len(json.loads(out)["results"])), (0, 1))
     has("entry create", err, "Warning: /monitoring replaces /payments (entry payments) " + REPLACES, "on web1",
         "add a selector that those workloads lack", 'sorts after "payments"')
-    service.gets("monitoring", "payments")
+    gets(agent, "monitoring", "payments")
     s.cli("entry", "edit", "/monitoring", "-selector", OWN_UID, "-selector", "unix:gid:4242")
-    service.gets("payments")
+    gets(agent, "payments")
     s.cli("entry", "delete", "/monitoring")
     quiet("a later ID", warnings(s, *flags, "-entryID", "zz-monitoring"))
-    service.gets("payments", "monitoring")
+    gets(agent, "payments", "monitoring")
 
 
 @test("default-identity-commands", slow=True)
 def commands(w):
-    service = Service(w, "web")
+    """An edit or a deletion can still change the default identity at trefoil-agent."""
+    def create_older(server):
+        create(server, "zapp", selector="unix:uid:4242")
+        server.cli("apply", "-f", entries_file(w, "a.json", [entry("set", "unix:uid:4243")]), "-set", "a")
+
+    service = Service(w, "web", create_older)
     s = service.server
-    displaces, restores = "/app replaces /web (entry web)", "/web replaces /app (entry app)"
-    create(s, "app", selector="unix:uid:4242")
-    has("entry edit", warnings(s, "entry", "edit", "/app", "-selector", OWN_UID), displaces)
-    service.gets("app", "web", watched=True)
-    quiet("another field", warnings(s, "entry", "edit", "/app", "-x509SVIDTTL", "30m"))
-    has("entry update", warnings(s, "entry", "update", "-entryID", "app", "-spiffeID", "/app", "-parentID", "/host/db1",
-                                 "-selector", OWN_UID), restores, "history undo")
+    displaces, restores = "/zapp replaces /web (entry web)", "/web replaces /zapp (entry zapp)"
+    has("entry edit", warnings(s, "entry", "edit", "/zapp", "-selector", OWN_UID), displaces)
+    service.gets("zapp", "web", watched=True)
+    quiet("another field", warnings(s, "entry", "edit", "/zapp", "-x509SVIDTTL", "30m"))
+    has("entry update", warnings(s, "entry", "update", "-entryID", "zapp", "-spiffeID", "/zapp", "-parentID",
+                                 "/host/db1", "-selector", OWN_UID), restores, "history undo")
     service.gets("web", watched=True)
     has("history undo", warnings(s, "history", "undo", latest(s), "-yes"), displaces)
-    service.gets("app", "web", watched=True)
-    has("entry delete", warnings(s, "entry", "delete", "/app"), restores)
+    service.gets("zapp", "web", watched=True)
+    has("entry delete", warnings(s, "entry", "delete", "/zapp"), restores)
     service.gets("web", watched=True)
 
-    path = entries_file(w, "a.json", [entry("other", "unix:uid:4242"), entry("app", OWN_UID, OWN_GID)])
+    path = entries_file(w, "a.json", [entry("other", "unix:uid:4242"), entry("set", OWN_UID, OWN_GID)])
     for verb in "diff", "apply":
-        has(verb, warnings(s, verb, "-f", path, "-set", "a"), displaces, OWN_GID)
-    service.gets("app", "web", watched=True)
+        has(verb, warnings(s, verb, "-f", path, "-set", "a"), "/set replaces /web (entry web)", OWN_GID)
+    service.gets("set", "web", watched=True)
     path = entries_file(w, "a.json", [entry("other", "unix:uid:4242")])
-    has("-prune", warnings(s, "apply", "-f", path, "-set", "a", "-prune"), "/web replaces /app (entry set.a.app)")
+    has("-prune", warnings(s, "apply", "-f", path, "-set", "a", "-prune"), "/web replaces /set (entry set.a.set)")
     service.gets("web", watched=True)
+
+
+@test("default-identity-files", slow=True)
+def files(w):
+    s = w.server(server="experimental { agent_spiffe_id_as_selector = true }").start()
+    agent = named_agent(w, s, "web1", agent=BY_ID)
+    create(s, "web")
+    gets(agent, "web")
+
+    # The file's first entry exists, so its creation fails. The second entry displaces it.
+    path = entries_file(w, "data.json", [entry("web"), entry("b")])
+    status, _, err = s.cli("entry", "create", "-data", path, code=None, entry_warnings=True)
+    same("the status", status, 1)
+    has("the warning", err, "/b replaces /web (entry web)")
+    gets(agent, "b", "web")
 
     # The workload's agent receives this entry through a node entry and a second parent.
-    agent_id = json.loads(s.cli("holders", "/web", "-output", "json"))["holders"][0]["id"]
-    s.cli("entry", "create", "-node", "-spiffeID", "/all", "-selector", "spiffe_id:" + agent_id)
+    s.cli("entry", "create", "-node", "-spiffeID", "/all", "-selector", "spiffe_id:" + agent.id(s))
     s.cli("entry", "create", "-spiffeID", "/group", "-parentID", "/all", "-selector", "unix:uid:4243")
     path = entries_file(w, "data.json", [entry("w%d" % i, "unix:uid:%d" % (5000 + i), OWN_GID) for i in range(30)]
-                        + [entry("app", parent="/group")])
-    has("-data", warnings(s, "entry", "create", "-data", path), displaces)
-    service.gets("app", "web")
-
-
-@test("default-identity-repeated-file", slow=True)
-def repeated_file(w):
-    """The file's first entry exists, so its creation fails. The second entry displaces it."""
-    service = Service(w, "web")
-    path = entries_file(w, "data.json", [entry("web"), entry("app")])
-    status, _, err = service.server.cli("entry", "create", "-data", path, code=None, entry_warnings=True)
-    same("the status", status, 1)
-    has("the warning", err, "/app replaces /web (entry web)")
-    service.gets("app", "web")
+                        + [entry("a", parent="/group")])
+    has("-data", warnings(s, "entry", "create", "-data", path), "/a replaces /b (entry b)")
+    gets(agent, "a", "b", "web")
 
 
 @test("default-identity-searches", slow=True)
@@ -130,8 +146,10 @@ def searches(w):
 
 @test("default-identity-unrelated", slow=True)
 def unrelated(w):
-    service = Service(w)
-    s = service.server
+    s = w.server().start()
+    agent = named_agent(w, s, "web1", agent=BY_ID)
+    create(s, "payments")
+    gets(agent, "payments")
     named_agent(w, s, "db1")
     quiet("another agent", create(s, "a", parent="db1"))
     quiet("another workload", create(s, "b", selector="unix:uid:4242"))
@@ -146,7 +164,7 @@ def unrelated(w):
     status, _, err = s.cli("entry", "create", "-entryID", "a", "-spiffeID", "/f", "-parentID", "/host/web1",
                            "-selector", OWN_UID, code=None, entry_warnings=True)
     same("a failed write", (status, REPLACES in err), (1, False))
-    service.gets("payments")
+    gets(agent, "payments")
 
     team = role_caller(w, s, "team", "-allow", "entries:write", "-path", "/team/", "-parent", "/host/")
 
@@ -158,5 +176,5 @@ def unrelated(w):
         return err
 
     check("payments" not in create_as_team("h"), "the role sees /payments")
-    service.gets("team/h", "payments", watched=True)
+    gets(agent, "team/h", "payments")
     has("a role's own entry", create_as_team("g"), "/team/g replaces /team/h (entry h)")

@@ -54,7 +54,7 @@ static void start_agent(void)
 	signer = pki_signer(ca->key);
 	cache_put_bundle(agent.cache, new_bundle(TD, ca));
 	cache_put_bundle(agent.cache, new_bundle("other.org", ca));
-	cache_put(agent.cache, federated(new_entry("web", FORMAT("unix:uid:%u", geteuid())), "other.org"));
+	cache_put(agent.cache, federated(new_entry("web", FORMAT("unix:uid:%u", geteuid())), "other.org"), 0);
 	set_svid(agent.cache, "web", "chain");
 	agent.cache->is_known = agent.is_failing = true;
 	agent.sockets = &sockets;

@@ -22,7 +22,7 @@ static void teardown(void)
 
 static struct record *put(const char *id, const char *selectors)
 {
-	return cache_put(cache, new_entry(id, selectors));
+	return cache_put(cache, new_entry(id, selectors), 0);
 }
 
 /* --- entries --- */
@@ -51,7 +51,7 @@ CACHE_TEST(entries_for_an_svid_store_match_no_caller)
 	Pb__Entry *entry = new_entry("a", "unix:uid:1");
 
 	entry->store_svid = true;
-	CHECK(cache_put(cache, entry) != NULL);
+	CHECK(cache_put(cache, entry, 0) != NULL);
 	CHECK_STR(matching_ids(cache, "unix:uid:1"), "");
 }
 
@@ -70,7 +70,7 @@ CACHE_TEST(a_malformed_entry_is_rejected_and_replaces_nothing)
 	bad[5]->spiffe_id->path = "/a/../b";
 	bad[6]->id = "";
 	for (size_t i = 0; i < LENGTH(bad); i++)
-		CHECK(cache_put(cache, bad[i]) == NULL);
+		CHECK(cache_put(cache, bad[i], 0) == NULL);
 	CHECK_NUM(cache->n_records, 1);
 	CHECK_STR(matching_ids(cache, "unix:uid:1"), "a");
 }
@@ -160,12 +160,12 @@ CACHE_TEST(an_svid_is_dropped_if_the_spiffe_id_or_the_recipient_changes)
 
 	stored->store_svid = true;
 	put("a", "unix:uid:1");
-	cache_put(cache, stored);
+	cache_put(cache, stored, 0);
 	set_svid(cache, "a", "chain");
 	set_svid(cache, "b", "chain");
 	CHECK_NUM(cache->n_stored, 1);
 	renamed->spiffe_id->path = "/other";
-	CHECK(record_svid(cache_put(cache, renamed)) == NULL);
+	CHECK(record_svid(cache_put(cache, renamed, 0)) == NULL);
 	CHECK(record_svid(put("b", "unix:uid:1")) == NULL);
 	CHECK_NUM(cache->n_svids, 0);
 	CHECK_NUM(cache->n_stored, 0);

@@ -14,7 +14,7 @@ TEST(the_cache_keeps_exactly_the_synced_fields)
 
 	for (int variant = 1; variant <= 2; variant++) {
 		const Pb__Entry *entry = full_entry(arena, variant);
-		const struct record *record = cache_put(cache, entry);
+		const struct record *record = cache_put(cache, entry, 0);
 
 		CHECK(record != NULL && record_is_of(record, entry));
 		check_same_fields(record_entry(record, arena), entry, synced);
@@ -37,7 +37,7 @@ TEST(a_difference_in_any_synced_field_is_noticed)
 		mask_merge(&with, full, 1u << ENTRY_SPIFFE_ID | 1u << ENTRY_SELECTORS | 1u << field->id);
 		without = with;
 		mask_merge(&without, &none, 1u << field->id);
-		CHECK(record_equals(cache_put(cache, &with), &with));
+		CHECK(record_equals(cache_put(cache, &with, 0), &with));
 		if (record_equals(cache_find(cache, with.id), &without) == mask_has(synced, field->id))
 			fail_msg("field %s", field->name);
 	}

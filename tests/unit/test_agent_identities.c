@@ -58,7 +58,7 @@ static void put_with_hint(const char *id, const char *selectors, const char *hin
 
 	entry->hint = hint;
 	entry->created_at = created_at;
-	cache_put(agent.cache, entry);
+	cache_put(agent.cache, entry, 0);
 }
 
 IDENTITY_TEST(of_entries_with_the_same_hint_the_oldest_is_used)
@@ -79,19 +79,19 @@ IDENTITY_TEST(admin_and_downstream_entries_can_be_excluded)
 	Pb__Entry *admin = new_entry("admin", CALLER), *downstream = new_entry("downstream", CALLER);
 
 	admin->admin = downstream->downstream = true;
-	cache_put(agent.cache, admin);
-	cache_put(agent.cache, downstream);
-	cache_put(agent.cache, new_entry("plain", CALLER));
+	cache_put(agent.cache, admin, 0);
+	cache_put(agent.cache, downstream, 0);
+	cache_put(agent.cache, new_entry("plain", CALLER), 0);
 	CHECK_STR(entry_ids(NOT_PRIVILEGED), "plain");
 	CHECK_STR(entry_ids(0), "admin downstream plain");
 }
 
 IDENTITY_TEST(a_caller_gets_the_local_bundle_first_and_then_those_of_its_entries)
 {
-	cache_put(agent.cache, federated(new_entry("a", CALLER), "z.org"));
-	cache_put(agent.cache, federated(new_entry("b", CALLER), "missing.org"));
-	cache_put(agent.cache, federated(new_entry("c", CALLER), TD));
-	cache_put(agent.cache, federated(new_entry("d", "unix:uid:2"), "a.org"));
+	cache_put(agent.cache, federated(new_entry("a", CALLER), "z.org"), 0);
+	cache_put(agent.cache, federated(new_entry("b", CALLER), "missing.org"), 0);
+	cache_put(agent.cache, federated(new_entry("c", CALLER), TD), 0);
+	cache_put(agent.cache, federated(new_entry("d", "unix:uid:2"), "a.org"), 0);
 	CHECK_STR(bundle_names(CALLER), TD " z.org");
 	CHECK_STR(bundle_names(CALLER " unix:uid:2"), TD " a.org z.org");
 	CHECK_STR(bundle_names("unix:uid:3"), TD);
@@ -99,7 +99,7 @@ IDENTITY_TEST(a_caller_gets_the_local_bundle_first_and_then_those_of_its_entries
 
 IDENTITY_TEST(without_the_local_bundle_there_are_no_identities)
 {
-	cache_put(agent.cache, new_entry("a", CALLER));
+	cache_put(agent.cache, new_entry("a", CALLER), 0);
 	cache_remove_bundle(agent.cache, TD);
 	CHECK_STR(entry_ids(0), "");
 	CHECK_STR(bundle_names(CALLER), "");
@@ -110,8 +110,8 @@ IDENTITY_TEST(a_caller_waits_for_missing_svids_unless_the_servers_are_unreachabl
 	struct identities ids;
 	bool wait;
 
-	cache_put(agent.cache, new_entry("a", CALLER));
-	cache_put(agent.cache, new_entry("b", CALLER));
+	cache_put(agent.cache, new_entry("a", CALLER), 0);
+	cache_put(agent.cache, new_entry("b", CALLER), 0);
 	set_svid(agent.cache, "b", "chain");
 	for (int failing = 0; failing < 2; failing++) {
 		agent.is_failing = failing;
@@ -137,8 +137,8 @@ static bool response_has_changed(void)
 
 IDENTITY_TEST(only_changes_of_its_own_svids_and_roots_concern_a_caller)
 {
-	cache_put(agent.cache, federated(new_entry("a", CALLER), "a.org"));
-	cache_put(agent.cache, new_entry("other", "unix:uid:2"));
+	cache_put(agent.cache, federated(new_entry("a", CALLER), "a.org"), 0);
+	cache_put(agent.cache, new_entry("other", "unix:uid:2"), 0);
 	set_svid(agent.cache, "a", "chain");
 	CHECK(response_has_changed());
 	set_svid(agent.cache, "other", "chain");
@@ -160,7 +160,7 @@ static enum code validate(const char *token)
 	Pb__WorkloadValidateRequest request = PB__WORKLOAD_VALIDATE_REQUEST__INIT;
 	struct identities ids;
 
-	cache_put(agent.cache, federated(new_entry("a", CALLER), "a.org"));
+	cache_put(agent.cache, federated(new_entry("a", CALLER), "a.org"), 0);
 	ids = identities(CALLER, 0);
 	request.audience = "db";
 	request.svid = token;

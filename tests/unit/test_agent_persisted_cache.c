@@ -28,7 +28,7 @@ static void setup(void)
 {
 	agent_fixture_open();
 	restart();
-	cache_put(cache, new_entry("a", "unix:uid:1"));
+	cache_put(cache, new_entry("a", "unix:uid:1"), 0);
 	set_svid(cache, "a", "chain");
 	cache->is_known = true;
 	kept_flush(cache);
@@ -73,7 +73,7 @@ CACHE_TEST(entries_svids_bundles_and_jwts_survive_restarts)
 	entry->revision_number = 7;
 	entry->created_at = 1234;
 	entry->additional_attributes->jwt_svid_include_jti = true;
-	cache_put(cache, entry);
+	cache_put(cache, entry, 0);
 	cache_put_bundle(cache, new_bundle(TD, ca));
 	put_jwt(cache, 1, "token");
 	for (int i = 0; i < 2; i++) { /* the first restart reads appended changes, the second a rewritten file */
@@ -101,7 +101,7 @@ CACHE_TEST(entries_svids_bundles_and_jwts_survive_restarts)
 
 CACHE_TEST(removals_survive_a_restart)
 {
-	cache_put(cache, new_entry("b", "unix:uid:1"));
+	cache_put(cache, new_entry("b", "unix:uid:1"), 0);
 	cache_put_bundle(cache, new_bundle("other.org", new_ca("one")));
 	kept_flush(cache);
 	cache_remove(cache, cache_find(cache, "b"));
@@ -127,7 +127,7 @@ CACHE_TEST(expired_svids_are_not_served_after_a_restart)
 CACHE_TEST(nothing_is_saved_before_the_first_complete_sync)
 {
 	restart_as("second", "agent SVID");
-	cache_put(cache, new_entry("b", "unix:uid:1"));
+	cache_put(cache, new_entry("b", "unix:uid:1"), 0);
 	kept_flush(cache);
 	restart_as("second", "agent SVID");
 	CHECK(is_empty());
@@ -218,7 +218,7 @@ CACHE_TEST(an_incomplete_last_change_is_ignored)
 	const char *name = cache_file();
 	struct span before = read_path(path_of(name)), after;
 
-	cache_put(cache, new_entry("b", "unix:uid:1"));
+	cache_put(cache, new_entry("b", "unix:uid:1"), 0);
 	kept_flush(cache);
 	after = read_path(path_of(name));
 	CHECK(after.len > before.len);
@@ -296,7 +296,7 @@ static void evict_and_delete_a(void)
 
 static void update_and_delete_a(void)
 {
-	cache_put(cache, new_entry("a", "unix:uid:2"));
+	cache_put(cache, new_entry("a", "unix:uid:2"), 0);
 	delete_a();
 }
 
@@ -305,7 +305,7 @@ static void rename_a(void)
 	Pb__Entry *entry = new_entry("a", "unix:uid:1");
 
 	entry->spiffe_id->path = "/other";
-	cache_put(cache, entry);
+	cache_put(cache, entry, 0);
 }
 
 CACHE_TEST(the_keys_of_a_deleted_entry_leave_the_file)
@@ -313,10 +313,10 @@ CACHE_TEST(the_keys_of_a_deleted_entry_leave_the_file)
 	static void (*const changes[])(void) = { delete_a, renew_and_delete_a, evict_and_delete_a, update_and_delete_a,
 						 rename_a };
 
-	cache_put(cache, new_entry("b", "unix:uid:1"));
+	cache_put(cache, new_entry("b", "unix:uid:1"), 0);
 	set_svid(cache, "b", "other");
 	for (size_t i = 0; i < LENGTH(changes); i++) {
-		cache_put(cache, new_entry("a", "unix:uid:1"));
+		cache_put(cache, new_entry("a", "unix:uid:1"), 0);
 		set_svid(cache, "a", "chain");
 		kept_flush(cache);
 		CHECK(file_has("key of chain"));
@@ -328,7 +328,7 @@ CACHE_TEST(the_keys_of_a_deleted_entry_leave_the_file)
 
 CACHE_TEST(a_large_file_is_not_rewritten_for_each_deletion_but_soon_and_after_a_restart)
 {
-	cache_put(cache, new_entry("large", "unix:uid:1"));
+	cache_put(cache, new_entry("large", "unix:uid:1"), 0);
 	set_svid(cache, "large", FORMAT("%200000d", 1));
 	kept_flush(cache);
 	CHECK_NUM(kept_purge_due_ms(cache), INT64_MAX);
@@ -339,7 +339,7 @@ CACHE_TEST(a_large_file_is_not_rewritten_for_each_deletion_but_soon_and_after_a_
 	kept_flush(cache);
 	CHECK(!file_has("key of chain"));
 
-	cache_put(cache, new_entry("a", "unix:uid:1"));
+	cache_put(cache, new_entry("a", "unix:uid:1"), 0);
 	set_svid(cache, "a", "chain");
 	delete_a();
 	kept_flush(cache);
@@ -353,7 +353,7 @@ CACHE_TEST(a_pending_deletion_from_an_svid_store_survives_restarts)
 	Pb__Entry *entry = new_entry("stored", "vault:name:x");
 
 	entry->store_svid = true;
-	cache_remove(cache, cache_put(cache, entry));
+	cache_remove(cache, cache_put(cache, entry, 0));
 	for (int i = 0; i < 2; i++) { /* the first restart reads appended changes, the second a rewritten file */
 		kept_flush(cache);
 		restart();

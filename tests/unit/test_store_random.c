@@ -170,7 +170,7 @@ static void authorize(struct model *m, unsigned n, bool *may)
 	}
 }
 
-static enum code see_blob(struct span blob, void *ctx, struct err *err __attribute__((unused)))
+static enum code see_blob(struct span blob, uint32_t, void *ctx, struct err *err __attribute__((unused)))
 {
 	struct seen *seen = ctx;
 

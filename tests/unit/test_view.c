@@ -27,7 +27,7 @@ static const char *list(struct state *s, const struct entry_filter *filter, uint
 	return arena_strdup(s->arena, buf_text(&out));
 }
 
-static enum code keep_blob(struct span blob, void *ctx, struct err *err __attribute__((unused)))
+static enum code keep_blob(struct span blob, uint32_t, void *ctx, struct err *err __attribute__((unused)))
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__Entry *entry = message_unpack(&pb__entry__descriptor, blob, arena);

@@ -26,7 +26,8 @@ struct record { /* an entry */
 	const char *filed;                      /* the selector under which it is found */
 	struct svid *svid;                      /* NULL: none. It may have ended: record_svid */
 	int64_t revision, created_at;
-	int64_t expires_at_s;        /* 0: never; see cache_put_entry */
+	int64_t expires_at_s;        /* 0: never */
+	uint32_t number;             /* see proto/entry_age.h */
 	uint8_t hash[SYNC_HASH_LEN]; /* see agent/sync/delta.c; zeros: none */
 	int64_t refused_ms; /* when the server last refused its SVID; 0: it has not */
 	uint32_t rank;      /* in the round `used`; see agent_use_svid */
@@ -94,6 +95,7 @@ struct cache {
 	struct link jwts;
 	size_t n_jwts, jwt_bytes, jwts_max;
 	uint64_t changes; /* of records, X509-SVIDs and bundles */
+	uint64_t order_cutoff; /* see proto/entry_age.h; 0: no server has given one */
 	uint32_t round;   /* records that were `used` in it are in use */
 	bool is_known;    /* a server has told all entries once: a caller without one has none */
 	struct kept *kept; /* kept.h: hears of each change; NULL: nobody does */
@@ -112,7 +114,7 @@ struct record *cache_next(const struct cache *cache, size_t *bucket, const struc
 #define CACHE_FOR(at, bucket, cache) for (struct record *at = cache_next(cache, &(bucket), NULL); at != NULL; at = cache_next(cache, &(bucket), at))
 
 /* In the place of the one with its id, whose SVID stays, due at once, if the SPIFFE ID is the same. NULL: it is not well formed. */
-struct record *cache_put(struct cache *cache, const Pb__Entry *entry);
+struct record *cache_put(struct cache *cache, const Pb__Entry *entry, uint32_t number);
 void cache_remove(struct cache *cache, struct record *record);
 void cache_forget_departed(struct cache *cache, struct record **at); /* `at` is a link in cache->departed */
 Pb__Entry *record_entry(const struct record *record, struct arena *arena);
@@ -123,12 +125,11 @@ bool record_equals(const struct record *record, const Pb__Entry *entry); /* in a
 void cache_set_svid(struct cache *cache, struct record *record, const struct svid *svid); /* copied; NULL: none */
 const struct svid *record_svid(const struct record *record);                              /* NULL: none is valid now */
 
-/* Those for callers whose selectors are all among these, by their ids. */
+/* Those for callers whose selectors are all among these, in the order of proto/entry_age.h. */
 size_t cache_match(const struct cache *cache, const char *selectors, struct arena *arena, struct record ***out);
 
 /* --- expiry: an expired record stays until a server stops sending it, but no caller gets it --- */
 
-struct record *cache_put_entry(struct cache *cache, const Pb__Entry *entry); /* cache_put, with the entry's expiry */
 size_t cache_match_unexpired(const struct cache *cache, const char *selectors, struct arena *arena,
 			     struct record ***out);
 void cache_check_entry_expiry(struct cache *cache); /* counts an expiry as a change */

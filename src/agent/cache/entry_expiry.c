@@ -10,15 +10,6 @@ static bool has_expired(const struct record *record)
 	return record->expires_at_s != 0 && record->expires_at_s <= clock_wall_s();
 }
 
-struct record *cache_put_entry(struct cache *cache, const Pb__Entry *entry)
-{
-	struct record *record = cache_put(cache, entry);
-
-	if (record != NULL)
-		record->expires_at_s = entry->expires_at;
-	return record;
-}
-
 size_t cache_match_unexpired(const struct cache *cache, const char *selectors, struct arena *arena,
 			     struct record ***out)
 {

@@ -82,9 +82,13 @@ static void note(struct kept *kept, const Pb__Kept *message)
 void kept_entry(struct kept *kept, const struct record *record)
 {
 	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Kept message = PB__KEPT__INIT;
 
-	if (kept != NULL && kept->file != NULL)
-		NOTE(kept, entry, record_entry(record, arena));
+	if (kept == NULL || kept->file == NULL)
+		return;
+	message.entry = record_entry(record, arena);
+	message.entry_number = record->number;
+	note(kept, &message);
 }
 
 void kept_svid(struct kept *kept, const struct record *record)
@@ -259,7 +263,7 @@ static void take(struct cache *cache, const Pb__Kept *message)
 	if (message->bundle != NULL)
 		cache_put_bundle(cache, message->bundle);
 	else if (message->entry != NULL)
-		cache_put_entry(cache, message->entry);
+		cache_put(cache, message->entry, message->entry_number);
 	else if (message->jwt != NULL && message->jwt->key.len == JWT_KEY_LEN)
 		cache_put_jwt(cache, message->jwt);
 	else if (message->gone_bundle[0] != '\0')

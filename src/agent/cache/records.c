@@ -9,6 +9,7 @@
 #include "base/span_text.h"
 #include "base/sum.h"
 #include "ca/der.h"
+#include "proto/entry_age.h"
 #include "proto/entry_fields.h"
 #include "proto/pb.h"
 
@@ -131,6 +132,7 @@ static struct record *record_new(const Pb__Entry *entry, const char *spiffe_id)
 	record->federates_with = record->id + federates_at;
 	record->revision = entry->revision_number;
 	record->created_at = entry->created_at;
+	record->expires_at_s = entry->expires_at;
 	record->is_privileged = entry->admin || entry->downstream;
 	record->is_stored = entry->store_svid;
 	record->on_demand = more != NULL && more->disable_x509_svid_prefetch;
@@ -328,7 +330,7 @@ void cache_forget_departed(struct cache *cache, struct record **at)
 	kept_purge(cache->kept);
 }
 
-struct record *cache_put(struct cache *cache, const Pb__Entry *entry)
+struct record *cache_put(struct cache *cache, const Pb__Entry *entry, uint32_t number)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct record *old = cache_find(cache, entry->id), *record;
@@ -337,6 +339,7 @@ struct record *cache_put(struct cache *cache, const Pb__Entry *entry)
 	if (!is_well_formed(entry) || id_from_parts(entry->spiffe_id->trust_domain, entry->spiffe_id->path, arena, &id, NULL) != CODE_OK)
 		return NULL;
 	record = record_new(entry, id.text);
+	record->number = number == 0 && old != NULL ? old->number : number;
 	if (old != NULL) {
 		record->used = old->used;
 		record->fetched_s = old->fetched_s;
@@ -398,9 +401,16 @@ static bool applies(const struct record *record, const char *selectors)
 	return !record->is_stored;
 }
 
-static int by_id(const void *a, const void *b)
+static struct entry_place place_of(const void *item)
 {
-	return strcmp((*(struct record *const *)a)->id, (*(struct record *const *)b)->id);
+	const struct record *record = *(struct record *const *)item;
+
+	return (struct entry_place){ record->id, entry_age(record->created_at, record->number) };
+}
+
+static int by_place(const void *a, const void *b, void *cutoff)
+{
+	return entry_place_compare(place_of(a), place_of(b), *(const uint64_t *)cutoff);
 }
 
 size_t cache_match(const struct cache *cache, const char *selectors, struct arena *arena, struct record ***out)
@@ -413,7 +423,7 @@ size_t cache_match(const struct cache *cache, const char *selectors, struct aren
 			if (strcmp(record->filed, at) == 0 && applies(record, selectors))
 				buf_append(&found, &record, sizeof record);
 	*out = arena_memdup(arena, found.data, found.len);
-	qsort(*out, found.len / sizeof **out, sizeof **out, by_id);
+	qsort_r(*out, found.len / sizeof **out, sizeof **out, by_place, &(uint64_t){ cache->order_cutoff });
 	for (size_t i = 0; i < found.len / sizeof **out; i++) /* a caller may have a selector twice */
 		if (n == 0 || (*out)[i] != (*out)[n - 1])
 			(*out)[n++] = (*out)[i];

@@ -79,6 +79,7 @@ struct agent {
 	int64_t bootstrap_since_s;
 	bool rebootstraps;
 	bool must_attest;
+	bool replaces_agent;                    /* the data directory is from an agent that ordered entries by ID */
 	const struct handover_policy *handover; /* NULL without -handover */
 	int64_t superseded_ms;      /* when the agent last learned that another agent has attested with its ID */
 	int64_t file_wait_until_ms; /* for a bundle or credentials that it cannot read; 0: it is not waiting */

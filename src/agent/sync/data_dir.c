@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The agent's data directory. The file agent-data.json holds the agent's own SVID and the cached trust bundle, with
  * each certificate as PEM in base64. The format is SPIRE Agent's, so either agent can start from the other's directory.
- * In a large fleet it also has reconnect_spread_ms, which SPIRE Agent ignores.
+ * SPIRE Agent ignores order_cutoff and reconnect_spread_ms, and drops them when it writes the file.
  * The file is always replaced atomically. */
 #include "agent/sync/inside.h"
 
@@ -47,6 +47,8 @@ static void put_data(const struct agent *agent, const struct node_svid *svid, st
 	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
 		put_cert(text, pb_span(agent->trusted->x509_authorities[i]->asn1));
 	json_write(text, J_END_ARRAY, J_BOOL("reattestable", svid->can_reattest),
+		   J_IF(agent->cache->order_cutoff != 0 || !agent->replaces_agent,
+			J_NUM("order_cutoff", agent->cache->order_cutoff)),
 		   J_IF(agent->reconnect_spread_ms >= STORED_SPREAD_MIN_MS,
 			J_NUM("reconnect_spread_ms", agent->reconnect_spread_ms)),
 		   J_END_OBJECT);
@@ -128,11 +130,13 @@ struct stored_data {
 	size_t n_bundle, n_svid;
 	bool reattestable;
 	uint32_t reconnect_spread_ms;
+	uint64_t order_cutoff;
+	bool knows_order; /* the file has order_cutoff, which may be 0 */
 };
 
 static enum code parse_data(struct span text, struct arena *arena, struct stored_data *out, struct err *err)
 {
-	const struct json *data, *reattestable, *spread;
+	const struct json *data, *reattestable, *spread, *cutoff;
 	uint64_t spread_ms;
 
 	TRY(json_parse((const char *)text.data, text.len, arena, &data, err));
@@ -141,6 +145,8 @@ static enum code parse_data(struct span text, struct arena *arena, struct stored
 	spread = json_get(data, "reconnect_spread_ms");
 	if (spread != NULL && spread->kind == JSON_NUMBER && json_uint64(spread, &spread_ms) && spread_ms <= UINT32_MAX)
 		out->reconnect_spread_ms = (uint32_t)spread_ms;
+	cutoff = json_get(data, "order_cutoff");
+	out->knows_order = cutoff != NULL && cutoff->kind == JSON_NUMBER && json_uint64(cutoff, &out->order_cutoff);
 	TRY(read_certs(json_get(data, "bundle"), arena, &out->bundle, &out->n_bundle, err));
 	return read_certs(json_get(data, "svid"), arena, &out->svid, &out->n_svid, err);
 }
@@ -210,6 +216,8 @@ static void restore(struct agent *agent, const struct stored_data *stored, struc
 		bundle.x509_authorities[i]->asn1 = pb_bytes(stored->bundle[i]);
 	}
 	agent->has_cached_bundle = n > 0;
+	agent->cache->order_cutoff = stored->order_cutoff;
+	agent->replaces_agent = stored->n_svid > 0 && !stored->knows_order;
 	set_reconnect_spread(agent, stored->reconnect_spread_ms);
 	if (n > 0)
 		trust_bundle(agent, &bundle);

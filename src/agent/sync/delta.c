@@ -109,7 +109,7 @@ static enum code take_item(struct agent *agent, const Pb__AgentSyncResponse__Ite
 	if (item->hash.len != SYNC_HASH_LEN)
 		return err_set(err, CODE_INTERNAL, "the server sent a hash of %zu bytes", item->hash.len);
 	if (item->entry != NULL) {
-		record = store_entry(agent, item->entry, &progress->counts);
+		record = store_entry(agent, item->entry, item->number, &progress->counts);
 	} else if (item->bundle != NULL) {
 		if (strcmp(item->bundle->trust_domain, agent->config->trust_domain) == 0)
 			TRY(store_own_bundle(agent, item->bundle, err));
@@ -224,7 +224,14 @@ static enum code exchange(struct agent *agent, struct extras *extras, struct pro
 	if (extras->signs)
 		TRY(add_due_keys(agent, arena, &request, &keys, err));
 	extras->renews = extras->signs = false; /* only the first call carries them */
+	request.lacks_cutoff = agent->cache->order_cutoff == 0;
+	request.replaces_agent = agent->replaces_agent;
 	TRY(call_with_report(agent, &request, arena, &response, err));
+	if (request.lacks_cutoff && response->order_cutoff != 0) {
+		agent->cache->order_cutoff = response->order_cutoff;
+		agent->cache->changes++;
+		persist_later(agent, "Could not store the order of identities");
+	}
 	if (request.renewal == NULL && leader_search_is_due(agent, response->news))
 		TRY(leader_search(agent, err)); /* first, so that stale state does not replace newer state */
 	agent->digest.len = 0;

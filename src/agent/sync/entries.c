@@ -53,14 +53,16 @@ static void confirm(struct syncing *s, struct record *record)
 		record->unsettled_since_s = SETTLED;
 }
 
-struct record *store_entry(struct agent *agent, const Pb__Entry *entry, struct entry_counts *counts)
+struct record *store_entry(struct agent *agent, const Pb__Entry *entry, uint32_t number, struct entry_counts *counts)
 {
 	struct record *record = cache_find(agent->cache, entry->id);
 	bool is_new = record == NULL;
 
-	if (!is_new && record_equals(record, entry))
+	if (!is_new && record_equals(record, entry)) {
+		record->number = number ?: record->number;
 		return record;
-	record = cache_put_entry(agent->cache, entry);
+	}
+	record = cache_put(agent->cache, entry, number);
 	if (record == NULL) {
 		log_warn("Received malformed entry from SPIRE server; are the server and agent versions compatible?",
 			 MANAGER, KV("entry_id", entry->id));
@@ -76,7 +78,7 @@ struct record *store_entry(struct agent *agent, const Pb__Entry *entry, struct e
 static void take_entry(struct syncing *s, const Pb__Entry *entry)
 {
 	uint64_t before = s->counts.added + s->counts.updated;
-	struct record *record = store_entry(s->agent, entry, &s->counts);
+	struct record *record = store_entry(s->agent, entry, 0, &s->counts);
 
 	if (record == NULL)
 		return;

@@ -35,7 +35,7 @@ static const char *problem_of(const struct agent *agent, const struct record *re
 
 uint64_t holdings_sum(const struct agent *agent)
 {
-	uint64_t sum = 1;
+	uint64_t sum = 1 + 2 * agent->cache->order_cutoff;
 	size_t bucket;
 
 	CACHE_FOR (record, bucket, agent->cache) {
@@ -78,6 +78,7 @@ struct span holdings_encode(const struct agent *agent, struct arena *arena)
 	size_t bucket, n = 0;
 
 	head.now = clock_wall_s();
+	head.order_cutoff = agent->cache->order_cutoff;
 	pb_encode(&head, &out);
 	for (int is_used = 1; is_used >= 0; is_used--)
 		CACHE_FOR (record, bucket, agent->cache)

@@ -62,7 +62,7 @@ struct entry_counts {
 	uint64_t added, updated;
 };
 /* Returns the cached record, which stays as it is if it equals the entry. NULL: the entry is malformed. */
-struct record *store_entry(struct agent *agent, const Pb__Entry *entry, struct entry_counts *counts);
+struct record *store_entry(struct agent *agent, const Pb__Entry *entry, uint32_t number, struct entry_counts *counts);
 /* Completes a sync: removes the records whose `seen` is another sync's, and updates the metrics. */
 void remove_unseen_entries(struct agent *agent, const struct entry_counts *counts);
 

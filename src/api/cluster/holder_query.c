@@ -29,7 +29,7 @@ enum code keyed_entries_add(const struct entry_row *row, void *ctx, struct err *
 	return CODE_OK;
 }
 
-enum code keyed_entries_add_blob(struct span blob, void *ctx, struct err *err)
+enum code keyed_entries_add_blob(struct span blob, uint32_t, void *ctx, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct keyed_entries *all = ctx;

@@ -170,7 +170,7 @@ static void compare_hints(struct search *s, const Pb__Entry *other)
 	}
 }
 
-static enum code compare_stored_hint(struct span blob, void *ctx, struct err *err __attribute__((unused)))
+static enum code compare_stored_hint(struct span blob, uint32_t, void *ctx, struct err *err __attribute__((unused)))
 {
 	struct entry_peek peek;
 

@@ -286,8 +286,10 @@ static enum code add_holder(struct query *q, struct found *rows, size_t n)
 
 	TRY(call_view(q->call, &view));
 	describe_holder(q, view, rows[0].holder->id, &s.common);
-	for (size_t i = 0; i < n; i++)
+	for (size_t i = 0; i < n; i++) {
 		s.common.counts_workloads |= rows[i].holder->is_reporting;
+		s.common.order_cutoff = s.common.order_cutoff ?: rows[i].holder->order_cutoff;
+	}
 	for (size_t from = 0, to = 0; from < n; from = to) {
 		const struct keyed_entry *entry;
 		Pb__Holder holder = s.common;

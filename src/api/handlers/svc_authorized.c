@@ -47,7 +47,7 @@ struct gathering {
 	uint32_t set;
 };
 
-static enum code get_one(struct span blob, void *ctx, struct err *err)
+static enum code get_one(struct span blob, uint32_t, void *ctx, struct err *err)
 {
 	struct gathering *gathering = ctx;
 
@@ -123,7 +123,7 @@ static size_t kept_bytes(const struct sync *sync)
 	return sync->entries.len + sync->index_cap * sizeof *sync->index + arena_used(sync->ids);
 }
 
-static enum code know_one(struct span blob, void *ctx, struct err *err)
+static enum code know_one(struct span blob, uint32_t, void *ctx, struct err *err)
 {
 	struct sync *sync = ctx;
 	struct sync_entry *entry;

@@ -52,7 +52,7 @@ static void add_page(struct sync_answer *answer)
 	answer->pages[answer->n_pages++] = (struct buf){ 0 };
 }
 
-static enum code add_entry(struct span blob, void *ctx, struct err *err)
+static enum code add_entry(struct span blob, uint32_t, void *ctx, struct err *err)
 {
 	struct making *making = ctx;
 	struct sync_answer *answer = making->answer;

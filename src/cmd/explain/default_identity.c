@@ -10,6 +10,7 @@
 #include "cmd/explain/chain_steps.h"
 #include "cmd/holders.h"
 #include "cmd/input/convert.h"
+#include "proto/entry_age.h"
 #include "proto/holding_key.h"
 #include "store/agent_name.h"
 
@@ -37,6 +38,7 @@ struct search {
 struct known {
 	const Pb__Entry *stored;
 	struct entry_write *write;
+	uint32_t n_listed_later; /* in the last list for a workload */
 	bool has_holders; /* the server was asked for them */
 };
 
@@ -233,34 +235,63 @@ static bool is_hidden(const struct search *s, const Pb__Entry *entry, const Pb__
 	return false;
 }
 
-static const Pb__Entry *first_of(const struct search *s, const Pb__Entry **all, size_t n)
+/* The API has no entry's number, but lists entries in the order of their numbers. So in the second of an agent's
+ * cut-off, all entries count as later ones. */
+static struct entry_place place_of(const struct search *s, const Pb__Entry *entry)
+{
+	const struct known *known = known_of(s, entry->id);
+	int64_t created_s = known->stored != NULL ? known->stored->created_at : 0;
+
+	return (struct entry_place){ entry->id, entry_age(created_s, UINT32_MAX - known->n_listed_later) };
+}
+
+static const Pb__Entry *first_of(const struct search *s, const Pb__Holder *agent, const Pb__Entry **all, size_t n)
 {
 	const Pb__Entry *first = NULL;
 
 	for (size_t i = 0; i < n; i++)
-		if (!all[i]->store_svid && (first == NULL || strcmp(all[i]->id, first->id) < 0) &&
-		    !is_hidden(s, all[i], all, n))
+		if (!all[i]->store_svid && !is_hidden(s, all[i], all, n) &&
+		    (first == NULL ||
+		     entry_place_compare(place_of(s, all[i]), place_of(s, first), agent->order_cutoff) < 0))
 			first = all[i];
 	return first;
 }
 
-/* Sets the first entry before and after the writes, for a workload on this agent with the selectors of `workload`. */
-static void find_defaults(struct search *s, const char *agent_id, const Pb__Entry *workload, const Pb__Entry **before,
-			  const Pb__Entry **after)
+/* Also lists the entry that is changed, which shows its place among those of the same second. */
+static const Pb__ListEntriesResponse *list_candidates(struct search *s, const Pb__Entry *workload,
+						      const Pb__Entry *changed)
 {
+	Pb__Selector **selectors = NULL;
 	struct strings ids = { 0 };
-	const Pb__ListEntriesResponse *stored = list_matching(s, workload->selectors, workload->n_selectors,
-							      PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET, &ids);
+	const Pb__ListEntriesResponse *found;
+	size_t n = 0;
+
+	for (size_t i = 0; i < workload->n_selectors; i++)
+		ARENA_PUSH(s->chain.cli->arena, selectors, n, workload->selectors[i]);
+	for (size_t i = 0; changed != NULL && i < changed->n_selectors; i++)
+		if (!selectors_have_all(selectors, n, &changed->selectors[i], 1))
+			ARENA_PUSH(s->chain.cli->arena, selectors, n, changed->selectors[i]);
+	found = list_matching(s, selectors, n, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET, &ids);
+	fetch_uses(s, ids);
+	for (size_t i = 0; i < found->n_entries; i++)
+		known_of(s, found->entries[i]->id)->n_listed_later = (uint32_t)(found->n_entries - i);
+	return found;
+}
+
+/* Sets the first entry before and after the writes, for a workload on this agent with the selectors of `workload`. */
+static void find_defaults(struct search *s, const Pb__Holder *agent, const Pb__Entry *workload,
+			  const Pb__Entry *changed, const Pb__Entry **before, const Pb__Entry **after)
+{
+	const Pb__ListEntriesResponse *stored = list_candidates(s, workload, changed);
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__Entry **old = NULL, **new = NULL;
 	size_t n_old = 0, n_new = 0;
 
-	fetch_uses(s, ids);
 	for (size_t i = 0; i < stored->n_entries; i++) {
 		const Pb__Entry *entry = stored->entries[i];
 
 		/* The holders have shown these parents, which saves a call for the parent of each other host. */
-		if (*slot_of(s, "receives", agent_id, entry->parent_id->path) == NULL)
+		if (!implies(workload, entry) || *slot_of(s, "receives", agent->id, entry->parent_id->path) == NULL)
 			continue;
 		ARENA_PUSH(arena, old, n_old, entry);
 		if (known_of(s, entry->id)->write == NULL)
@@ -268,10 +299,10 @@ static void find_defaults(struct search *s, const char *agent_id, const Pb__Entr
 	}
 	for (const struct entry_write *write = s->writes; write < s->writes + s->n; write++)
 		if (write->after != NULL && implies(workload, write->after) &&
-		    receives(s, agent_id, write->after->parent_id, 0))
+		    receives(s, agent->id, write->after->parent_id, 0))
 			ARENA_PUSH(arena, new, n_new, write->after);
-	*before = first_of(s, old, n_old);
-	*after = first_of(s, new, n_new);
+	*before = first_of(s, agent, old, n_old);
+	*after = first_of(s, agent, new, n_new);
 }
 
 /* --- the check --- */
@@ -281,9 +312,10 @@ static void check_workload(struct search *s, const Pb__Holder *agent, const Pb__
 {
 	struct arena *arena = s->chain.cli->arena;
 	const Pb__Entry *before, *after;
+	bool is_by_id = agent->order_cutoff == 0;
 	const char *remedy, *text;
 
-	find_defaults(s, agent->id, workload, &before, &after);
+	find_defaults(s, agent, workload, write->before, &before, &after);
 	if (before == NULL || after == NULL || same_id(before->spiffe_id, after->spiffe_id) ||
 	    *slot_of(s, "uses", agent->id, before->id) == NULL)
 		return;
@@ -295,18 +327,19 @@ static void check_workload(struct search *s, const Pb__Holder *agent, const Pb__
 	*slot_of(s, "reported", before->id, after->id) = s;
 	if (after == write->after && strcmp(after->id, before->id) != 0)
 		remedy = arena_printf(arena,
-				      "add a selector that those workloads lack to %s, or replace its entry with one "
-				      "whose ID sorts after \"%s\"",
-				      after->spiffe_id->path, before->id);
+				      "add a selector that those workloads lack to %s, or replace its entry with a new "
+				      "one%s",
+				      after->spiffe_id->path,
+				      is_by_id ? arena_printf(arena, " whose ID sorts after \"%s\"", before->id) : "");
 	else
 		remedy = "leave that entry unchanged, or revert the change with `" NAME " history undo`";
 	text = arena_printf(
 		arena,
 		"%s replaces %s (entry %s) as the default identity of running workloads with %s, such as on "
-		"%s. Agents serve the lowest entry ID first. To keep %s, %s",
+		"%s. %sTo keep %s, %s",
 		after->spiffe_id->path, before->spiffe_id->path, before->id,
 		selectors_text(&s->chain, workload->selectors, workload->n_selectors), agent->name,
-		before->spiffe_id->path, remedy);
+		is_by_id ? "That agent serves the lowest entry ID first. " : "", before->spiffe_id->path, remedy);
 	ARENA_PUSH(arena, write->warnings.items, write->warnings.n, text);
 }
 

@@ -6,8 +6,8 @@
 
 #include "types.pb-c.h"
 
-/* An agent sorts a workload's SVIDs by entry ID, and the SPIFFE libraries use the first one. A write can therefore
- * change the default identity of a running workload. Each command that writes entries warns of that:
+/* The SPIFFE libraries use a workload's first SVID (proto/entry_age.h has the order). An edit or a deletion can change
+ * that default identity, and so can a creation at SPIRE's agent. Each command that writes entries warns of that:
  *
  *   struct identity_check check = { cli };
  *   identity_check_run(&check, writes, n);
