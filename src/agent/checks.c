@@ -209,5 +209,6 @@ enum code agent_checks_run_files(struct preflight *preflight, struct err *err)
 	TRY(check_socket_length(preflight, err));
 	TRY(preflight_socket_owners(preflight, err));
 	TRY(check_tls_config(preflight, err));
+	TRY(check_node_attestor(preflight, err));
 	return agent_check_data(config, err);
 }

@@ -73,20 +73,39 @@ static enum code find_file(void *path, struct err *err)
 							  : err_errno(err, CODE_NOT_FOUND, errno, "find", path);
 }
 
+/* Loads the identity as the next start would. */
+static enum code find_identity(void *arg, struct err *err)
+{
+	const struct config *config = arg;
+	OWN_STRUCT(arena) arena = arena_new();
+
+	if (agent_stored_identity(config->data_dir, config->agent->keys_path, arena).spiffe_id != NULL)
+		return CODE_OK;
+	return err_set(err, CODE_DATA_LOSS, "the stored SVID or its key is damaged");
+}
+
+static void restore_unless(struct agent *agent, enum code (*check)(void *, struct err *), const void *arg,
+			   const char *path)
+{
+	if (offload_call(check, (void *)arg, &(struct err){ 0 }) == CODE_OK || agent->own.arena == NULL ||
+	    agent->is_denied || agent->persist.since_ms != 0 || task_cancelled())
+		return;
+	log_warn("A file with the agent's identity was deleted or damaged; writing it again", KV("path", path));
+	job_report(JOB_FILE_RESTORED, path, CODE_NOT_FOUND, "it has the agent's identity");
+	persist_later(agent, "Could not store SVID");
+}
+
 static void restore_files(struct agent *agent)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *paths[] = { path_join(arena, agent->config->data_dir, AGENT_DATA_FILE),
-				agent->config->agent->keys_path };
+	const char *data = path_join(arena, agent->config->data_dir, AGENT_DATA_FILE);
+	const char *keys = agent->config->agent->keys_path;
 
-	for (size_t i = 0; i < 2 && paths[i] != NULL; i++) {
-		if (offload_call(find_file, (void *)paths[i], NULL) == CODE_OK || agent->own.arena == NULL ||
-		    agent->persist.since_ms != 0 || task_cancelled())
-			continue;
-		log_warn("A file with the agent's identity was deleted; writing it again", KV("path", paths[i]));
-		job_report(JOB_FILE_RESTORED, paths[i], CODE_NOT_FOUND, "it has the agent's identity");
-		persist_later(agent, "Could not store SVID");
-	}
+	restore_unless(agent, find_file, data, data);
+	if (keys == NULL)
+		return;
+	restore_unless(agent, find_file, keys, keys);
+	restore_unless(agent, find_identity, agent->config, agent->config->data_dir);
 }
 
 /* A failing sync is left out: the server would learn of it only when it is over. */

@@ -90,10 +90,15 @@ static enum code check_identity(const struct config *running, const struct confi
 static enum code load_and_check(void *arg, struct err *err)
 {
 	struct reload *reload = arg;
+	struct preflight preflight = { PREFLIGHT_SERVICE, &reload->config, reload->arena };
 
 	TRY(load(reload, err));
 	TRY(check_identity(reload->reloader->running, &reload->config, reload->arena, err));
-	return agent_checks_run_files(&(struct preflight){ PREFLIGHT_SERVICE, &reload->config, reload->arena }, err);
+	TRY(agent_checks_run_files(&preflight, err));
+	for (const struct preflight_warning *at = preflight.warnings; at != NULL; at = at->next)
+		if (at->impact == PREFLIGHT_ATTESTATION)
+			return err_set(err, CODE_FAILED_PRECONDITION, "%s", at->text);
+	return CODE_OK;
 }
 
 static enum code check_next_start(void *reloader, struct err *err)

@@ -11,6 +11,7 @@
  * 3. Signing comes last, so that no SVID is older than the entry that arrives with it. */
 #include "api/svc_sync.h"
 
+#include "api/attest/attest.h"
 #include "api/call/cached.h"
 #include "api/contact.h"
 #include "api/dispatch.h"
@@ -293,6 +294,19 @@ static enum code sign(struct call *call, const Pb__AgentSyncRequest *request, Pb
 
 /* --- the call --- */
 
+static bool lacks_attestor(struct call *call)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record record;
+
+	if (call_agent_record(call, &view, &record, NULL) != CODE_OK || !record.can_reattest)
+		return false;
+	for (const struct attestor *at = call->server->config->attestors; at != NULL; at = at->next)
+		if (strcmp(at->type, record.attestation_type) == 0)
+			return false;
+	return true;
+}
+
 static enum code check_request(const Pb__AgentSyncRequest *request, struct err *err)
 {
 	if (request->hashes.len % HASH_LEN != 0)
@@ -324,8 +338,10 @@ enum code news_sync(struct call *call, const void *request, void *reply)
 		TRY(sign(call, req, reply));
 	if (task_cancelled())
 		return err_set(call->err, CODE_CANCELLED, "context canceled");
-	if (req->facts.len > 0)
+	if (req->facts.len > 0) {
 		((Pb__AgentSyncResponse *)reply)->clock_ms = clock_wall_ms();
+		((Pb__AgentSyncResponse *)reply)->lacks_attestor = lacks_attestor(call);
+	}
 	pb_encode(reply, call_reply_raw(call)); /* after the items */
 	return CODE_OK;
 }

@@ -27,8 +27,8 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"Start the collector, or correct the address in the telemetry block and restart.",
 	},
 	[JOB_FILE_RESTORED] = {
-		"file_restored", JOB_EVENT, "a deleted file was written again from memory at",
-		"Find out what has deleted the file. This notice clears after 10 minutes.",
+		"file_restored", JOB_EVENT, "a deleted or damaged file was written again from memory at",
+		"Find out what has changed the file. This notice clears after 10 minutes.",
 	},
 	[JOB_DATA_FILES] = {
 		"data_lost", JOB_CONDITION, "data on disk is missing or damaged",

@@ -5,6 +5,7 @@
 #include "base/job.h"
 #include "base/offload.h"
 #include "base/sum.h"
+#include "config/agent.h"
 #include "config/hcl_flatten.h"
 #include "config/reload.h"
 #include "preflight/ports.h"
@@ -150,6 +151,9 @@ void next_start_watch(const struct config *config, enum code (*check)(void *arg,
 	ARENA_PUSH(arena, watch->files.items, watch->files.n, config->path);
 	add_files(watch, config->tree);
 	add_files(watch, config->shared_tree);
+	/* An enrollment token can supply the servers' addresses at each start. */
+	if (config->agent != NULL && config->agent->join_token_file != NULL && !config->agent->join_token_is_pipe)
+		ARENA_PUSH(arena, watch->files.items, watch->files.n, config->agent->join_token_file);
 	for (size_t i = 0; i < config->n_plugins; i++)
 		if (config->plugins[i].cmd != NULL)
 			ARENA_PUSH(arena, watch->files.items, watch->files.n, config->plugins[i].cmd);

@@ -95,7 +95,7 @@ def ban_heard(w):
     same("copies of the cache", len(until("the agent has saved its cache", lambda: kept(w), 20)), 1)
     s.cli("agent", "ban", "-spiffeID", a.id(s))
     same("its end", a.exit_code(), 1)
-    has("the log", a.log(), "Agent is banned: removing SVID and shutting down")
+    has("the log", a.log(), "Agent is banned: shutting down")
     same("copies of the cache", kept(w), [])
     s.kill()
     mark = a.mark()

@@ -5,7 +5,6 @@ Each test runs one agent for each attestor through the same outage, so that they
 """
 import json
 import os
-import shutil
 import time
 
 from lib import OUR_AGENT, OWN_UID, TD, accepts, create_entry, has, peer_tool, same, test, tool, until
@@ -189,22 +188,6 @@ def with_root(w):
 @test("outage-root-stock", agent=True, needs="plugins ssh-keygen", limit=240)
 def with_root_stock(w):
     trusted_cas(w, None, root=True, external=True)
-
-
-@test("outage-empty-server", agent=True)
-def empty_server(w):
-    """Agents trust an empty server with the same root, which rejects them as unknown."""
-    fleet = Fleet(w, OUR_AGENT, root=True)
-    fleet.start_server(ttls="")
-    fleet.add("join_token-ours")
-    fleet.binary = None
-    fleet.add("join_token-stock")
-    served(fleet.agents["join_token-stock"], "join_token-stock")
-    fleet.server.kill()
-    shutil.rmtree(fleet.server.data)
-    fleet.server.start()
-    for name in fleet.agents:
-        fleet.exits(name, "removing SVID and shutting down")
 
 
 @test("outage-new-ca", slow=True)

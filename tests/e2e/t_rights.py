@@ -315,8 +315,8 @@ def removed_member(w):
 class Clock:
     """What a server's clock is off by."""
 
-    def __init__(self, w):
-        self.shim, self.path = w.preload("faultclock"), w.write("clock", "%-15d" % 0)
+    def __init__(self, w, name="clock"):
+        self.shim, self.path = w.preload("faultclock"), w.write(name, "%-15d" % 0)
         self.env = {"LD_PRELOAD": self.shim, "FAULTCLOCK": self.path}
 
     def set(self, seconds):

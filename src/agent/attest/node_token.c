@@ -51,16 +51,35 @@ static enum code attest_join(const struct node_attestor *attestor, struct attest
 	return show(attestation, attestation->enrollment->join_token, err);
 }
 
-bool node_has_enrollment_token(const struct config_agent *agent)
+/* NULL: there is none, or it can be read only once. */
+static const char *peek_token(const struct config_agent *agent, struct arena *arena)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	const char *token = agent->join_token;
 	struct err ignored;
 
 	if (agent->join_token_file != NULL &&
 	    (agent->join_token_is_pipe || read_token(agent->join_token_file, arena, &token, &ignored) != CODE_OK))
-		return false;
+		return NULL;
+	return token;
+}
+
+bool node_has_enrollment_token(const struct config_agent *agent)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *token = peek_token(agent, arena);
+
 	return token != NULL && token_kind_of(token) != TOKEN_KINDS;
+}
+
+bool node_has_other_token(const struct config_agent *agent, const char *agent_id)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *token = peek_token(agent, arena);
+	const struct enrollment_token *enrollment;
+
+	if (token == NULL || enrollment_token_unwrap(token, arena, &enrollment, &(struct err){ 0 }) != CODE_OK)
+		return agent->join_token_is_pipe;
+	return strcmp(enrollment != NULL ? enrollment->join_token : token, strrchr(agent_id, '/') + 1) != 0;
 }
 
 struct node_attestor node_attestor_of(const struct config *config)

@@ -79,6 +79,8 @@ struct agent {
 	int64_t bootstrap_since_s;
 	bool rebootstraps;
 	bool must_attest;
+	bool is_denied; /* its SVID, which it cannot replace, was denied; it serves nothing until a sync succeeds */
+	bool has_tried_anew;                    /* to replace such an SVID by an attestation */
 	bool replaces_agent;                    /* the data directory is from an agent that ordered entries by ID */
 	const struct handover_policy *handover; /* NULL without -handover */
 	int64_t superseded_ms;      /* when the agent last learned that another agent has attested with its ID */

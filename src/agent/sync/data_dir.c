@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The agent's data directory. The file agent-data.json holds the agent's own SVID and the cached trust bundle, with
  * each certificate as PEM in base64. The format is SPIRE Agent's, so either agent can start from the other's directory.
- * SPIRE Agent ignores order_cutoff and reconnect_spread_ms, and drops them when it writes the file.
+ * SPIRE Agent ignores denied, order_cutoff and reconnect_spread_ms, and drops them when it writes the file.
  * The file is always replaced atomically. */
 #include "agent/sync/inside.h"
 
@@ -47,6 +47,7 @@ static void put_data(const struct agent *agent, const struct node_svid *svid, st
 	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
 		put_cert(text, pb_span(agent->trusted->x509_authorities[i]->asn1));
 	json_write(text, J_END_ARRAY, J_BOOL("reattestable", svid->can_reattest),
+		   J_IF(agent->is_denied, J_BOOL("denied", true)),
 		   J_IF(agent->cache->order_cutoff != 0 || !agent->replaces_agent,
 			J_NUM("order_cutoff", agent->cache->order_cutoff)),
 		   J_IF(agent->reconnect_spread_ms >= STORED_SPREAD_MIN_MS,
@@ -128,7 +129,7 @@ static enum code read_certs(const struct json *list, struct arena *arena, struct
 struct stored_data {
 	struct span *bundle, *svid;
 	size_t n_bundle, n_svid;
-	bool reattestable;
+	bool reattestable, is_denied;
 	uint32_t reconnect_spread_ms;
 	uint64_t order_cutoff;
 	bool knows_order; /* the file has order_cutoff, which may be 0 */
@@ -136,12 +137,14 @@ struct stored_data {
 
 static enum code parse_data(struct span text, struct arena *arena, struct stored_data *out, struct err *err)
 {
-	const struct json *data, *reattestable, *spread, *cutoff;
+	const struct json *data, *reattestable, *denied, *spread, *cutoff;
 	uint64_t spread_ms;
 
 	TRY(json_parse((const char *)text.data, text.len, arena, &data, err));
 	reattestable = json_get(data, "reattestable");
 	out->reattestable = reattestable != NULL && reattestable->truth;
+	denied = json_get(data, "denied");
+	out->is_denied = denied != NULL && denied->truth;
 	spread = json_get(data, "reconnect_spread_ms");
 	if (spread != NULL && spread->kind == JSON_NUMBER && json_uint64(spread, &spread_ms) && spread_ms <= UINT32_MAX)
 		out->reconnect_spread_ms = (uint32_t)spread_ms;
@@ -195,7 +198,7 @@ struct stored_identity agent_stored_identity(const char *data_dir, const char *k
 	struct err ignored;
 
 	if (keys_path == NULL || read_data(data_dir, arena, &stored, &ignored) != CODE_OK || stored.n_svid == 0 ||
-	    x509_read(stored.svid[0], arena, &facts, &ignored) != CODE_OK ||
+	    stored.is_denied || x509_read(stored.svid[0], arena, &facts, &ignored) != CODE_OK ||
 	    key_file_read(keys_path, &keys, &ignored) != CODE_OK)
 		return (struct stored_identity){ 0 };
 	for (size_t i = 0; i < keys.n && identity == NULL; i++)
@@ -225,6 +228,7 @@ static void restore(struct agent *agent, const struct stored_data *stored, struc
 	    own_svid_set(agent, stored->svid, stored->n_svid, stored->reattestable, &err) != CODE_OK)
 		log_warn("SVID recovered, but no SVID key found. Generating new keypair", ATTESTOR,
 			 KV("error", err.text));
+	agent->is_denied = stored->is_denied && agent->own.arena != NULL;
 }
 
 enum code data_dir_load(struct agent *agent, struct err *err)

@@ -14,6 +14,7 @@
 #include "agent/sync/holdings.h"
 #include "agent/sync/report.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/limits.h"
 #include "proto/pb.h"
 
@@ -192,6 +193,9 @@ static enum code call_with_report(struct agent *agent, Pb__AgentSyncRequest *req
 		request->holdings = pb_bytes(holdings_encode(agent, arena));
 	agent->holdings_sum = 0;
 	TRY(call_delta(agent, request, arena, out, err));
+	job_report(JOB_NEXT_START, "because of the servers",
+		   (*out)->lacks_attestor ? CODE_FAILED_PRECONDITION : CODE_OK,
+		   "their configuration lacks this agent's NodeAttestor, so it cannot renew its SVID; add that block");
 	if (request->holdings.len > 0 || connection == uplink_connection(agent->uplink))
 		agent->holdings_sum = sum;
 	else /* the call has reached another server */

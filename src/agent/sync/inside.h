@@ -53,7 +53,8 @@ enum code own_svid_take_later(struct agent *agent, const Pb__RenewAgentResponse 
 			      struct err *err);
 /* Reconnects if the connection still has the previous SVID, and otherwise returns false. */
 bool own_svid_switch(struct agent *agent);
-void own_svid_forget(struct agent *agent); /* and all that it has got by it */
+/* Discards all that the agent has got with its SVID. The SVID itself stays, unless the agent can attest again. */
+void own_svid_deny(struct agent *agent);
 
 /* entries.c */
 /* Makes the cached entries equal to the server's. After a failure no entry has been removed. */

@@ -146,10 +146,13 @@ static const char *const denial_causes[] = {
 	[PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED] = "an administrator has banned the agent",
 };
 
-static enum code give_up(struct agent *agent, const char *line, const char *remedy, struct err *err)
+static enum code give_up(struct agent *agent, const char *why, const char *remedy, struct err *err)
 {
-	log_error(line, MANAGER, KV("error", err->text), KV("remedy", remedy));
-	own_svid_forget(agent);
+	OWN_BUF line = { 0 };
+
+	buf_printf(&line, "%s %sshutting down", why, agent->own.can_reattest ? "removing SVID and " : "");
+	log_error(buf_text(&line), MANAGER, KV("error", err->text), KV("remedy", remedy));
+	own_svid_deny(agent);
 	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED) {
 		agent->cache->is_known = true; /* open streams get a denial, so that `files` removes its keys */
 		agent->is_failing = true;
@@ -196,6 +199,24 @@ bool is_superseded(const struct agent *agent, enum code rc, const struct err *er
 	       err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE;
 }
 
+/* The stored SVID must not stand in the way of new credentials. So an agent that starts with a denied SVID attests
+ * once, and so does one that has a new token for servers that do not know it. */
+static bool attests_anew(struct agent *agent, bool is_denial)
+{
+	bool has_credentials = strcmp(agent->attestor.name, "join_token") == 0
+				       ? node_has_other_token(agent->config->agent, agent->own.spiffe_id)
+				       : is_denial;
+
+	if (agent->own.can_reattest || agent->has_tried_anew || !has_credentials ||
+	    (is_denial && agent->synced_at_s != 0))
+		return false;
+	log_warn("The servers do not accept the stored SVID; attesting again", MANAGER);
+	if (is_denial)
+		cache_clear(agent->cache);
+	agent->has_tried_anew = agent->must_attest = true;
+	return true;
+}
+
 /* What a call has come to. Not OK: the agent ends. */
 static enum code judge(struct agent *agent, enum code rc, const char *line, struct err *err)
 {
@@ -207,6 +228,8 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 		note_unverified(agent);
 	if (rc != CODE_PERMISSION_DENIED || err->reason <= 0) {
 		log_error(line, MANAGER, KV("error", err->text));
+		if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED) /* but not finally */
+			attests_anew(agent, false);
 		return CODE_OK;
 	}
 	if (own_svid_switch(agent)) { /* the denial is about the previous SVID */
@@ -219,12 +242,14 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 		agent->must_attest = true;
 		return CODE_OK;
 	}
+	if (agent->own.arena != NULL && attests_anew(agent, true))
+		return CODE_OK;
 	if ((size_t)err->reason < sizeof denial_causes / sizeof *denial_causes)
 		err_wrap_text(err, rc, "%s", denial_causes[err->reason]);
 	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED)
-		return give_up(agent, "Agent is banned: removing SVID and shutting down", BAN_REMEDY, err);
+		return give_up(agent, "Agent is banned:", BAN_REMEDY, err);
 	if (!agent->own.can_reattest)
-		return give_up(agent, "Agent needs to re-attest: removing SVID and shutting down", ENROLL_REMEDY, err);
+		return give_up(agent, "Agent needs to re-attest:", ENROLL_REMEDY, err);
 	log_warn("Agent needs to re-attest; will attempt to re-attest", MANAGER, KV("error", err->text));
 	agent->must_attest = true;
 	return CODE_OK;
@@ -247,6 +272,14 @@ bool may_wait_for_file(struct agent *agent)
 	if (agent->file_wait_until_ms == 0)
 		agent->file_wait_until_ms = clock_mono_ms() + FILE_WAIT_MS;
 	return clock_mono_ms() < agent->file_wait_until_ms;
+}
+
+static void note_accepted(struct agent *agent)
+{
+	if (agent->is_denied) {
+		agent->is_denied = false;
+		persist_later(agent, "Could not store SVID");
+	}
 }
 
 static enum code attest(struct agent *agent, struct err *err)
@@ -274,6 +307,7 @@ static enum code attest(struct agent *agent, struct err *err)
 		CACHE_FOR (record, bucket, agent->cache)
 			cache_set_svid(agent->cache, record, NULL);
 	agent->must_attest = false;
+	note_accepted(agent);
 	return CODE_OK;
 }
 
@@ -347,8 +381,13 @@ static enum code keep_own(struct agent *agent, struct err *err)
 	}
 	if (agent->own.arena == NULL && is_final(rc))
 		return rc;
+	if (agent->must_attest && !agent->own.can_reattest && !has_ended(agent) && is_final(rc)) {
+		log_error("Could not attest again; keeping the stored SVID", MANAGER, KV("error", err->text));
+		agent->must_attest = false;
+		return CODE_OK;
+	}
 	if (must && rc == CODE_PERMISSION_DENIED && (agent->must_attest || agent->own.can_reattest))
-		return give_up(agent, "Agent failed re-attestation; removing SVID and shutting down", BAN_REMEDY, err);
+		return give_up(agent, "Agent failed re-attestation;", BAN_REMEDY, err);
 	if (must && is_final(rc) && !holds_valid_svid(agent)) /* it keeps its SVID: the clock may be wrong */
 		return err_wrap(err, rc,
 				"the agent's SVID has expired or was rejected, and the agent cannot attest again "
@@ -453,6 +492,8 @@ static enum code keep_in_sync(struct agent *agent, struct err *err)
 		agent->sync_due_ms = 0;
 	else
 		agent->unverified_since_ms = agent->sign_backoff.until_ms = 0;
+	if (rc == CODE_OK)
+		note_accepted(agent);
 	if (agent->cache->changes != before)
 		agent->sign_due_s = 0;
 	agent->is_failing = rc != CODE_OK && !is_superseded(agent, rc, err);
@@ -556,7 +597,8 @@ static enum code take_turn(struct agent *agent, struct err *err)
 
 static enum code begin_serving(struct agent *agent, bool *is_serving, struct err *err)
 {
-	if (*is_serving || (agent->handover != NULL && (!agent->handover->may_serve(agent) || task_cancelled())))
+	if (*is_serving || agent->is_denied ||
+	    (agent->handover != NULL && (!agent->handover->may_serve(agent) || task_cancelled())))
 		return CODE_OK;
 	*is_serving = true;
 	return agent->ready(agent, err);

@@ -339,11 +339,16 @@ enum code own_svid_renew(struct agent *agent, struct err *err)
 	return take_svid(agent, answer->svid, false, RENEWED, 0, arena, err);
 }
 
-void own_svid_forget(struct agent *agent)
+/* The answer may be wrong, as from a server with old data. And keeping the SVID grants nothing, because each call is
+ * checked against the agent's record. */
+void own_svid_deny(struct agent *agent)
 {
 	kept_delete(agent->cache);
 	cache_clear(agent->cache);
-	arena_free(agent->own.arena);
-	agent->own = (struct node_svid){ 0 };
-	persist_later(agent, "Failed to remove SVID");
+	agent->is_denied = !agent->own.can_reattest;
+	if (!agent->is_denied) {
+		arena_free(agent->own.arena);
+		agent->own = (struct node_svid){ 0 };
+	}
+	persist_later(agent, "Could not store the denial");
 }

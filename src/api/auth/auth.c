@@ -12,7 +12,8 @@
  *      +--- adopted - auth_late: an SVID          yes
  *                     | that is later than the record
  *                     v
- *                   denied; UNAVAILABLE if a member that is cut off may have given it out (V4)
+ *                   denied; UNAVAILABLE if a member that is cut off may have given it out (V4),
+ *                   or if the state cannot know the SVID
  */
 #include "api/auth/auth.h"
 
@@ -327,8 +328,12 @@ static enum code by_state(struct call *call)
 			TRY(call_confirm(call, &again));
 		if (!again && late_is_possible(&verdict.late))
 			TRY(late_or_denied(call, &verdict, elsewhere, &again));
-		if (!again)
-			return deny(call, &verdict);
+		if (again)
+			continue;
+		if (verdict.reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED ||
+		    verdict.reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE)
+			TRY(auth_check_denial(call));
+		return deny(call, &verdict);
 	}
 	return err_set(call->err, CODE_UNAVAILABLE, "cannot authorize '%s': its record keeps changing; try again",
 		       call->caller->id);

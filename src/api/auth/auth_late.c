@@ -10,12 +10,15 @@
 #include "availability/renewals.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/reason.h"
+#include "base/span_text.h"
 #include "ca/serial.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
 #include "server/server.h"
 #include "store/author.h"
 #include "store/record.h"
+#include "store/view_history.h"
 
 #include <string.h>
 #include <sys/param.h>
@@ -230,6 +233,57 @@ enum code auth_late(struct call *call, struct view *view, const struct agent_rec
 	if (!tainted)
 		*out = choose_rule(call, record, &signed_by, restore->restored_at, fits);
 	return CODE_OK;
+}
+
+/* --- what the state cannot know --- */
+
+/* Without a record, only the ID shows the attestor. A plugin's agents may be unable to attest again. */
+static bool may_need_its_svid(const struct call *call)
+{
+	const char *path =
+		text_after(text_after(text_after(call->caller->id, "spiffe://"), call->server->td), "/spire/agent/");
+
+	return path != NULL && text_after(path, "k8s_psat/") == NULL && text_after(path, "x509pop/") == NULL;
+}
+
+/* A restore, or an older disk of the only server, loses the agents that have enrolled since. */
+static enum code may_have_lost_record(struct call *call, struct view *view, const struct whose *signed_by, bool *out)
+{
+	int64_t issued_s = call->caller->not_before_s + X509_BACKDATE_S;
+	Pb__RestoreRecord *restore;
+	bool is_evicted;
+
+	TRY(view_record(view, RECORD_OF_RESTORE, &pb__restore_record__descriptor, call->arena, &restore, call->err));
+	TRY(view_history_has_eviction(view, call->caller->id, call->caller->not_before_s, &is_evicted, call->err));
+	*out = !is_evicted && (signed_by->signer == NULL || issued_s <= restore->restored_at ||
+			       (signed_by->alone && issued_s <= wall_s_of(call->server, call->server->started_ms)));
+	return CODE_OK;
+}
+
+enum code auth_check_denial(struct call *call)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record record;
+	struct whose signed_by;
+	bool is_unknown;
+	enum code rc;
+
+	if (call->caller->peer == NULL || call->caller->peer->n_signers == 0 || !may_need_its_svid(call))
+		return CODE_OK;
+	TRY(call_view(call, &view));
+	TRY(whose(call, view, &signed_by));
+	rc = view_agent(view, call->caller->id, call->arena, &record, NULL);
+	if (rc == CODE_NOT_FOUND)
+		TRY(may_have_lost_record(call, view, &signed_by, &is_unknown));
+	else
+		is_unknown = rc == CODE_OK && !record.can_reattest && signed_by.signer == NULL &&
+			     call->caller->not_before_s > record.not_before;
+	if (!is_unknown)
+		return CODE_OK;
+	return err_because(
+		call->err, CODE_UNAVAILABLE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED,
+		"this server's data is older than the agent's SVID, or belongs to another installation; start "
+		"the server with its current data, or else enroll the machine again");
 }
 
 /* --- the adoption --- */
