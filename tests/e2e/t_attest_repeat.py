@@ -89,6 +89,12 @@ def first_use_plugin(w):
     return Plugin(w, data="trust_on_first_use = true").block
 
 
+def public_key(w):
+    """Of the agent's stored SVID."""
+    svid = json.loads(pathlib.Path(w.dir, "agent", "agent-data.json").read_text())["svid"][0]
+    return tool("openssl", "x509", "-pubkey", "-noout", "-in", w.write("svid.pem", base64.b64decode(svid).decode()))
+
+
 @test("attest-repeat-token")
 def repeat_token(w):
     """One response is lost, and the agent is killed before it stores the next one. A banned key is not used again."""
@@ -102,12 +108,11 @@ def repeat_token(w):
     has("its log", other.log(), USED[1])
     check_repeated(s, agent.start(token))
     same("repeats", s.log().count(REPEATED), 2)
-    keys = pathlib.Path(w.dir, "agent", "keys.json")
-    banned = json.loads(keys.read_text())["keys"]["agent-svid-A"]
+    banned = public_key(w)
     s.cli("agent", "ban", "-spiffeID", agent_id(token))
     agent.exit_code()
     agent.start(join_token(s))
-    check(banned not in keys.read_text(), "the agent has attested with the banned key")
+    check(public_key(w) != banned, "the agent has attested with the banned key")
 
 
 @test("attest-repeat-oidc", slow=True)

@@ -471,11 +471,12 @@ def restore_agents(w):
         check(shown["active"]["authority_id"] != authority, "it signs with what the state does not know")
         n.call("Entry.GetAuthorizedEntries", {}, renewed)
         n.call("Entry.GetAuthorizedEntries", {}, renewed)
-        for who, name in ((old, "the one before"), (later, "one who attested later")):
+        for who, name, want in ((old, "the one before", "PermissionDenied"),
+                                (later, "one who attested later", "Unavailable")):
             link = n.link(who)
             result = link.call("Entry.GetAuthorizedEntries", [{}])
             link.close()
-            same(name, wire.CODES[result[1]], "PermissionDenied")
+            same(name, wire.CODES[result[1]], want)
         n.kill()
         shutil.rmtree(n.data + ".lost")
 

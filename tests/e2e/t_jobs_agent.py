@@ -161,6 +161,7 @@ def files(w):
     join(a, s)
     cache = until("the cache is saved", lambda: list(runtime.rglob("cache")), 10)[0]
     data = pathlib.Path(w.dir, "agent/agent-data.json")
+    until("the first sync is stored", lambda: json.loads(data.read_text())["order_cutoff"], 10)
     a.freeze()  # the agent must not restore a file before the directory replaces it
     for path in cache, data:
         path.unlink()

@@ -101,6 +101,15 @@ static inline void denied(struct harness *h, struct caller who, const char *meth
 	CHECK_NUM(err.reason, reason);
 }
 
+/* The server refuses an SVID that its state cannot know, but not finally. */
+static inline void unknown(struct harness *h, struct caller who)
+{
+	struct err err = { 0 };
+
+	CHECK_CODE(call(h, who, "Entry.GetAuthorizedEntries", &err), CODE_UNAVAILABLE);
+	CHECK_NUM(err.reason, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED);
+}
+
 #define ENTRY "/spire.api.server.entry.v1.Entry/"
 #define BUNDLE "/spire.api.server.bundle.v1.Bundle/"
 

@@ -189,7 +189,7 @@ TEST(a_server_alone_believes_what_it_has_signed_after_the_record)
 	struct err err = { 0 };
 
 	CHECK_NUM(attest(h, "1")->code, CODE_OK);
-	not_active(h, signed_by(h, other, "2", 60));
+	unknown(h, signed_by(h, other, "2", 60));
 	not_active(h, signed_by(h, id, "2", 0)); /* not later */
 	renew(h, "1", "3");                      /* 10 s later than "1" */
 	not_active(h, signed_by(h, id, "4", 60)); /* this process would know it */
@@ -221,7 +221,7 @@ TEST(v4_a_record_that_was_brought_back_adopts_a_later_svid_of_a_member_once)
 	CHECK_CODE(agents_bring_back(h->server->replica->store, &n, &err), CODE_OK);
 	CHECK_NUM(n, 1);
 	not_active(h, signed_by(h, NULL, "2", 60));
-	not_active(h, signed_by(h, other, "2", 60)); /* of a downstream CA, say */
+	unknown(h, signed_by(h, other, "2", 60)); /* of a downstream CA, say */
 	not_active(h, signed_by(h, id, "2", -60));   /* not later */
 	CHECK_CODE(call(h, signed_by(h, id, "2", 60), "Entry.GetAuthorizedEntries", &err), CODE_OK);
 	CHECK_CODE(call(h, signed_by(h, id, "2", 60), "Entry.GetAuthorizedEntries", &err), CODE_OK);
@@ -247,7 +247,7 @@ TEST(v4_a_renewal_that_comes_late_does_not_end_the_one_that_was_answered)
 	not_active(h, signed_by(h, id, "forged", 9)); /* the only renewal has replaced none */
 	renew(h, "1", "late");                   /* 10 s later than "1" */
 	not_active(h, signed_by(h, id, "2", 0)); /* not later than the current SVID */
-	not_active(h, signed_by(h, other, "2", 9));
+	unknown(h, signed_by(h, other, "2", 9));
 	CHECK_CODE(call(h, signed_by(h, id, "2", 9), "Entry.GetAuthorizedEntries", &err), CODE_OK);
 	CHECK_CODE(call(h, signed_by(h, id, "2", 9), "Entry.GetAuthorizedEntries", &err), CODE_OK);
 	not_active(h, signed_by(h, id, "late", 10));
