@@ -77,7 +77,7 @@ AGENT_TEST(a_bootstrap_bundle_is_not_stored)
 	CHECK_CODE(start_with_disk_keys(), CODE_OK);
 	trust_bundle(&agent, new_bundle(TD, new_ca("one")));
 	CHECK_CODE(data_dir_store(&agent, &err), CODE_OK);
-	CHECK_STR(read_text(DATA_FILE), "{\"svid\":[],\"bundle\":[],\"reattestable\":false}");
+	CHECK_STR(read_text(DATA_FILE), "{\"svid\":[],\"bundle\":[],\"reattestable\":false,\"order_cutoff\":0}");
 }
 
 AGENT_TEST(a_corrupt_data_file_is_an_error)
