@@ -37,10 +37,18 @@ static void drop_key(struct slot *slot)
 	jwt_authority_free(TAKE(slot->jwt));
 }
 
+void slot_drop_unused_key(struct slot *slot)
+{
+	key_unref(slot->unused.key);
+	slot->unused = (struct unused_key){ 0 };
+}
+
 void slots_done(struct slots *slots)
 {
-	drop_key(&slots->slots[0]);
-	drop_key(&slots->slots[1]);
+	for (int i = 0; i < 2; i++) {
+		drop_key(&slots->slots[i]);
+		slot_drop_unused_key(&slots->slots[i]);
+	}
 }
 
 struct slot *slots_current(struct slots *slots)

@@ -30,6 +30,13 @@ static inline const char *key_slot_name(size_t slot)
 
 enum slot_status { SLOT_UNKNOWN = 0, SLOT_PREPARED = 2, SLOT_ACTIVE = 3, SLOT_OLD = 4 }; /* the journal's numbers */
 
+/* The key of a preparation that failed before the journal named it. */
+struct unused_key {
+	struct key *key; /* NULL: none */
+	int64_t created_at_s;
+	char kid[33];
+};
+
 struct slot {
 	char name[2];    /* "A" or "B" */
 	char key_id[24]; /* of the key manager: "x509-CA-A" */
@@ -43,6 +50,7 @@ struct slot {
 	bool is_spent;      /* it cannot be revived */
 	struct x509_authority *x509; /* while PREPARED or ACTIVE; of kind X509 */
 	struct jwt_authority *jwt;
+	struct unused_key unused;
 };
 
 enum authority_kind { AUTHORITY_X509, AUTHORITY_JWT };
@@ -58,9 +66,10 @@ void slots_done(struct slots *slots);
 struct slot *slots_current(struct slots *slots);
 struct slot *slots_next(struct slots *slots);
 bool slot_is_empty(const struct slot *slot); /* holds no key that may be used */
+void slot_drop_unused_key(struct slot *slot);
 
-/* What begins in the future is as useless as what has ended: the clock was ahead when it was made. A minute is waited
- * for. */
+/* An authority that begins in the future cannot sign: the clock is behind, or was ahead when it was made. Up to a
+ * minute is tolerated. */
 enum { BEGINS_SOON_S = 60 };
 bool slot_is_in_time(const struct slot *slot, int64_t now_s); /* an empty one, too, by the dates of what it held */
 void slot_change(struct slot *slot, enum slot_status status); /* the only way; an OLD slot loses its key */

@@ -659,6 +659,7 @@ enum code config_load(const struct config_flags *flags, struct arena *arena, str
 	TRY(check_cluster_kubernetes(&c, err));
 	TRY(check_registrar(&c, err));
 	TRY(check_istio(&c, err));
+	fit_cluster_to_ca_ttl(&c);
 	TRY(check_pod_certificates(&c, err));
 	TRY(check_exchange(&c, err));
 	TRY(check_backups(&c, err));

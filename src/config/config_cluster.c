@@ -232,24 +232,35 @@ static int64_t least(int64_t a, int64_t b)
 	return a < b ? a : b;
 }
 
-/* Who is cut off must stop before an authority that it has not heard of is used: as long as that lies between its
- * preparation and its use (authority/slots.h). */
 static enum code check_staleness(struct check *c, struct err *err)
 {
-	const int64_t ttl_s = c->out->ca_ttl_s, day_s = 24 * 3600;
-	int64_t most_s = least(ttl_s / 2, 30 * day_s) - least(ttl_s / 6, 7 * day_s);
+	return check_seconds(c, "max_staleness", c->raw->cluster.max_staleness, &c->out->cluster.max_staleness_s, err);
+}
 
-	TRY(check_seconds(c, "max_staleness", c->raw->cluster.max_staleness, &c->out->cluster.max_staleness_s, err));
-	if (c->out->cluster.authority_spread_s > most_s)
-		NOTE(c, LOG_WARN,
-		     "ca_ttl is too short for authority_spread, so a CA can sign before all agents "
-		     "have it; set ca_ttl to at least three times authority_spread");
-	if (c->out->cluster.max_staleness_s <= most_s)
-		return CODE_OK;
-	c->out->cluster.max_staleness_s = most_s;
-	NOTE(c, LOG_WARN, "max_staleness is too long for the configured ca_ttl; using a shorter value",
-	     KV("max_staleness", duration_exact(most_s * GO_SECOND, c->arena)));
-	return CODE_OK;
+static void shorten(struct check *c, const char *key, int64_t *value_s, int64_t most_s)
+{
+	if (*value_s <= most_s)
+		return;
+	*value_s = most_s;
+	NOTE(c, LOG_WARN,
+	     arena_printf(c->arena, "%s is too long for the configured ca_ttl; using a shorter value", key),
+	     KV(key, duration_exact(most_s * GO_SECOND, c->arena)));
+}
+
+/* A new authority must propagate between its preparation and its activation (authority/slots.h), and a member that is
+ * cut off must stop serving in that time. Such a member also delays the propagation by max_staleness (V8). That may
+ * use up half of the old authority's remaining time. */
+void fit_cluster_to_ca_ttl(struct check *c)
+{
+	const int64_t ttl_s = c->out->ca_ttl_s, day_s = 24 * 3600;
+	const int64_t last_s = least(ttl_s / 6, 7 * day_s), prepared_s = least(ttl_s / 2, 30 * day_s) - last_s;
+	struct config_cluster *cluster = &c->out->cluster;
+
+	if (!cluster->enabled)
+		return;
+	shorten(c, "authority_spread", &cluster->authority_spread_s, prepared_s - least(prepared_s / 2, 60));
+	shorten(c, "max_staleness", &cluster->max_staleness_s,
+		least(prepared_s, prepared_s + last_s / 2 - cluster->authority_spread_s));
 }
 
 static enum code check_zone(struct check *c, struct err *err)

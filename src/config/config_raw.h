@@ -290,6 +290,7 @@ enum code check_tls(struct check *c, const struct raw_tls *raw, struct err *err)
 enum code check_federation_urls(struct check *c, struct err *err); /* what SPIRE looks at first */
 enum code check_federation(struct check *c, struct err *err);
 enum code check_cluster(struct check *c, struct err *err);
+void fit_cluster_to_ca_ttl(struct check *c); /* after every check that raises authority_spread */
 enum code check_naming(struct check *c, struct err *err);
 enum code check_history(struct check *c, struct err *err);
 enum code check_cluster_kubernetes(struct check *c, struct err *err);

@@ -251,6 +251,32 @@ static void sum_up(const char *text, char sum[65])
 	hex_encode(sum, digest, sizeof digest);
 }
 
+static enum code validate(struct external *plugin, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__PluginValidateResponse *answer;
+	const char *text;
+	enum code rc;
+
+	TRY(read_text(plugin, arena, &text, err));
+	if (!plugin->has_config)
+		return text == NULL ? CODE_OK : err_set(err, CODE_FAILED_PRECONDITION, "no supported configuration interface found");
+	rc = ask_config(plugin, "Validate", text, &pb__plugin_validate_response__descriptor, arena, (void **)&answer,
+			err);
+	if (rc == CODE_UNIMPLEMENTED)
+		return CODE_OK;
+	TRY(rc);
+	if (answer->valid)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT, "%s", strings_join(arena, answer->notes, answer->n_notes, "; "));
+}
+
+/* Some plugins, such as awssecret, also answer INVALID_ARGUMENT when their service fails. */
+static bool has_mistake(struct external *plugin, enum code rc)
+{
+	return rc == CODE_INVALID_ARGUMENT && validate(plugin, &(struct err){ 0 }) == CODE_INVALID_ARGUMENT;
+}
+
 static enum code configure(struct external *plugin, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -263,28 +289,9 @@ static enum code configure(struct external *plugin, struct err *err)
 		return text == NULL ? CODE_OK : err_set(err, CODE_FAILED_PRECONDITION, "no supported configuration interface found");
 	sum_up(text != NULL ? text : "", plugin->sum);
 	rc = ask_config(plugin, "Configure", text, &pb__empty__descriptor, arena, &ignored, err);
-	if (rc != CODE_OK && rc != CODE_INVALID_ARGUMENT) /* the code of a mistake in plugin_data */
+	if (rc != CODE_OK && !has_mistake(plugin, rc))
 		err_reason(err, REASON_PLUGIN_SERVICE);
 	return rc;
-}
-
-static enum code validate(struct external *plugin, struct err *err)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	Pb__PluginValidateResponse *answer;
-	const char *text;
-	enum code rc;
-
-	TRY(read_text(plugin, arena, &text, err));
-	if (!plugin->has_config)
-		return text == NULL ? CODE_OK : err_set(err, CODE_FAILED_PRECONDITION, "no supported configuration interface found");
-	rc = ask_config(plugin, "Validate", text, &pb__plugin_validate_response__descriptor, arena, (void **)&answer, err);
-	if (rc == CODE_UNIMPLEMENTED)
-		return CODE_OK;
-	TRY(rc);
-	if (answer->valid)
-		return CODE_OK;
-	return err_set(err, CODE_INVALID_ARGUMENT, "%s", strings_join(arena, answer->notes, answer->n_notes, "; "));
 }
 
 void session_reload(struct external *plugin)

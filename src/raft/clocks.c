@@ -211,6 +211,14 @@ int64_t replica_steady_ms(struct replica *r)
 	return running_ms + held_ms;
 }
 
+int64_t clocks_unchanged_ms(struct replica *r)
+{
+	int64_t running_ms;
+	struct steady now = sample_clock(r, &running_ms);
+
+	return running_ms - now.since_ms;
+}
+
 /* Join tokens and request IDs expire by the log's timestamps. So timestamps ignore a jump, if there is enough history
  * to recognize it. */
 static int64_t time_for_stamp_ms(struct replica *r)

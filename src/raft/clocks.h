@@ -52,6 +52,9 @@ int64_t steady_left_ms(const struct steady *steady, int64_t running_ms); /* unti
 
 struct replica;
 
+/* From any thread: the time since the start, or since the cluster's time last jumped. */
+int64_t clocks_unchanged_ms(struct replica *replica);
+
 void clocks_init(struct replica *replica);
 void clocks_begin(struct replica *replica, int64_t stamp_ms); /* with the state's timestamp, before the loops run */
 /* Under the lock: an entry was applied. `before_ms` is the timestamp of the previous entry. */

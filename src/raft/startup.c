@@ -241,6 +241,9 @@ static enum code recover(struct startup *s, struct err *err)
 			       "whole data directory",
 			       path, (unsigned long long)r->position.index, r->raft_dir);
 	TRY(open_raft_dir(s, is_new, arena, err));
+	if (r->position.index == 0 && s->n_entries > 1 && r->record.joined == JOINED_FULLY)
+		log_warn("The state database is missing or empty, but the Raft log has entries",
+			 KV("subsystem_name", "raft"), KV("path", path));
 	adopt_cluster_id(s);
 	TRY(adopt_epoch(s, path, arena, err));
 	r->id = r->record.id;
@@ -393,6 +396,16 @@ static enum code join(struct startup *s, struct err *err)
 	return CODE_OK;
 }
 
+/* No leader tells a single server that its state is behind, so it applies its whole log before anything reads the
+ * state. */
+static enum code start_alone(struct startup *s, struct err *err)
+{
+	uint64_t last = s->n_entries > 0 ? s->entries[s->n_entries - 1]->index : 0;
+
+	TRY(start_core(s, err));
+	return replica_await(s->replica, last, INT64_MAX, err);
+}
+
 static enum code start(struct startup *s, struct err *err)
 {
 	struct replica *r = s->replica;
@@ -404,7 +417,7 @@ static enum code start(struct startup *s, struct err *err)
 		TRY(bootstrap(s, err));
 	if (r->cluster != NULL && rebuild_is_pending(r))
 		TRY(rebuild_run(r, &s->vote, err));
-	return start_core(s, err);
+	return r->cluster == NULL ? start_alone(s, err) : start_core(s, err);
 }
 
 static void start_task(void *startup)

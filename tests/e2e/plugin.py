@@ -3,7 +3,8 @@
 """An external plugin for tests, without a package: SPIRE's plugin protocol by hand. usage, by a server: plugin.py TYPE FOLDER [LINE]
 
 FOLDER gets `pid`, and `calls`: each call as a line of JSON. What it finds there goes wrong: `fault` is "KIND METHOD", `start` is "KIND".
-KIND is die, fail, deny, cancel, unavailable, hang, noise or slowN (N seconds). The METHOD Check is the health check.
+KIND is die, fail, deny, invalid, cancel, unavailable, hang, noise or slowN (N seconds).
+The METHOD Check is the health check.
 LINE is printed in place of the handshake. With $LISTEN_ON_TCP, the plugin listens on a TCP port of that host.
 
 NodeAttestor: the payload is the agent's name; the challenge is its name turned round, and the answer has to be the name again. It asks
@@ -121,6 +122,8 @@ def go_wrong(kind):
         os.write(1, b"y" * 200000 + b"\n")
     if kind == "cancel":
         raise Refused(1, "the plugin canceled the call")
+    if kind == "invalid":
+        raise Refused(3, "it is told to blame an argument")
     if kind == "deny":
         raise Refused(7, "it is told to deny")
     if kind == "fail":

@@ -63,7 +63,7 @@ def ahead_at_start(w):
     until("clients connect", lambda: problem(s) == "", 25)
     minted_is_good(w, s, "first")
     until("healthcheck passes", lambda: s.cli("healthcheck", code=None)[0] == 0, 10)
-    has("its log", s.log(), "not valid yet: the clock was ahead when the authority was created")
+    has("its log", s.log(), "not valid yet: the clock is behind, or was ahead when the authority was created")
 
     before = authority(s)
     s.stop()

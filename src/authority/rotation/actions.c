@@ -18,7 +18,10 @@
 #include "proto/pb.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+
+enum { KEYS_PER_CA_TTL = 6 }; /* at most, for a slot whose preparation keeps failing */
 
 /* --- the journal --- */
 
@@ -62,7 +65,7 @@ static enum code find_keys(struct rotation *r, const Pb__Journal *stored, struct
 	struct missing_keys missing;
 	enum code rc;
 
-	r->has_journal = stored != NULL;
+	r->is_new = stored == NULL;
 	if (!r->is_claimed)
 		TRY(journal_claim_keys(stored, r->keys, r->server->node, err));
 	r->is_claimed = true;
@@ -81,6 +84,10 @@ enum code rotate_load(struct rotation *r, bool is_first, struct err *err)
 	Pb__Bundle *bundle = NULL;
 
 	TRY(read_state(r, arena, &stored, &bundle, err));
+	if (is_first && stored == NULL) { /* a new node, or a state that is behind its log */
+		TRY(replica_barrier(r->server->replica, clock_mono_ms() + QUICK_CONFIRM_MS, err));
+		TRY(read_state(r, arena, &stored, &bundle, err));
+	}
 	if (is_first)
 		TRY(find_keys(r, stored, err));
 	if (stored == NULL)
@@ -165,15 +172,38 @@ static enum code self_sign(struct rotation *r, const struct key *key, int64_t no
 	return x509_authority_new(key, cert.cert, NULL, 0, out, err);
 }
 
+/* A key can cost money in a KMS, so a retry takes the key of the failed attempt. The key itself may be what fails, so
+ * it is replaced after a while. */
+static enum code make_key(struct rotation *r, struct slot *slot, enum key_type type, struct err *err)
+{
+	struct unused_key *unused = &slot->unused;
+	int64_t age_s = replica_now_ms(r->server->replica) / 1000 - unused->created_at_s;
+
+	if (unused->key != NULL && llabs(age_s) < r->server->config->ca_ttl_s / KEYS_PER_CA_TTL)
+		return CODE_OK;
+	slot_drop_unused_key(slot);
+	TRY(key_manager_prepare(r->keys, slot->key_id, type, &unused->key, err));
+	unused->created_at_s = replica_now_ms(r->server->replica) / 1000;
+	return CODE_OK;
+}
+
+/* From here on, the state may name the key, even if the write seems to fail. */
+static void record(struct rotation *r, enum authority_kind kind, struct slot *slot, struct span public_key)
+{
+	journal_append(r->journal, kind, slot, public_key);
+	slot_drop_unused_key(slot);
+}
+
 /* A fresh key and certificate in `slot`, not known to anybody yet; and the roots that it needs in the bundle. */
 static enum code make_x509(struct rotation *r, struct slot *slot, struct arena *arena, struct upstream_minted *minted,
 			   struct err *err)
 {
-	OWN_STRUCT(key) key = NULL;
+	const struct key *key;
 	struct x509_facts facts;
 	int64_t now_s;
 
-	TRY(key_manager_prepare(r->keys, slot->key_id, r->x509_type, &key, err));
+	TRY(make_key(r, slot, r->x509_type, err));
+	key = slot->unused.key;
 	if (rotate_has_upstream(r)) {
 		TRY(rotate_mint(r, slot->key_id, key, arena, minted, err));
 		TRY(x509_authority_new(key, minted->chain[0], minted->chain, minted->n_chain, &slot->x509, err));
@@ -206,22 +236,23 @@ static enum code publish_x509(struct rotation *r, struct slot *slot, const struc
 		append.n_x509_authorities = minted->n_roots;
 		append.x509_authorities = minted->roots;
 	}
-	journal_append(r->journal, AUTHORITY_X509, slot, (struct span){ 0 });
+	record(r, AUTHORITY_X509, slot, (struct span){ 0 });
 	return publish(r, &append, err);
 }
 
+/* A retry repeats the ID and the expiry, because an upstream server may have accepted the key. Under a second ID, the
+ * key would survive its revocation. */
 static enum code make_jwt(struct rotation *r, struct slot *slot, struct err *err)
 {
-	OWN_STRUCT(key) key = NULL;
-	char kid[33];
-	int64_t now_s;
+	struct unused_key *unused = &slot->unused;
 
-	TRY(key_manager_prepare(r->keys, slot->key_id, r->jwt_type, &key, err));
-	now_s = replica_now_ms(r->server->replica) / 1000;
-	jwt_new_kid(kid);
-	TRY(jwt_authority_new(key, kid, now_s + r->server->config->ca_ttl_s, &slot->jwt, err));
-	node_report_jwt_key_created(kid);
-	slot->issued_at_s = slot->begins_at_s = now_s;
+	TRY(make_key(r, slot, r->jwt_type, err));
+	if (unused->kid[0] == '\0')
+		jwt_new_kid(unused->kid);
+	TRY(jwt_authority_new(unused->key, unused->kid, unused->created_at_s + r->server->config->ca_ttl_s, &slot->jwt,
+			      err));
+	node_report_jwt_key_created(unused->kid);
+	slot->issued_at_s = slot->begins_at_s = unused->created_at_s;
 	slot->not_after_s = slot->jwt->not_after_s;
 	memcpy(slot->authority_id, slot->jwt->kid, sizeof slot->authority_id);
 	return CODE_OK;
@@ -247,11 +278,11 @@ static enum code publish_jwt(struct rotation *r, struct slot *slot, struct arena
 			return rc;
 		slot->not_after_s = slot->jwt->not_after_s = key.expires_at; /* above it may end sooner */
 	}
-	journal_append(r->journal, AUTHORITY_JWT, slot, (struct span){ public_key.data, public_key.len });
+	record(r, AUTHORITY_JWT, slot, (struct span){ public_key.data, public_key.len });
 	return publish(r, &append, err);
 }
 
-enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *slot, struct err *err)
+static enum code prepare(struct rotation *r, struct slots *slots, struct slot *slot, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct upstream_minted minted = { 0 };
@@ -289,6 +320,25 @@ enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *s
 	if (x509)
 		rotate_warn_of_expiry(r);
 	return CODE_OK;
+}
+
+/* After a wrong clock, the slot may be the active one. Its entry in the journal stays active if the preparation fails,
+ * so that a restart finds the same current slot. */
+enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *slot, struct err *err)
+{
+	char former[AUTHORITY_ID_MAX];
+	enum code rc;
+
+	if (slot->status != SLOT_ACTIVE)
+		return prepare(r, slots, slot, err);
+	memcpy(former, slot->authority_id, sizeof former);
+	journal_set_status(r->journal, slots->kind, former, SLOT_OLD);
+	rc = prepare(r, slots, slot, err);
+	if (rc != CODE_OK) {
+		journal_set_status(r->journal, slots->kind, former, SLOT_ACTIVE);
+		slot->authority_id[0] = '\0';
+	}
+	return rc;
 }
 
 /* --- retiring --- */
@@ -422,7 +472,10 @@ enum code rotate_activate(struct rotation *r, struct slots *slots, struct slot *
 	}
 	slot_change(slot, SLOT_ACTIVE);
 	if (former != NULL && !slot_is_empty(former)) {
-		former->is_spent = !retires;
+		bool begins_later = former->begins_at_s > slot->issued_at_s + BEGINS_SOON_S;
+
+		/* If a clock that is behind has displaced it, it returns. If an operator has, it must not. */
+		former->is_spent = begins_later ? slot_is_in_time(former, rotate_now_s(r)) : !retires;
 		slot_change(former, SLOT_OLD);
 	}
 	slots->current = (int)(slot - slots->slots);

@@ -61,6 +61,40 @@ static struct rotation_decision follow_request(const struct rotation_facts *f)
 	return (struct rotation_decision){ DO_NOTHING };
 }
 
+/* --- undoing the work of a wrong clock --- */
+
+static bool may_return(const struct slot_facts *slot)
+{
+	return (slot->status == SLOT_OLD || slot->is_revived) && slot->may_revive && slot->trust == TRUST_GOOD;
+}
+
+/* Whether the clock was set back between the two preparations. */
+static bool begins_later(const struct slot_facts *former, const struct slot_facts *successor)
+{
+	return !is_valid(former, successor->issued_at_s) && former->not_after_s > successor->issued_at_s;
+}
+
+/* The next slot has the authority that agents know, and only a wrong clock may have made it unusable. */
+static bool must_keep_next(const struct rotation_facts *f)
+{
+	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[1 - f->current];
+
+	return may_return(next) && !is_valid(next, f->now_s) && is_valid(next, f->agents_s) &&
+	       (!has_key(current) || !is_valid(current, f->agents_s) || begins_later(next, current));
+}
+
+/* The current authority replaced one that was not valid yet. Agents may know only that one, and it is valid now. */
+static struct rotation_decision follow_clock(const struct rotation_facts *f)
+{
+	int other = 1 - f->current;
+	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[other];
+
+	return when(has_key(current) && may_return(next) && is_valid(next, f->now_s) && begins_later(next, current),
+		    next->is_revived ? DO_ACTIVATE : DO_REVIVE, other);
+}
+
+/* --- the schedule --- */
+
 /* The current authority is missing, distrusted, expired or not valid yet. */
 static struct rotation_decision replace(const struct rotation_facts *f)
 {
@@ -68,15 +102,17 @@ static struct rotation_decision replace(const struct rotation_facts *f)
 	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[other];
 	bool is_distrusted = current->status != SLOT_UNKNOWN && current->trust != TRUST_GOOD;
 	bool spares_next = is_valid(next, f->steady_s) && !is_valid(current, f->steady_s); /* until the clock is back */
+	bool has_failed = !has_key(current) && !current->may_revive; /* a preparation in the current slot */
 
 	if (has_key(current) && !is_distrusted && current->not_after_s > f->now_s && f->clocks_are_split)
 		return (struct rotation_decision){ DO_NOTHING };
 	if (is_usable(next, f->now_s))
 		return when(next->is_propagated || next->may_fall_back || (is_distrusted && next->root_is_in_use),
 			    DO_ACTIVATE, other);
-	if (has_key(current) && !is_distrusted && next->status == SLOT_OLD && next->may_revive &&
-	    next->trust == TRUST_GOOD && is_valid(next, f->now_s))
+	if ((has_failed || (has_key(current) && !is_distrusted)) && may_return(next) && is_valid(next, f->now_s))
 		return when(f->is_due, DO_REVIVE, other);
+	if (must_keep_next(f))
+		return when(f->may_prepare, DO_PREPARE, f->current);
 	return when(f->may_prepare, DO_PREPARE,
 		    current->status == SLOT_UNKNOWN || (spares_next && !is_distrusted) ? f->current : other);
 }
@@ -95,7 +131,7 @@ static struct rotation_decision follow_schedule(const struct rotation_facts *f)
 	if (!f->is_due || f->now_s < slot_prepare_after_s(&current_dates))
 		return (struct rotation_decision){ DO_NOTHING };
 	if (!is_usable(next, f->now_s))
-		return when(f->may_prepare, DO_PREPARE, other);
+		return when(f->may_prepare && !must_keep_next(f), DO_PREPARE, other);
 	if (next->not_after_s < current->not_after_s)
 		return when(f->may_prepare && f->now_s >= slot_prepare_after_s(&next_dates) &&
 				    f->now_s + f->ttl_s >= current->not_after_s,
@@ -133,8 +169,9 @@ static struct rotation_decision let_others_sign(const struct rotation_facts *f, 
 
 struct rotation_decision rotation_decide(const struct rotation_facts *facts)
 {
-	static struct rotation_decision (*const rules[])(
-		const struct rotation_facts *) = { follow_state, follow_request, follow_schedule, clean_up };
+	static struct rotation_decision (*const rules[])(const struct rotation_facts *) = {
+		follow_state, follow_request, follow_clock, follow_schedule, clean_up
+	};
 	struct rotation_decision d = { DO_NOTHING };
 	bool writes;
 

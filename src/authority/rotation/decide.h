@@ -27,6 +27,7 @@ struct slot_facts {
 	bool root_is_in_use; /* another member or the upstream server signs below the same root */
 	bool may_fall_back;  /* no member in reach can sign, and none has an older authority that waits */
 	bool may_revive;     /* it is OLD, but its key may still exist */
+	bool is_revived;     /* it was OLD, and waits for its activation */
 };
 
 enum journal_state {
@@ -58,6 +59,7 @@ struct rotation_facts {
 	struct issuer_facts issuers;
 
 	int64_t now_s, steady_s, ttl_s; /* the second one ignores a recent jump */
+	int64_t agents_s;               /* see rotate_agents_time; 0: unknown */
 	bool clocks_are_split;
 
 	bool has_leader, is_starting;

@@ -7,10 +7,13 @@
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/job.h"
+#include "base/offload.h"
+#include "raft/clocks.h"
 #include "server/settings_report.h"
 #include "store/view.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 enum { SETTLE_MS = 10 * 1000 }; /* after a start: until links are up */
 
@@ -31,6 +34,52 @@ bool rotate_is_usable(const struct rotation *r, const struct slot *slot)
 {
 	return slot->status == SLOT_ACTIVE && (slot->x509 != NULL || slot->jwt != NULL) &&
 	       slot_is_in_time(slot, rotate_now_s(r));
+}
+
+/* --- the time that agents have confirmed (V13) --- */
+
+struct agent_scan {
+	struct replica *replica;
+	int64_t last_expiry_s;
+};
+
+static enum code note_expiry(const struct agent_record *agent, void *ctx, struct err *err __attribute__((unused)))
+{
+	struct agent_scan *scan = ctx;
+
+	scan->last_expiry_s = MAX(scan->last_expiry_s, agent->not_after);
+	return CODE_OK;
+}
+
+/* Blocks. It ignores an unused renewal, which a wrong clock may have dated. */
+static enum code scan_agents(void *ctx, struct err *err)
+{
+	const struct agent_filter not_banned = { .banned = 0, .can_reattest = -1 };
+	struct agent_scan *scan = ctx;
+	struct reader *reader;
+	struct view *view;
+	enum code rc;
+
+	TRY(replica_reader(scan->replica, &reader, err));
+	rc = view_open(reader, &view, err);
+	if (rc == CODE_OK) {
+		rc = view_agents(view, &not_banned, 0, 0, note_expiry, scan, err);
+		view_close(view);
+	}
+	reader_close(reader);
+	return rc;
+}
+
+enum code rotate_agents_time(struct rotation *r, int64_t *out_s, struct err *err)
+{
+	const struct config *config = r->server->config;
+	struct agent_scan scan = { r->server->replica };
+	int64_t svid_ms = MIN(config->agent_ttl_s, config->ca_ttl_s) * 1000;
+
+	if (clocks_unchanged_ms(scan.replica) < svid_ms)
+		TRY(offload_call(scan_agents, &scan, err));
+	*out_s = MAX(scan.last_expiry_s - 1, 0);
+	return CODE_OK;
 }
 
 /* --- when no member can sign (V8) --- */
@@ -262,6 +311,7 @@ static struct slot_facts describe_slot(struct rotation *r, struct slots *slots, 
 	else if (slot->status == SLOT_UNKNOWN && !slot_is_empty(slot)) /* old versions of SPIRE stored no status */
 		facts.status = SLOT_PREPARED;
 	facts.may_revive = !slot->is_spent && (slots->kind == AUTHORITY_JWT || !rotate_has_upstream(r));
+	facts.is_revived = slot->is_revived && slot->status == SLOT_PREPARED;
 	facts.is_propagated = entry.is_propagated || slot->is_revived || has_no_cluster(r->server->availability);
 	if (facts.is_propagated || slot_is_empty(slot) || (slot->status == SLOT_ACTIVE && slot == slots_current(slots)))
 		return facts;
@@ -298,13 +348,19 @@ enum code rotate_collect(struct rotation *r, struct slots *slots, struct rotatio
 	return CODE_OK;
 }
 
+/* The other members yield to an older authority that waits. They must not yield to one that cannot sign (V8). */
+static bool can_be_activated(const struct rotation *r, const struct slot *slot)
+{
+	return slot->status == SLOT_PREPARED && slot_is_in_time(slot, rotate_now_s(r));
+}
+
 static struct replica_signing describe(const struct rotation *r, struct slots *slots)
 {
 	const struct slot *current = slots_current(slots), *next = slots_next(slots);
 	struct replica_signing words = { .settled = true, .signs = rotate_is_usable(r, current) };
-	const struct slot *waits = current->status == SLOT_PREPARED ? current : next;
+	const struct slot *waits = can_be_activated(r, current) ? current : next;
 
-	if (!words.signs && waits->status == SLOT_PREPARED)
+	if (!words.signs && can_be_activated(r, waits))
 		words.waits_s = waits->issued_at_s;
 	words.rotation_fails = rotation_failures(r) > 2; /* an election can fail both kinds once */
 	words.signs &= !sign_is_stalled(slots->kind);

@@ -15,6 +15,8 @@
 
 #define CA_MANAGER KV("subsystem_name", "ca_manager")
 
+enum { QUICK_CONFIRM_MS = 3000 }; /* the wait for a leader, if the step is repeated anyway */
+
 /* A bundle, with the authorities of each kind sorted by ID. */
 struct anchor {
 	const char *id;
@@ -38,7 +40,7 @@ struct rotation {
 	struct slots x509, jwt;
 	struct journal *journal;
 	bool running; /* the start is over, so each wait has a deadline */
-	bool has_journal; /* in the state, at the start: this node has had authorities before */
+	bool is_new;  /* a current state had no journal of this node at the start */
 	bool is_claimed;  /* the KeyManager has listed its keys */
 	/* Why a member runs without its authorities; OK once they are loaded. Until then it changes none. */
 	struct err load_error;
@@ -54,6 +56,8 @@ struct rotation {
 	size_t n_server_chain;
 	int64_t server_not_before_s, server_not_after_s; /* of the whole chain */
 	int64_t server_again_ms, server_retry_ms; /* no renewal before these, for a wrong date and for a wrong root */
+	bool was_early[2];                        /* this X509 slot was not valid yet when an SVID was signed */
+	int64_t server_review_ms;                 /* the SVID is renewed then, because the slot is valid now; 0: no */
 
 	struct arena *bundle_arena; /* a cache of the trust bundle */
 	uint64_t bundle_version, checked_version;
@@ -104,7 +108,11 @@ enum code rotate_reconcile(struct rotation *r, struct slots *slots, struct recon
 bool rotate_has_leader(const struct rotation *r);                         /* or has no other members */
 int64_t rotate_now_s(const struct rotation *r);                           /* the cluster's time (V13) */
 bool rotate_is_usable(const struct rotation *r, const struct slot *slot); /* active, and valid now */
-/* Sets all fields except for those of one reconciliation. */
+/* The last second in which an agent's recorded SVID is valid. A clock beyond it may be wrong, with agents that still
+ * depend on that time's authorities. 0: there are no agents, or all such SVIDs have expired since the clock last
+ * changed. It reads every agent's record. */
+enum code rotate_agents_time(struct rotation *r, int64_t *out_s, struct err *err);
+/* Sets all fields except for agents_s and those of one reconciliation. */
 enum code rotate_collect(struct rotation *r, struct slots *slots, struct rotation_facts *facts, struct err *err);
 const char *rotate_find_abandoned(struct rotation *r, const struct slots *slots); /* its ID, or NULL */
 /* FAILED_PRECONDITION: by the last facts, this node lacks the UpstreamAuthority of the other members. */
@@ -148,6 +156,7 @@ enum code rotate_store_journal(struct rotation *r, struct err *err);
 void rotate_publish_keyring(struct rotation *r);
 enum code rotate_server_svid(struct rotation *r, struct err *err);
 void rotate_check_server_svid(struct rotation *r); /* renews it at its half-life */
+void rotate_review_server_svid(struct rotation *r); /* and after a clock that was behind has been corrected */
 enum code rotate_replace_server_svid(struct rotation *r, enum trust trust, struct err *err);
 
 /* --- mint.c --- */

@@ -4,7 +4,7 @@
 #include "availability/availability.h"
 #include "base/clock.h"
 
-enum { CONFIRM_MS = 30 * 1000, QUICK_CONFIRM_MS = 3000, ACTIONS_MAX = 32 };
+enum { CONFIRM_MS = 30 * 1000, ACTIONS_MAX = 32 };
 
 static void log_replacement(const struct rotation_facts *facts, struct slots *slots)
 {
@@ -18,9 +18,10 @@ static void log_replacement(const struct rotation_facts *facts, struct slots *sl
 		log_warn(slots->kind == AUTHORITY_X509 ? "X509 CA is unusable; replacing it"
 						       : "JWT key is unusable; replacing it",
 			 CA_MANAGER, KV("local_authority_id", slot->authority_id),
-			 KV("reason", slot->not_after_s > facts->now_s
-					      ? "not valid yet: the clock was ahead when the authority was created"
-					      : "the authority has expired"),
+			 KV("reason",
+			    slot->not_after_s > facts->now_s
+				    ? "not valid yet: the clock is behind, or was ahead when the authority was created"
+				    : "the authority has expired"),
 			 KV_TIME("begins", slot->begins_at_s), KV_TIME("expiration", slot->not_after_s));
 }
 
@@ -42,10 +43,14 @@ static enum code perform(struct rotation *r, struct slots *slots, const struct r
 		break;
 	case DO_REVIVE:
 		log_replacement(facts, slots);
+		log_info("Returning to an earlier authority, which is valid again", CA_MANAGER,
+			 KV("local_authority_id", slot->authority_id));
 		slot_revive(slots, slot, r->journal, r->keys);
 		break;
 	case DO_PREPARE:
 		log_replacement(facts, slots);
+		if (decision.answers_request) /* the operator may suspect that the existing keys were stolen */
+			slot_drop_unused_key(slot);
 		return rotate_prepare(r, slots, slot, err);
 	case DO_ACTIVATE:
 		r->server_retry_ms = 0;
@@ -69,6 +74,22 @@ static enum code perform(struct rotation *r, struct slots *slots, const struct r
 	return CODE_OK;
 }
 
+/* Only a preparation depends on the agents' time, which is costly to read. */
+static enum code decide(struct rotation *r, struct slots *slots, struct rotation_facts *facts,
+			struct rotation_decision *out, struct err *err)
+{
+	const struct slot_facts *next;
+
+	TRY(rotate_collect(r, slots, facts, err));
+	*out = rotation_decide(facts);
+	next = &facts->slots[1 - facts->current];
+	if (out->verb != DO_PREPARE || out->answers_request || next->status == SLOT_UNKNOWN || !next->may_revive)
+		return CODE_OK;
+	TRY(rotate_agents_time(r, &facts->agents_s, err));
+	*out = rotation_decide(facts);
+	return CODE_OK;
+}
+
 enum code rotate_reconcile(struct rotation *r, struct slots *slots, struct reconciliation how, struct err *err)
 {
 	bool is_due = how.is_due && r->load_error.code == CODE_OK &&
@@ -83,11 +104,10 @@ enum code rotate_reconcile(struct rotation *r, struct slots *slots, struct recon
 	};
 
 	for (int i = 0; i < ACTIONS_MAX; i++) {
-		struct rotation_decision decision;
+		struct rotation_decision decision = { DO_NOTHING };
 		enum code rc;
 
-		TRY(rotate_collect(r, slots, &facts, err));
-		decision = rotation_decide(&facts);
+		TRY(decide(r, slots, &facts, &decision, err));
 		if (decision.verb == DO_NOTHING)
 			return CODE_OK;
 		rc = perform(r, slots, &facts, decision, err);

@@ -17,7 +17,7 @@
 
 #define LEAVE_JOB "replace a tainted CA"
 
-enum { SIGN_MS = 3000, SIGN_AGAIN_MS = 4000, RETRY_MS = 400 };
+enum { SIGN_MS = 3000, SIGN_AGAIN_MS = 4000, RETRY_MS = 400, REVIEW_MS = 2000 };
 
 static const struct slot *signing_slot(struct rotation *r, struct slots *slots)
 {
@@ -152,6 +152,8 @@ static enum code sign_server_svid(struct rotation *r, struct err *err)
 	r->server_not_before_s = chain_begins_s(r);
 	r->server_again_ms = clock_mono_ms() + SIGN_AGAIN_MS;
 	r->server_not_after_s = svid.svid.not_after_s;
+	for (int i = 0; i < 2; i++)
+		r->was_early[i] |= r->x509.slots[i].begins_at_s > request.now_s + BEGINS_SOON_S;
 	rotate_publish_keyring(r);
 	log_debug("Signed X509 SVID", KV("subsystem_name", "svid_rotator"),
 		  KV_TIME("expiration", svid.svid.not_after_s), KV("spiffe_id", r->server->server_id));
@@ -194,6 +196,20 @@ void rotate_check_server_svid(struct rotation *r)
 		job_forget(JOB_MAINTENANCE, LEAVE_JOB);
 	if (rc != CODE_OK)
 		log_error("Could not rotate server SVID", KV("subsystem_name", "svid_rotator"), KV("error", err.text));
+}
+
+/* While the clock was behind, a CA that no agent knows may have signed the SVID. That CA may be another member's, so
+ * the renewal waits until all members have returned to their earlier CAs. */
+void rotate_review_server_svid(struct rotation *r)
+{
+	for (int i = 0; i < 2; i++)
+		if (r->was_early[i] && slot_is_in_time(&r->x509.slots[i], rotate_now_s(r))) {
+			r->was_early[i] = false;
+			r->server_review_ms = clock_mono_ms() + REVIEW_MS;
+		}
+	if (r->server_review_ms != 0 && clock_mono_ms() >= r->server_review_ms)
+		r->server_review_ms =
+			rotate_server_svid(r, &(struct err){ 0 }) == CODE_OK ? 0 : clock_mono_ms() + REVIEW_MS;
 }
 
 /* The member that signs may not have seen the taint yet, so the result is checked like the old SVID. */

@@ -18,6 +18,7 @@ enum {
 	LOOK_MS = 500,
 	CHECK_AUTHORITIES_MS = 10 * 1000,
 	CHECK_SERVER_SVID_MS = 5 * 1000,
+	CHECKS_PER_CA = 60,
 	CLAIM_AGAIN_MS = 2000,
 	POLL_MS = 50,
 	LOAD_LOG_MS = 60 * 1000,
@@ -107,7 +108,7 @@ static enum code put_off(const char *msg, const struct err *err)
  * fails, except for the first time, when the cause is likely a mistake in its settings. */
 static bool can_start_anyway(const struct rotation *r, enum code rc, const struct err *err)
 {
-	return is_member(r) && (err->reason == REASON_KEY_STORE ? r->has_journal : rc == CODE_UNAVAILABLE);
+	return is_member(r) && (err->reason == REASON_KEY_STORE ? !r->is_new : rc == CODE_UNAVAILABLE);
 }
 
 static enum code load_keys(struct rotation *r, struct err *err)
@@ -131,6 +132,12 @@ static enum code load_keys_at_start(struct rotation *r, struct err *err)
 	return rc;
 }
 
+/* A single server cannot run without a CA. But if it exited, each restart would create another key in the KMS. */
+static bool waits_for_upstream(const struct rotation *r)
+{
+	return !is_member(r) && !r->is_new && rotate_has_upstream(r) && r->server->config->key_manager->external;
+}
+
 /* An upstream CA can be slow or unreachable, so a start does not ask it for a successor. */
 static enum code start_kind(struct rotation *r, struct slots *slots, bool *is_due, struct err *err)
 {
@@ -138,10 +145,15 @@ static enum code start_kind(struct rotation *r, struct slots *slots, bool *is_du
 	struct reconciliation how = { .is_due = *is_due && !(is_usable && rotate_has_upstream(r)) };
 	enum code rc = rotate_reconcile(r, slots, how, err);
 
+	while (rc != CODE_OK && rc != CODE_CANCELLED && !is_usable && waits_for_upstream(r)) {
+		put_off("The server has no usable authority yet; retrying", err);
+		rc = task_sleep(fault_number("rotate.check_ms", CHECK_AUTHORITIES_MS))
+			     ?: rotate_reconcile(r, slots, how, err);
+	}
 	*is_due = rc == CODE_OK;
 	if (rc == CODE_OK || rc == CODE_CANCELLED)
 		return rc;
-	if (can_start_anyway(r, rc, err) || (is_member(r) ? r->has_journal : is_usable))
+	if (can_start_anyway(r, rc, err) || (is_member(r) ? !r->is_new : is_usable))
 		return put_off("Authorities are not ready yet", err);
 	return rc;
 }
@@ -155,7 +167,7 @@ enum code rotation_init(struct rotation *r, struct err *err)
 	if (rc == CODE_OK) {
 		TRY(start_kind(r, &r->x509, &is_due, err));
 		TRY(start_kind(r, &r->jwt, &is_due, err));
-	} else if (is_member(r) && r->has_journal && (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED)) {
+	} else if (is_member(r) && !r->is_new && (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED)) {
 		put_off("Starting without this node's CA keys; other members sign instead if they can", err);
 	} else {
 		return rc;
@@ -235,6 +247,7 @@ static void look(struct rotation *r)
 	r->checked_version = r->bundle_version;
 	if (mirrors)
 		rotate_mirror(r);
+	rotate_review_server_svid(r);
 	if (has_no_cluster(r->server->availability))
 		return;
 	rotate_track_propagation(r);
@@ -255,7 +268,7 @@ static bool has_expired_authority(const struct rotation *r, int64_t before_s)
 /* The first time does not wait for the interval, because a node may restart more often. */
 static void prune(struct rotation *r)
 {
-	int64_t now_s = replica_now_ms(r->server->replica) / 1000;
+	int64_t now_s = replica_now_ms(r->server->replica) / 1000, agents_s;
 	Pb__Command of_bundle = PB__COMMAND__INIT, of_journals = PB__COMMAND__INIT;
 	Pb__JournalPrune journals = PB__JOURNAL_PRUNE__INIT;
 	Pb__BundlePrune bundle = PB__BUNDLE_PRUNE__INIT;
@@ -266,6 +279,12 @@ static void prune(struct rotation *r)
 		return;
 	if (!replica_leads(r->server->replica) || replica_may_prune(r->server->replica, NULL) != CODE_OK)
 		return;
+	if (rotate_agents_time(r, &agents_s, &err) != CODE_OK) {
+		log_error("Could not prune CA certificates", CA_MANAGER, KV("error", err.text));
+		return;
+	}
+	if (agents_s != 0)
+		now_s = MIN(now_s, agents_s);
 	r->pruned_ms = clock_mono_ms();
 	bundle.trust_domain = r->server->td;
 	bundle.before = now_s - BUNDLE_KEPT_S;
@@ -280,6 +299,14 @@ static void prune(struct rotation *r)
 		log_error("Could not prune CA journals", CA_MANAGER, KV("error", err.text));
 }
 
+/* With a short ca_ttl, the last sixth of a CA's life must still have several checks. */
+static int64_t check_every_ms(const struct rotation *r, int64_t usual_ms)
+{
+	int64_t short_ms = MAX(r->server->config->ca_ttl_s * 1000 / CHECKS_PER_CA, LOOK_MS);
+
+	return fault_number("rotate.check_ms", MIN(usual_ms, short_ms));
+}
+
 static void run(void *arg)
 {
 	struct rotation *r = arg;
@@ -289,8 +316,8 @@ static void run(void *arg)
 	} timers[] = {
 		{ look, LOOK_MS },
 		{ retry_load, LOOK_MS },
-		{ check_schedule, fault_number("rotate.check_ms", CHECK_AUTHORITIES_MS) },
-		{ rotate_check_server_svid, fault_number("rotate.check_ms", CHECK_SERVER_SVID_MS) },
+		{ check_schedule, check_every_ms(r, CHECK_AUTHORITIES_MS) },
+		{ rotate_check_server_svid, check_every_ms(r, CHECK_SERVER_SVID_MS) },
 		{ rotate_link, CHECK_AUTHORITIES_MS },
 		{ prune, fault_number("rotate.prune_ms", CHECK_PRUNE_MS) },
 	};
