@@ -110,6 +110,33 @@ def wrong_boot_after_long_outage(w):
     returns_to(w, s, known)
 
 
+@test("ca-clock-ahead-prunes-nothing")
+def clock_ahead_prunes_nothing(w):
+    """The wrong clock lasts until it counts as steady. The server prunes only what has expired by the agents' time."""
+    clock = Clock(w)
+    s = w.server(env=dict(clock.env, FAULTCLOCK_SUSPENDS="1", TREFOIL_SET=QUICK)).start()
+    w.attest(s, "agent")
+    known = active(s)
+
+    def kids():
+        return [key["key_id"] for key in s.call("Bundle.GetBundle")["jwt_authorities"]]
+
+    expired = dict(s.call("Bundle.GetBundle")["jwt_authorities"][0], key_id="expired", expires_at=1)
+    s.stop()
+    clock.set(72 * HOUR)
+    s.start().call("Bundle.AppendBundle", {"jwt_authorities": [expired]})
+    clock.set(72 * HOUR + 11 * 60)
+    until("the server prunes", lambda: "expired" not in kids(), 10)
+    boot([s], clock, 0)
+    returns_to(w, s, known)
+
+    s.stop()
+    clock.set(72 * HOUR)
+    s.start()
+    clock.set(74 * HOUR)  # longer than agent_ttl
+    until("the server prunes the former key", lambda: known[1] not in kids(), 10)
+
+
 @test("ca-wrong-boot-failed-preparation")
 def failed_preparation(w):
     """The KeyManager fails while the temporary CA is being replaced."""

@@ -188,8 +188,9 @@ TEST(the_cluster_block)
 	CHECK_CODE(load(SERVER("") " cluster { name = \"n1\" signer_permissions = [\"entries\", \"authorities\"] }"), CODE_OK);
 	CHECK_NUM(config.cluster.signer_permissions, CONFIG_SIGNER_ENTRIES | CONFIG_SIGNER_AUTHORITIES);
 	CHECK_CODE(load(SERVER("ca_ttl = \"30m\"") " cluster { name = \"n1\" }"), CODE_OK); /* V9 */
-	CHECK_NUM(config.cluster.max_staleness_s, 600);
-	CHECK_STR(pair_of(find_note("max_staleness is too long"), "max_staleness"), "10m");
+	CHECK_NUM(config.cluster.authority_spread_s, 540);
+	CHECK_NUM(config.cluster.max_staleness_s, 210);
+	CHECK_STR(pair_of(find_note("max_staleness is too long"), "max_staleness"), "3m30s");
 	CHECK_CODE(load(SERVER("ca_ttl = \"4320h\"") " cluster { name = \"n1\" max_staleness = \"552h\" }"), CODE_OK);
 	CHECK_NUM(config.cluster.max_staleness_s, 23 * 24 * 3600);
 	static const struct {
