@@ -211,10 +211,14 @@ static enum code start_task(struct channel *channel, void *arg, struct err *err)
 	const struct step *step = arg;
 	struct client *client = step->client;
 	struct header metadata = { NULL, "user-agent", NAME "/" VERSION }, *last = &metadata;
+	struct header valid_until = { NULL, METADATA_VALID_UNTIL, "true" };
 	const struct channel_call call = { step->method, &metadata,
 					   client->timeout_ms > 0 ? clock_mono_ms() + client->timeout_ms : 0,
 					   client->response_max };
 
+	/* Sent here, so that no command can take an agent for expired while it may have a valid SVID. */
+	if (!flags_are_spires() && strncmp(step->method, AGENT_API, strlen(AGENT_API)) == 0)
+		last = last->next = &valid_until;
 	for (struct header *slot = client->metadata; slot->name != NULL; slot++)
 		if (slot->value != NULL)
 			last = last->next = slot;

@@ -12,6 +12,8 @@
 #include "base/task.h"
 #include "store/view.h"
 
+#include <sys/param.h>
+
 enum {
 	ENTRIES_EVERY_MS = 5 * 60 * 1000,
 	AGENTS_EVERY_MS = 60 * 60 * 1000,
@@ -60,41 +62,44 @@ static enum code prune_entries(void *arg, struct err *err)
 	return prune(server, &command, "registration_manager", "Pruned registration entries", err);
 }
 
-static enum code check_not_restored(const struct agent_record *agent, void *ctx __attribute__((unused)),
-				    struct err *err)
+struct agent_pruning {
+	struct server *server;
+	int64_t expired_before_s; /* as configured */
+	struct agent_validity validity;
+	Pb__AgentPrune *command;
+};
+
+static enum code spare_agent(const struct agent_record *agent, void *ctx, struct err *err __attribute__((unused)))
 {
-	return agent->brought_back ? err_set(err, CODE_UNAVAILABLE, "an agent has not connected since a restore")
-				   : CODE_OK;
+	struct agent_pruning *pruning = ctx;
+
+	if (agent_valid_until(agent, &pruning->validity) >= pruning->expired_before_s)
+		pruning->command->before = MIN(pruning->command->before, agent->not_after);
+	return CODE_OK;
 }
 
-/* Checks the agents that cannot attest again. Blocks. */
-static enum code check_none_restored(void *ctx, struct err *err)
+/* The applier compares only the recorded expiry. So this moves the command's time back until it covers no agent that
+ * can have had a later SVID. Blocks. */
+static enum code spare_agents(void *ctx, struct err *err)
 {
-	const struct agent_filter tofu = { .banned = 0, .can_reattest = 0 };
-	struct server *server = ctx;
+	struct agent_pruning *pruning = ctx;
+	const struct agent_filter covered = { .banned = 0,
+					      .can_reattest = pruning->command->tofu ? -1 : 1,
+					      .expires_before = pruning->expired_before_s };
 	struct reader *reader;
 	struct view *view;
 	enum code rc;
 
-	TRY(replica_reader(server->replica, &reader, err));
+	TRY(replica_reader(pruning->server->replica, &reader, err));
 	rc = view_open(reader, &view, err);
 	if (rc == CODE_OK) {
-		rc = view_agents(view, &tofu, 0, 0, check_not_restored, NULL, err);
+		rc = view_agent_validity(view, pruning->server->config->agent_ttl_s, &pruning->validity, err);
+		if (rc == CODE_OK)
+			rc = view_agents(view, &covered, 0, 0, spare_agent, pruning, err);
 		view_close(view);
 	}
 	reader_close(reader);
 	return rc;
-}
-
-/* A restored record shows an old SVID until its agent connects. The agent's real SVID can be valid for agent_ttl after
- * the restore, and an agent that cannot attest again must find its record until then. The time of the restore is not
- * stored, so the wait begins at each start of the server. */
-static bool may_prune_tofu(struct server *server, int64_t uptime_ms)
-{
-	struct err err = { 0 };
-
-	return uptime_ms >= server->config->agent_ttl_s * 1000 ||
-	       offload_call(check_none_restored, server, &err) == CODE_OK;
 }
 
 static enum code prune_agents(void *arg, struct err *err)
@@ -105,7 +110,8 @@ static enum code prune_agents(void *arg, struct err *err)
 	Pb__Command command = PB__COMMAND__INIT;
 
 	what.before = replica_now_ms(server->replica) / 1000 - server->config->prune_attested_nodes_expired_for_s;
-	what.tofu = server->config->prune_tofu_nodes && may_prune_tofu(server, clock_mono_ms() - server->started_ms);
+	what.tofu = server->config->prune_tofu_nodes;
+	TRY(offload_call(spare_agents, &(struct agent_pruning){ server, what.before, .command = &what }, err));
 	what.limit = at_once > 0 && at_once < UINT32_MAX ? (uint32_t)at_once : AGENTS_AT_ONCE;
 	command.kind_case = PB__COMMAND__KIND_AGENT_PRUNE;
 	command.agent_prune = &what;

@@ -112,6 +112,15 @@ static inline void agent_set_renewed(struct agent_record *agent, const Pb__Agent
 	agent->new_not_after = svid == NULL ? 0 : svid->not_after;
 }
 
+/* The one rule for how long an agent can have a valid SVID. Whatever withdraws trust from an agent, or calls it
+ * expired, asks agent_valid_until: `not_after` misses a renewal that is not used yet, or that a restore has lost. */
+struct agent_validity {
+	int64_t restored_s; /* of the last restore, recovery or import; 0: there was none */
+	int64_t ttl_s;      /* agent_ttl */
+};
+enum code view_agent_validity(struct view *view, int64_t ttl_s, struct agent_validity *out, struct err *err);
+int64_t agent_valid_until(const struct agent_record *agent, const struct agent_validity *validity);
+
 typedef enum code agent_fn(const struct agent_record *agent, void *ctx, struct err *err);
 
 struct agent_filter {                 /* -1: any */
@@ -120,8 +129,9 @@ struct agent_filter {                 /* -1: any */
 	int banned, can_reattest;
 	int64_t expires_before;    /* 0: any */
 	const struct roles *roles; /* only what these roles may read; NULL: any */
+	const struct agent_validity *validity; /* for expires_before; NULL: it applies to `not_after` */
 };
-#define AGENT_FILTER_ALL { NULL, NULL, -1, -1, 0, NULL }
+#define AGENT_FILTER_ALL { NULL, NULL, -1, -1, 0, NULL, NULL }
 
 enum code view_agent(struct view *view, const char *id, struct arena *arena, struct agent_record *out, struct err *err);
 enum code view_agent_selectors(struct view *view, const char *id, struct arena *arena, Pb__Selector ***out, size_t *n,
@@ -131,9 +141,9 @@ enum code view_agents(struct view *view, const struct agent_filter *filter, uint
 enum code view_agent_count(struct view *view, const struct agent_filter *filter, uint64_t *out, struct err *err);
 
 /* The reverse of view_authorized_blobs: up to `max` agents that receive the entries of this parent, and are neither
- * banned nor expired. An ID may occur twice. */
+ * banned nor expired. An ID may occur twice. `ttl_s` is agent_ttl. */
 struct strings;
-enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_t now_s, size_t max,
+enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_t now_s, int64_t ttl_s, size_t max,
 				struct arena *arena, struct strings *out, struct err *err);
 
 /* Agents that can re-attest and whose SVID ends after `now_s`: how many, and the earliest end (0: none). */

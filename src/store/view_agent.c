@@ -1,10 +1,33 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reading agents and join tokens. */
 #include "store/reader.h"
+#include "store/record.h"
 #include "store/role.h"
 #include "store/state.h"
 
 #include <string.h>
+#include <sys/param.h>
+
+enum code view_agent_validity(struct view *view, int64_t ttl_s, struct agent_validity *out, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__RestoreRecord *restore;
+
+	TRY(view_record(view, RECORD_OF_RESTORE, &pb__restore_record__descriptor, arena, &restore, err));
+	*out = (struct agent_validity){ restore->restored_at, ttl_s };
+	return CODE_OK;
+}
+
+int64_t agent_valid_until(const struct agent_record *agent, const struct agent_validity *validity)
+{
+	int64_t until_s = MAX(agent->not_after, agent->new_serial[0] != '\0' ? agent->new_not_after : 0);
+	int64_t lifetime_s = agent->not_before > 0 ? agent->not_after - agent->not_before : 0;
+
+	if (!agent->brought_back || agent_is_banned(agent))
+		return until_s;
+	/* The agent may have renewed just before the restore, at a server with a longer agent_ttl. */
+	return MAX(until_s, validity->restored_s + MAX(validity->ttl_s, lifetime_s));
+}
 
 enum code view_agent(struct view *view, const char *id, struct arena *arena, struct agent_record *out, struct err *err)
 {
@@ -59,7 +82,10 @@ static bool fits(const struct agent_filter *filter, const struct agent_record *a
 		return false;
 	if (filter->can_reattest >= 0 && (filter->can_reattest != 0) != agent->can_reattest)
 		return false;
-	return filter->expires_before == 0 || agent->not_after < filter->expires_before;
+	if (filter->expires_before == 0)
+		return true;
+	return (filter->validity != NULL ? agent_valid_until(agent, filter->validity) : agent->not_after) <
+	       filter->expires_before;
 }
 
 static enum code fits_selectors(struct view *view, const struct agent_filter *filter, const struct selector_set *set,

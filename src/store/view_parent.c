@@ -13,6 +13,7 @@ struct climb {
 	size_t max;
 	struct arena *arena;
 	struct strings *agents, parents;
+	struct agent_validity validity;
 };
 
 /* OUT_OF_RANGE stops the walk. */
@@ -20,7 +21,7 @@ static enum code add_agent(const struct agent_record *agent, void *ctx, struct e
 {
 	struct climb *c = ctx;
 
-	if (!agent_is_banned(agent) && agent->not_after > c->now_s)
+	if (!agent_is_banned(agent) && agent_valid_until(agent, &c->validity) > c->now_s)
 		ARENA_PUSH(c->arena, c->agents->items, c->agents->n, arena_strdup(c->arena, agent->id));
 	return c->agents->n < c->max ? CODE_OK : CODE_OUT_OF_RANGE;
 }
@@ -45,7 +46,7 @@ static enum code climb_entry(const struct entry_row *row, void *ctx, struct err 
 	return view_agents(c->view, &filter, 0, 0, add_agent, c, err);
 }
 
-enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_t now_s, size_t max,
+enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_t now_s, int64_t ttl_s, size_t max,
 				struct arena *arena, struct strings *out, struct err *err)
 {
 	struct climb c = { view, now_s, max, arena, out };
@@ -53,6 +54,7 @@ enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_
 	enum code rc = CODE_OK;
 
 	*out = (struct strings){ 0 };
+	TRY(view_agent_validity(view, ttl_s, &c.validity, err));
 	ARENA_PUSH(arena, c.parents.items, c.parents.n, parent_id);
 	for (size_t i = 0; i < c.parents.n && rc == CODE_OK; i++) {
 		const struct entry_filter filter = { .spiffe_id = c.parents.items[i] };

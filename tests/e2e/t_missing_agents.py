@@ -5,7 +5,6 @@ import os
 import pty
 import shutil
 import subprocess
-import time
 
 import wire
 from cluster import Cluster, Node
@@ -120,8 +119,9 @@ def awaited(w):
     until("the agent is awaited", lambda: status(new).get("agents_awaited") == 1, 30)
     w.attest(new, "other")  # its absence shows that a census has been taken
     new.stop()
-    os.utime(new.data + "/node/id", (0, time.time() - 2 * 3600))
-    new.env = QUICK
+    clock = Clock(w)
+    clock.set(3600)
+    new.env = dict(clock.env, **QUICK)
     await_missing(new.start(), "2 of 2 agents", True)
     check("agents_awaited" not in status(new), "the agent is still awaited after agent_ttl")
 

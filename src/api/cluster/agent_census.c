@@ -12,7 +12,6 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/job.h"
-#include "base/offload.h"
 #include "base/string_list.h"
 #include "base/task.h"
 #include "kube/pod_remedy.h"
@@ -24,7 +23,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
-#include <sys/stat.h>
 
 enum {
 	PERIOD_MS = 2000,
@@ -38,7 +36,7 @@ enum {
 
 struct absence {
 	uint64_t key; /* the first field, for compare_keys */
-	int64_t since_ms, not_after_s;
+	int64_t since_ms, not_after_s, valid_until_s;
 	bool is_restored, is_expired, is_missing;
 };
 
@@ -48,22 +46,11 @@ struct scan {
 	int64_t now_s, reattestable_end_s;
 	int64_t last_loss_s;    /* when the newest SVID of an expired agent was issued */
 	int64_t backup_s;       /* the backup is not older than the newest SVID in a restored record */
-	bool is_recent_restore; /* an agent may still have a valid SVID that its restored record does not show */
+	struct agent_validity validity;
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct agent_census last;
-static int64_t cluster_began_s;
-
-int64_t agent_census_merge_start(int64_t began_s)
-{
-	pthread_mutex_lock(&lock);
-	if (began_s > 0 && (cluster_began_s == 0 || began_s < cluster_began_s))
-		cluster_began_s = began_s;
-	began_s = cluster_began_s;
-	pthread_mutex_unlock(&lock);
-	return began_s;
-}
 
 /* --- one census --- */
 
@@ -81,8 +68,9 @@ static const void *find(const struct buf *sorted, size_t size, uint64_t key)
 
 static enum code add_record(const struct agent_record *agent, void *ctx, struct err *err __attribute__((unused)))
 {
-	struct absence absence = { contact_key(agent->id), clock_mono_ms(), agent->not_after, agent->brought_back };
 	struct scan *scan = ctx;
+	struct absence absence = { contact_key(agent->id), clock_mono_ms(), agent->not_after,
+				   agent_valid_until(agent, &scan->validity), agent->brought_back };
 
 	scan->last_seq = agent->seq;
 	if (agent->serial[0] == '\0') /* banned */
@@ -96,7 +84,7 @@ static enum code add_record(const struct agent_record *agent, void *ctx, struct 
 		scan->n_connected++;
 		return CODE_OK;
 	}
-	absence.is_expired = agent->not_after <= scan->now_s && !(agent->brought_back && scan->is_recent_restore);
+	absence.is_expired = absence.valid_until_s <= scan->now_s;
 	if (absence.is_expired)
 		scan->last_loss_s = MAX(scan->last_loss_s, agent->not_before);
 	buf_append(&scan->absent, &absence, sizeof absence);
@@ -113,6 +101,7 @@ static enum code read_records(struct call *call, struct scan *scan)
 		after = scan->last_seq;
 		TRY(task_sleep(1)); /* with 0, the loop would read many pages before it polls its sockets */
 		TRY(call_view(call, &view));
+		TRY(view_agent_validity(view, call->server->config->agent_ttl_s, &scan->validity, call->err));
 		TRY(view_agents(view, NULL, after, RECORDS_IN_A_TURN, add_record, scan, call->err));
 	} while (scan->last_seq != after);
 	return CODE_OK;
@@ -146,8 +135,8 @@ static struct agent_census count(struct scan *scan, const struct buf *previous)
 		qsort(all, n, sizeof *all, compare_keys);
 	for (size_t i = 0; i < n; i++) {
 		const struct absence *before = find(previous, sizeof *all, all[i].key);
-		bool is_expected = all[i].not_after_s > scan->now_s || all[i].is_expired;
-		int64_t expired_ms = (scan->now_s - all[i].not_after_s) * 1000;
+		bool is_expected = !all[i].is_restored || all[i].not_after_s > scan->now_s || all[i].is_expired;
+		int64_t expired_ms = (scan->now_s - all[i].valid_until_s) * 1000;
 
 		if (before != NULL)
 			all[i].since_ms = before->since_ms;
@@ -265,7 +254,6 @@ static void take_census(struct call *call, bool has_leader, struct scan *scan)
 
 	if (has_leader && has_agents(call)) {
 		rc = contacts_connected_keys(call, &next.connected);
-		next.is_recent_restore = next.now_s - agent_census_merge_start(0) < call->server->config->agent_ttl_s;
 		if (rc == CODE_OK)
 			rc = read_records(call, &next);
 	}
@@ -285,21 +273,10 @@ static void take_census(struct call *call, bool has_leader, struct scan *scan)
 	pthread_mutex_unlock(&lock);
 }
 
-static void note_own_start(void *ctx)
-{
-	const struct server *server = ctx;
-	OWN_BUF path = { 0 };
-	struct stat st;
-
-	buf_printf(&path, "%s/node/id", server->config->data_dir);
-	if (stat(buf_text(&path), &st) == 0)
-		agent_census_merge_start(st.st_mtime);
-}
-
 struct census_job {
 	struct api_loop *api;
 	struct scan scan;
-	int64_t pause_ms; /* 0: before the first census */
+	int64_t pause_ms;
 };
 
 /* A member that does not answer has a problem of its own. */
@@ -312,8 +289,6 @@ static enum code census_step(void *arg, struct err *err __attribute__((unused)))
 	struct call call = { server, job->api, .arena = arena, .caller = &caller, .deadline_ms = INT64_MAX };
 	bool has_leader;
 
-	if (job->pause_ms == 0)
-		offload_wait(note_own_start, server);
 	has_leader = availability_now(server->availability) == NODE_LED;
 	take_census(&call, has_leader, &job->scan);
 	job->pause_ms = has_leader ? fault_number("agents.census_ms", PERIOD_MS) : NO_LEADER_MS;

@@ -26,10 +26,6 @@ struct agent_census agent_census_last(void);   /* thread-safe; zeros while this 
 /* Adds the problem of missing agents to the status, and the restored agents to its totals. */
 void agent_census_report(struct agent_census census, struct arena *arena, Pb__ClusterStatus *status);
 
-/* The time of a restore is not stored. The creation of the oldest data directory stands for it, and members pass that
- * time on to each other. Returns the earliest of all times so far, in Unix seconds; 0 means unknown. Thread-safe. */
-int64_t agent_census_merge_start(int64_t began_s);
-
 /* svc_contacts.c: appends the contact_key of each connected agent, in ascending order. Waits for the members.
  * UNAVAILABLE: a member that is up has not answered. */
 enum code contacts_connected_keys(struct call *call, struct buf *keys);

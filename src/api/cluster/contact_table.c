@@ -5,7 +5,6 @@
  * with a connection is never freed. The others are dropped after a week, or oldest first when the table is full. */
 #include "api/cluster/contact_table.h"
 
-#include "api/cluster/agent_census.h"
 #include "api/cluster/agent_problems.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -260,7 +259,6 @@ Pb__MemberContacts *contact_page(const Pb__MemberContactsRequest *request, struc
 			left -= (int64_t)add_record(request, page, record, now_ms, arena);
 		}
 	pthread_mutex_unlock(&lock);
-	page->cluster_began_at = agent_census_merge_start(0);
 	return page;
 }
 

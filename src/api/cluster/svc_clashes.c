@@ -194,8 +194,8 @@ static enum code compare_at_parent(struct search *s)
 	struct strings starts;
 
 	TRY(call_view(call, &view));
-	TRY(view_agents_of_parent(view, s->at->parent_id, call_now_s(call), AGENTS_MAX, call->arena, &starts,
-				  call->err));
+	TRY(view_agents_of_parent(view, s->at->parent_id, call_now_s(call), call->server->config->agent_ttl_s,
+				  AGENTS_MAX, call->arena, &starts, call->err));
 	s->has_one_agent = starts.n == 1;
 	if (starts.n == 0)
 		starts = (struct strings){ &s->at->parent_id, 1 };

@@ -226,8 +226,6 @@ static enum code add_page(const struct query *query)
 		const Pb__MemberContacts *page = round.answers[i].page;
 
 		query->silent[i] = page == NULL;
-		if (page != NULL)
-			agent_census_merge_start(page->cluster_began_at);
 		if (page != NULL && page->next_key > from_key && (end_key == 0 || page->next_key < end_key))
 			end_key = page->next_key;
 	}

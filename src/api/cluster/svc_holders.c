@@ -68,8 +68,9 @@ static enum code add_expected_agents(struct query *q, struct view *view)
 		if (strings_have(&parents, q->entries.items[i].parent_id))
 			continue;
 		ARENA_PUSH(call->arena, parents.items, parents.n, q->entries.items[i].parent_id);
-		TRY(view_agents_of_parent(view, q->entries.items[i].parent_id, call_now_s(call), EXPECTED_MAX,
-					  call->arena, &found, call->err));
+		TRY(view_agents_of_parent(view, q->entries.items[i].parent_id, call_now_s(call),
+					  call->server->config->agent_ttl_s, EXPECTED_MAX, call->arena, &found,
+					  call->err));
 		for (size_t k = 0; k < found.n; k++)
 			ARENA_PUSH(call->arena, q->question.agents, q->question.n_agents, found.items[k]);
 	}

@@ -23,7 +23,8 @@ enum code cluster_check_parent(struct call *call, const void *request, void *rep
 	if (!is_allowed)
 		return err_set(call->err, CODE_PERMISSION_DENIED, "no role of the caller has this parent");
 	TRY(call_view(call, &view));
-	TRY(view_agents_of_parent(view, id, call_now_s(call), 1, call->arena, &agents, call->err));
+	TRY(view_agents_of_parent(view, id, call_now_s(call), call->server->config->agent_ttl_s, 1, call->arena,
+				  &agents, call->err));
 	TRY(view_entry_count(view, &(struct entry_filter){ .spiffe_id = id }, &n, call->err));
 	out->has_agent = agents.n > 0;
 	out->exists = n > 0 || view_agent(view, id, call->arena, &(struct agent_record){ 0 }, NULL) == CODE_OK;

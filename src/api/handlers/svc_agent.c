@@ -19,14 +19,29 @@
 
 /* --- what an agent looks like --- */
 
-static Pb__Agent *agent_to_proto(struct arena *arena, const struct agent_record *record, const Pb__AgentMask *mask)
+/* *out is NULL for SPIRE's clients, which get the expiry of the recorded SVID. */
+static enum code read_validity(struct call *call, struct view *view, const struct agent_validity **out)
+{
+	const char *wanted = call_metadata(call, METADATA_VALID_UNTIL);
+	struct agent_validity validity;
+
+	*out = NULL;
+	if (wanted == NULL || strcmp(wanted, "true") != 0)
+		return CODE_OK;
+	TRY(view_agent_validity(view, call->server->config->agent_ttl_s, &validity, call->err));
+	*out = arena_memdup(call->arena, &validity, sizeof validity);
+	return CODE_OK;
+}
+
+static Pb__Agent *agent_to_proto(struct arena *arena, const struct agent_record *record,
+				 const struct agent_validity *validity, const Pb__AgentMask *mask)
 {
 	Pb__Agent *agent = pb_new(&pb__agent__descriptor, arena);
 
 	agent->id = id_to_proto(arena, record->id);
 	agent->attestation_type = arena_strdup(arena, record->attestation_type);
 	agent->x509svid_serial_number = arena_strdup(arena, record->serial);
-	agent->x509svid_expires_at = record->not_after;
+	agent->x509svid_expires_at = validity != NULL ? agent_valid_until(record, validity) : record->not_after;
 	agent->banned = record->serial[0] == '\0';
 	agent->can_reattest = record->can_reattest;
 	agent->agent_version = arena_strdup(arena, record->agent_version == NULL ? "" : record->agent_version);
@@ -102,6 +117,7 @@ enum code agent_count(struct call *call, const void *request, void *reply)
 	audit_filter(call, &same);
 	TRY(parse_filter(call, &same, &filter, "count"));
 	TRY(call_view(call, &view));
+	TRY(read_validity(call, view, &filter.validity));
 	if (view_agent_count(view, &filter, &count, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to count agents");
 	((Pb__CountAgentsResponse *)reply)->count = (int32_t)count;
@@ -112,13 +128,14 @@ struct listing {
 	struct list_page *page;
 	struct view *view;
 	const Pb__AgentMask *mask;
+	const struct agent_validity *validity;
 };
 
 static enum code list_one(const struct agent_record *record, void *ctx, struct err *err)
 {
 	struct listing *listing = ctx;
 	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Agent *agent = agent_to_proto(arena, record, listing->mask);
+	Pb__Agent *agent = agent_to_proto(arena, record, listing->validity, listing->mask);
 
 	if (wants_selectors(listing->mask))
 		TRY(view_agent_selectors(listing->view, record->id, arena, &agent->selectors, &agent->n_selectors, err));
@@ -138,7 +155,9 @@ enum code agent_list(struct call *call, const void *request, void *reply __attri
 	if (page_begin(&page, req->page_size, req->page_token) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to list agents");
 	TRY(call_view(call, &view));
+	TRY(read_validity(call, view, &filter.validity));
 	listing.view = view;
+	listing.validity = filter.validity;
 	return page_end(&page, view_agents(view, &filter, page.after, page.limit, list_one, &listing, call->err),
 			"agents");
 }
@@ -171,6 +190,7 @@ enum code agent_get(struct call *call, const void *request, void *reply)
 {
 	const Pb__GetAgentRequest *req = request;
 	OWN_STRUCT(view) view = NULL;
+	const struct agent_validity *validity;
 	struct agent_record record;
 	struct spiffe_id id;
 	Pb__Agent *agent;
@@ -180,7 +200,8 @@ enum code agent_get(struct call *call, const void *request, void *reply)
 		return err_set(call->err, CODE_NOT_FOUND, "agent not found");
 	TRY(call_view(call, &view));
 	TRY(failed(call, view_agent(view, id.text, call->arena, &record, call->err), "failed to fetch agent"));
-	agent = agent_to_proto(call->arena, &record, req->output_mask);
+	TRY(read_validity(call, view, &validity));
+	agent = agent_to_proto(call->arena, &record, validity, req->output_mask);
 	if (wants_selectors(req->output_mask))
 		TRY(failed(call,
 			   view_agent_selectors(view, id.text, call->arena, &agent->selectors, &agent->n_selectors, call->err),

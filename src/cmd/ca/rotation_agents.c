@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/ca/rotation_agents.h"
 
+#include "base/clock.h"
 #include "cli/listing.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
@@ -9,13 +10,16 @@
 #include "store/author.h"
 
 #include "agent.pb-c.h"
+#include "cluster.pb-c.h"
 #include "entry.pb-c.h"
 
 #include <stdlib.h>
 
+enum { DEFAULT_AGENT_TTL_S = 3600 };
+
 bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s)
 {
-	/* After a restore or a time without a leader, the record of a connected agent can show an earlier SVID. */
+	/* After a time without a leader, the record of a connected agent can show an earlier SVID. */
 	return agent->expires_at_s > now_s || agent->connected;
 }
 
@@ -43,6 +47,32 @@ static int by_id(const void *a, const void *b)
 	return strcmp(((const struct rotation_agent *)a)->id, ((const struct rotation_agent *)b)->id);
 }
 
+const struct rotation_agent *rotation_agents_find(const struct rotation_agents *agents, const char *id)
+{
+	const struct rotation_agent wanted = { id };
+
+	return agents->n > 0 ? bsearch(&wanted, agents->items, agents->n, sizeof wanted, by_id) : NULL;
+}
+
+/* Release 0.6.0 ignores METADATA_VALID_UNTIL, and reports the recorded expiry. That proves nothing as long as the
+ * status awaits agents after a restore. */
+static enum code doubt_expiries(struct cli *cli, Pb__ListAgentsResponse *all, int64_t now_s, struct err *err)
+{
+	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	const Pb__ClusterStatus *status = NULL;
+
+	request.allow_single = request.with_verdict = true;
+	for (size_t i = 0; i < all->n_agents; i++) {
+		if (all->agents[i]->banned || all->agents[i]->x509svid_expires_at > now_s)
+			continue;
+		if (status == NULL)
+			TRY(cli_call(cli, RPC(Status, &request, &status), err));
+		if (status->totals != NULL && status->totals->agents_awaited > 0)
+			all->agents[i]->x509svid_expires_at = now_s + DEFAULT_AGENT_TTL_S;
+	}
+	return CODE_OK;
+}
+
 enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rotation_agents *earlier,
 				struct rotation_agents *out, struct err *err)
 {
@@ -58,6 +88,7 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
 	mask.selectors = mask.attestation_type = earlier == NULL;
 	request.output_mask = &mask;
 	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
+	TRY(doubt_expiries(cli, all, now_s ?: clock_wall_s(), err));
 	if (earlier == NULL && all->n_agents <= AGENT_NAMES_MAX) /* after a failure, the IDs are shown */
 		agent_names_fetch(cli, all->agents, all->n_agents, &names, &(struct err){ 0 });
 	for (size_t i = 0; i < all->n_agents; i++)
@@ -65,9 +96,8 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
 			add(&agents, all->agents[i], names != NULL ? names[i] : "", contacts, now_s, cli->replies);
 	if (agents.n > 0)
 		qsort(agents.items, agents.n, sizeof *agents.items, by_id);
-	for (size_t i = 0; earlier != NULL && earlier->n > 0 && i < agents.n; i++) {
-		const struct rotation_agent *known =
-			bsearch(&agents.items[i], earlier->items, earlier->n, sizeof *known, by_id);
+	for (size_t i = 0; earlier != NULL && i < agents.n; i++) {
+		const struct rotation_agent *known = rotation_agents_find(earlier, agents.items[i].id);
 
 		agents.items[i].name = known != NULL ? known->name : NULL;
 	}
@@ -113,8 +143,7 @@ static enum code read_adopted(struct cli *cli, int64_t now_s, struct adopted_age
 	TRY(history_fetch_records(cli, &request, &records, err));
 	is_listed = arena_zalloc(cli->arena, agents.n);
 	for (size_t i = 0; i < records->n_records; i++) {
-		const struct rotation_agent wanted = { records->records[i]->name };
-		const struct rotation_agent *agent = bsearch(&wanted, agents.items, agents.n, sizeof wanted, by_id);
+		const struct rotation_agent *agent = rotation_agents_find(&agents, records->records[i]->name);
 
 		if (agent == NULL || is_listed[agent - agents.items])
 			continue;

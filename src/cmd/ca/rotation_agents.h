@@ -9,7 +9,7 @@
 
 struct rotation_agent {
 	const char *id, *serial;
-	int64_t expires_at_s;     /* of its SVID */
+	int64_t expires_at_s;     /* it can have a valid SVID until then */
 	uint64_t bundle_sequence; /* of the trust bundle that it has; 0: unknown */
 	bool connected;
 	const Pb__AgentContact *contact; /* NULL: it has not called any member that answers */
@@ -29,6 +29,8 @@ bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s);
  * unless that is NULL. */
 enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rotation_agents *earlier,
 				struct rotation_agents *out, struct err *err);
+
+const struct rotation_agent *rotation_agents_find(const struct rotation_agents *agents, const char *id); /* or NULL */
 
 /* Raises *jwt_s to the longest JWT TTL of any entry, and *exchange_s, unless it is 0, to the longest X.509 TTL of an
  * entry for the token exchange. */

@@ -178,21 +178,16 @@ bool rotation_needs_agents(const struct rotation_policy *policy, const struct ro
 	return step->action == ACTION_REVOKE && (!step->targets[0]->jwt || policy->emergency);
 }
 
-/* A serial number has only two bytes of its CA's ID, so a CA that stays can match as well. */
-static bool has_tainted_svid(const struct rotation_agent *agent, const Pb__Authorities *all)
+/* Only a serial number that names an untainted CA is evidence. Those of SPIRE's servers are random, and name none. */
+static bool has_untainted_svid(const struct rotation_agent *agent, const Pb__Authorities *all)
 {
-	bool tainted = false;
-
 	for (size_t i = 0; i < all->n_authorities; i++) {
 		const Pb__Authority *ca = all->authorities[i];
 
-		if (ca->jwt || !serial_is_by(agent->serial, ca->id))
-			continue;
-		if (authority_is_in_use(ca))
-			return false;
-		tainted |= ca->tainted && (ca->replace || ca->root_id[0] != '\0');
+		if (!ca->jwt && (authority_is_in_use(ca) || !ca->tainted) && serial_is_by(agent->serial, ca->id))
+			return true;
 	}
-	return tainted;
+	return false;
 }
 
 static int64_t newest_issue_s(const struct rotation_step *step)
@@ -221,7 +216,7 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 		const struct rotation_agent *agent = &agents->items[i];
 		const char *name = agent->name ?: agent->id;
 		bool lacks_bundle = agent->bundle_sequence < progress->bundle_sequence && all->now < assume_at_s;
-		bool lacks_svid = renews && has_tainted_svid(agent, all);
+		bool lacks_svid = renews && !has_untainted_svid(agent, all);
 
 		if (!lacks_bundle && !lacks_svid)
 			continue;
