@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 /* The result of `drill failover`. Times with the suffix _ms count from the end of the warm-up. */
-enum { DRILL_ROUNDS_MAX = 1000, DRILL_CRITERIA_MAX = 10, DRILL_NOTES_MAX = 8 };
+enum { DRILL_ROUNDS_MAX = 1000, DRILL_CRITERIA_MAX = 11, DRILL_NOTES_MAX = 8 };
 
 enum drill_kind {
 	DRILL_TRANSFER,
@@ -63,6 +63,7 @@ struct drill_period {
 struct drill_isolation {
 	int64_t seconds; /* of each round */
 	uint64_t svids, workload_svids, renewals, writes;
+	uint64_t expired_agents; /* real ones */
 	/* Only without a quorum: */
 	uint64_t unclean_writes; /* were acknowledged, or failed with another code than UNAVAILABLE */
 	int64_t budget_s;        /* that was left at the end */

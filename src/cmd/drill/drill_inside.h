@@ -79,6 +79,15 @@ enum code drill_give_vote_back(struct drill *drill, const struct drill_round *ro
 enum code drill_check_isolation(struct drill *drill, bool is_confirmed, struct err *err); /* also says what will fail */
 enum code drill_isolate(struct drill *drill, struct drill_round *round, struct err *err);
 
+/* drill_agents.c: the real agents during an isolation. `isolated` is the member that is cut off; "": all are. */
+struct rotation_agents;
+/* Lists the connected agents in `arena`. Fails if the isolation would let one of them expire. */
+enum code drill_check_agents(struct drill *drill, const char *isolated, struct arena *arena,
+			     struct rotation_agents *out, struct err *err);
+/* After the recovery: adds those of them that have expired to the report. */
+enum code drill_count_expired_agents(struct drill *drill, const char *isolated, const struct rotation_agents *before,
+				     struct err *err);
+
 /* drill_endpoint.c: these do nothing without a bundle endpoint */
 void drill_watch_endpoint(struct drill *drill);
 void drill_report_endpoint(struct drill *drill);

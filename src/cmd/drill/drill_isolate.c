@@ -11,6 +11,7 @@
 #include "base/string_list.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
+#include "cmd/ca/rotation_agents.h"
 #include "drill.pb-c.h"
 
 #include <string.h>
@@ -62,11 +63,21 @@ static const char *describe_effects(const struct drill *drill, const Pb__Isolati
 	return arena_strdup(drill->arena, buf_text(&text));
 }
 
+/* Asks whether the members and the real agents can bear a round now. */
+static enum code check_round(struct drill *drill, struct arena *arena, const Pb__Isolation **plan,
+			     struct rotation_agents *agents, struct err *err)
+{
+	TRY(call_isolate(drill, PB__ISOLATE_REQUEST__ACTION__CHECK, plan, err));
+	return drill_check_agents(drill, (*plan)->member, arena, agents, err);
+}
+
 enum code drill_check_isolation(struct drill *drill, bool is_confirmed, struct err *err)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	struct rotation_agents agents;
 	const Pb__Isolation *plan;
 
-	if (call_isolate(drill, PB__ISOLATE_REQUEST__ACTION__CHECK, &plan, err) != CODE_OK)
+	if (check_round(drill, arena, &plan, &agents, err) != CODE_OK)
 		return err_wrap(err, err->code, "cannot start the drill");
 	if (!is_confirmed)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s; pass -yes to confirm", describe_effects(drill, plan));
@@ -137,8 +148,10 @@ static void note_status(struct drill *drill, struct drill_round *round, const Pb
 
 	if (drill->report.kind == DRILL_NO_QUORUM) {
 		sum->budget_s = status->signing_budget_s;
-		sum->reattesting_agents = status->reattestable_agents;
-		sum->reattesting_end_s = status->reattestable_agents_end;
+		if (status->reattestable_agents > 0) { /* the status leaves out those that have expired */
+			sum->reattesting_agents = status->reattestable_agents;
+			sum->reattesting_end_s = status->reattestable_agents_end;
+		}
 	} else if (round->to == NULL && status->leader[0] != '\0' && strcmp(status->leader, round->from) != 0) {
 		drill_see_leader(drill, status->leader);
 		round->term = drill->term = status->term;
@@ -227,9 +240,12 @@ enum code drill_isolate(struct drill *drill, struct drill_round *round, struct e
 {
 	struct drill_report *report = &drill->report;
 	const Pb__Isolation *plan, *ended;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct rotation_agents agents;
 	struct err later = { 0 };
 	enum code rc;
 
+	TRY(check_round(drill, arena, &plan, &agents, err));
 	TRY(call_isolate(drill, PB__ISOLATE_REQUEST__ACTION__BEGIN, &plan, err));
 	drill_sleep_ms(plan->begins_in_ms);
 	drill_begin_round(drill, round);
@@ -259,5 +275,5 @@ enum code drill_isolate(struct drill *drill, struct drill_round *round, struct e
 		round->term = drill->term;
 		round->elected_ms = drill_now_ms(drill);
 	}
-	return CODE_OK;
+	return drill_count_expired_agents(drill, plan->member, &agents, err);
 }

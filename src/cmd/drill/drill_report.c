@@ -180,10 +180,11 @@ size_t drill_criteria(const struct drill_report *report, struct drill_criterion 
 		  PAUSE_MAX_MS },
 		{ "agent_pause_ms", "Longest pause for an agent", " ms", slowest_node(report, true)->agent_pause_ms,
 		  PAUSE_MAX_MS },
+		{ "expired_agents", "Real agents that expired", "", (int64_t)report->isolation.expired_agents, 0 },
 		/* Only without a quorum: */
 		{ "unclean_writes", "Writes not refused cleanly", "", (int64_t)report->isolation.unclean_writes, 0 },
 	};
-	const size_t omitted = report->kind == DRILL_NO_QUORUM ? 0 : report->kind == DRILL_ISOLATE ? 1 : 3;
+	const size_t omitted = report->kind == DRILL_NO_QUORUM ? 0 : report->kind == DRILL_ISOLATE ? 1 : 4;
 	const size_t n = sizeof all / sizeof all[0] - omitted;
 
 	static_assert(sizeof all / sizeof all[0] <= DRILL_CRITERIA_MAX, "too many criteria");
@@ -291,6 +292,9 @@ size_t drill_answers(const struct drill_report *report, struct drill_answer out[
 	out[n].label = "Agents";
 	out[n++].text = arena_printf(report->arena, "%s; %" PRIu64 " SVIDs for workloads, %" PRIu64 " for themselves",
 				     describe_pause(report, true), sum->workload_svids, sum->renewals);
+	if (sum->expired_agents > 0)
+		out[n - 1].text = arena_printf(report->arena, "%" PRIu64 " expired; test agents: %s",
+					       sum->expired_agents, out[n - 1].text);
 	out[n++] = (struct drill_answer){ "Writes meanwhile", describe_writes(report) };
 	out[n++] = (struct drill_answer){
 		"Recovery", arena_printf(report->arena, "all members were up after %" PRId64 " ms", recovered_ms)
