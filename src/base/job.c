@@ -165,15 +165,20 @@ static bool keeps_failing(const struct record *record)
 	       clock_mono_ms() - record->first_ms >= job_time_ms(GRACE_MS);
 }
 
+bool job_expires_soon(int64_t from_s, int64_t until_s)
+{
+	return until_s - clock_wall_s() <= MIN((until_s - from_s) / EXPIRES_SOON_PART, EXPIRES_SOON_S);
+}
+
 /* NULL if the result is valid for long enough. */
 static const char *describe_validity(const struct record *record, struct arena *arena)
 {
-	int64_t now_s = clock_wall_s(), soon_s = (record->until_s - record->from_s) / EXPIRES_SOON_PART;
+	int64_t now_s = clock_wall_s();
 	char time[GO_TIME_MAX];
 
 	if (record->from_s > now_s + STEP_MS / 1000)
 		return arena_printf(arena, "it is not valid before %s", go_time_rfc3339(record->from_s, time));
-	if (record->until_s == 0 || record->until_s - now_s > MIN(soon_s, EXPIRES_SOON_S))
+	if (record->until_s == 0 || !job_expires_soon(record->from_s, record->until_s))
 		return NULL;
 	return arena_printf(arena, "it %s at %s", record->until_s > now_s ? "expires" : "expired",
 			    go_time_rfc3339(record->until_s, time));

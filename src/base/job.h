@@ -48,6 +48,7 @@ void job_report(enum job_kind kind, const char *subject, enum code rc, const cha
 void job_expect(enum job_kind kind, const char *subject, int64_t within_ms);
 /* The job's certificate is valid between these Unix times. */
 void job_valid(enum job_kind kind, const char *subject, int64_t from_s, int64_t until_s);
+bool job_expires_soon(int64_t from_s, int64_t until_s); /* such a certificate is a problem now */
 void job_forget(enum job_kind kind, const char *subject);
 
 /* A duration of jobs, which tests can shorten. */

@@ -109,8 +109,9 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"successful attestation clears this problem.",
 	},
 	[JOB_ATTESTOR_CA] = {
-		"attestor_ca", JOB_CONDITION, "newest CA of NodeAttestor",
-		"Add a current CA to ca_bundle_path, and restart the nodes one at a time.",
+		"attestor_ca", JOB_CONDITION, "CA of NodeAttestor",
+		"Add a current CA to ca_bundle_path if it has none, and restart the nodes one at a time. Then give the "
+		"agents certificates from that CA.",
 	},
 	[JOB_ISSUER_KEYS] = {
 		"issuer_keys", JOB_CONDITION, "cannot refresh the keys of issuer",

@@ -107,7 +107,7 @@ static const char table[] =
 	       "1 for each problem that the status of this server or agent lists. Otherwise absent. The label due_to "
 	       "has the code of another problem that explains this one.")
 	METRIC(NAME "_certificate_not_after_seconds", gauge, "code subject",
-	       "When a serving certificate, an agent's credential or the newest CA of an attestor expires.")
+	       "When a serving certificate, an agent's credential or a CA of an attestor expires.")
 	METRIC(NAME "_cluster_problem", gauge, "member code",
 	       "1 if the member or one of its links has the problem given by the code label. A healthy member has "
 	       "the value 0 and the code ok.")

@@ -15,6 +15,7 @@
 #include "ca/name.h"
 #include "ca/pubkey.h"
 #include "ca/template.h"
+#include "ca/x509.h"
 
 #include <openssl/bn.h>
 #include <openssl/x509v3.h>
@@ -352,6 +353,7 @@ struct x509pop_attempt {
 	struct pubkey key;
 	uint8_t nonce[NONCE_LEN];
 	struct texts issuers; /* SHA-1 fingerprints of the certificates above the leaf */
+	struct x509pop_certificate leaf, ca;
 };
 
 static enum code read_serial(const X509 *cert, struct arena *arena, struct facts *out, struct err *err)
@@ -543,6 +545,40 @@ static void parse_bundle(const struct x509pop_input *input, struct certs *out)
 	}
 }
 
+static struct x509pop_certificate describe(X509 *cert, struct arena *arena)
+{
+	uint8_t *der = NULL;
+	int len = i2d_X509(cert, &der);
+	const char *subject = len > 0 ? x509_subject_text((struct span){ der, (size_t)len }, arena) : "";
+
+	OPENSSL_free(der);
+	return (struct x509pop_certificate){ subject, cert_time(X509_get0_notBefore(cert)),
+					     cert_time(X509_get0_notAfter(cert)) };
+}
+
+static bool expires_before(const X509 *a, const X509 *b)
+{
+	return cert_time(X509_get0_notAfter(a)) < cert_time(X509_get0_notAfter(b));
+}
+
+/* A CA that was renewed with the same key counts only with its newest certificate. */
+static X509 *first_to_expire(const struct certs *issuers)
+{
+	X509 *first = NULL;
+
+	for (size_t i = 0; i < issuers->n; i++) {
+		X509 *ca = issuers->list[i];
+		bool is_renewed = false;
+
+		for (size_t k = 0; k < issuers->n; k++)
+			is_renewed |= expires_before(ca, issuers->list[k]) &&
+				      EVP_PKEY_eq(X509_get0_pubkey(ca), X509_get0_pubkey(issuers->list[k])) == 1;
+		if (!is_renewed && (first == NULL || expires_before(ca, first)))
+			first = ca;
+	}
+	return first;
+}
+
 static enum code verify(const struct x509pop *pop, const struct payload *payload, const struct x509pop_input *input,
 			struct x509pop_attempt *attempt, struct err *err)
 {
@@ -554,6 +590,9 @@ static enum code verify(const struct x509pop *pop, const struct payload *payload
 	if (chain_verify(payload->leaf, &payload->intermediates, pop->spiffe ? &bundle : &pop->roots, input->now_s,
 			 &issuers, err) != CODE_OK)
 		return err_wrap(err, CODE_PERMISSION_DENIED, "certificate verification failed");
+	attempt->leaf = describe(payload->leaf, attempt->arena);
+	if (issuers.n > 0)
+		attempt->ca = describe(first_to_expire(&issuers), attempt->arena);
 	attempt->issuers.list = arena_alloc(attempt->arena, issuers.n * sizeof(char *));
 	for (size_t i = 0; i < issuers.n; i++) {
 		uint8_t digest[EVP_MAX_MD_SIZE];
@@ -708,7 +747,7 @@ static void make_selectors(const struct x509pop_attempt *attempt, struct x509pop
 enum code x509pop_finish(const struct x509pop_attempt *attempt, struct span response, struct x509pop_result *out,
 			 struct err *err)
 {
-	struct x509pop_result result = { .can_reattest = true };
+	struct x509pop_result result = { .can_reattest = true, .leaf = attempt->leaf, .ca = attempt->ca };
 	struct facts facts = attempt->facts;
 
 	TRY(check_response(attempt, response, err));

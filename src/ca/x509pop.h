@@ -54,11 +54,18 @@ struct x509pop_attempt;
 enum code x509pop_begin(const struct x509pop *pop, const struct x509pop_input *input, struct arena *arena,
 			struct x509pop_attempt **out, struct span *challenge, struct err *err);
 
+struct x509pop_certificate {
+	const char *subject; /* as in RFC 2253 */
+	int64_t from_s, until_s;
+};
+
 struct x509pop_result {
 	const char *agent_id;   /* spiffe://<td>/spire/agent/x509pop/... */
 	const char **selectors; /* values of type "x509pop", in SPIRE's order, none twice */
 	size_t n_selectors;
 	bool can_reattest; /* true */
+	/* The agent can attest only until one of these expires. `ca` has no subject if the leaf is a root itself. */
+	struct x509pop_certificate leaf, ca;
 };
 
 /* Checks the response against the challenge and says who the agent is. Results are in the arena of x509pop_begin. */

@@ -3,9 +3,14 @@
  * ca/x509pop.h. */
 #include "agent.pb-c.h"
 #include "api/attest/attest.h"
+#include "base/clock.h"
+#include "base/job.h"
 #include "ca/x509pop.h"
+#include "grpc/metadata.h"
 
 #include <limits.h>
+#include <pthread.h>
+#include <stdio.h>
 #include <string.h>
 
 struct keys {
@@ -68,6 +73,73 @@ static void close_files(void *self)
 	x509pop_close(self);
 }
 
+/* --- certificates that expire soon --- */
+
+enum { FORGET_EVERY_MS = 10 * 1000 };
+
+/* Agents attest about twice in each agent_ttl, so recent attestations show which certificates the fleet depends on.
+ * Of each kind, only the one that expires first is reported. */
+static struct expiring {
+	enum job_kind kind;
+	char subject[400]; /* of the problem; "": there is none */
+	int64_t until_s, seen_s, ttl_s;
+} expiring_ca = { JOB_ATTESTOR_CA }, expiring_leaf = { JOB_CERTIFICATE };
+static pthread_mutex_t expiring_lock = PTHREAD_MUTEX_INITIALIZER;
+
+static void note_expiry(struct expiring *first, const struct x509pop_certificate *cert, const char *subject,
+			int64_t ttl_s)
+{
+	int64_t now_s = clock_wall_s();
+
+	if (cert->subject == NULL || !job_expires_soon(cert->from_s, cert->until_s))
+		return;
+	pthread_mutex_lock(&expiring_lock);
+	/* The next certificate takes over before the reported one is forgotten, so that the problem has no gap. */
+	if (first->subject[0] == '\0' || cert->until_s <= first->until_s || now_s - first->seen_s > ttl_s / 2) {
+		if (first->subject[0] != '\0')
+			job_forget(first->kind, first->subject);
+		*first = (struct expiring){ first->kind, .until_s = cert->until_s, .seen_s = now_s, .ttl_s = ttl_s };
+		snprintf(first->subject, sizeof first->subject, "%s", subject);
+		job_valid(first->kind, first->subject, cert->from_s, cert->until_s);
+	}
+	pthread_mutex_unlock(&expiring_lock);
+}
+
+static void note_expiries(struct call *call, const struct x509pop_result *result)
+{
+	int64_t ttl_s = call->server->config->agent_ttl_s;
+
+	note_expiry(&expiring_ca, &result->ca,
+		    arena_printf(call->arena, "x509pop that agents use (%.200s)", result->ca.subject ?: ""), ttl_s);
+	if (call_metadata(call, METADATA_REPEAT) == NULL) /* Trefoil's agent reports its own certificate */
+		note_expiry(&expiring_leaf, &result->leaf,
+			    arena_printf(call->arena, "%.150s of agent %s", result->leaf.subject, result->agent_id),
+			    ttl_s);
+}
+
+static enum code forget_unused(void *arg __attribute__((unused)), struct err *err __attribute__((unused)))
+{
+	struct expiring *all[] = { &expiring_ca, &expiring_leaf };
+
+	pthread_mutex_lock(&expiring_lock);
+	for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
+		if (all[i]->subject[0] == '\0' || clock_wall_s() - all[i]->seen_s <= all[i]->ttl_s)
+			continue;
+		job_forget(all[i]->kind, all[i]->subject);
+		all[i]->subject[0] = '\0';
+	}
+	pthread_mutex_unlock(&expiring_lock);
+	return CODE_OK;
+}
+
+static void run(void *self __attribute__((unused)), struct loop *loop)
+{
+	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "forget unused x509pop certificates", forget_unused, NULL,
+					    job_time_ms(FORGET_EVERY_MS), .waits_first = true });
+}
+
+/* --- attestation --- */
+
 static void take_selectors(struct call *call, const struct x509pop_result *from, struct attested *out)
 {
 	out->selectors = arena_alloc(call->arena, (from->n_selectors + 1) * sizeof *out->selectors);
@@ -101,6 +173,8 @@ static enum code attest(const struct attestor *attestor, struct call *call, stru
 	if (id_parse(result.agent_id, call->arena, &out->id, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "invalid agent ID");
 	take_selectors(call, &result, out);
+	if (!x509pop_wants_bundle(pop)) /* SVIDs and their CAs are renewed automatically */
+		note_expiries(call, &result);
 	out->can_reattest = result.can_reattest;
 	return CODE_OK;
 }
@@ -118,7 +192,9 @@ static const char *attesting_path(const struct keys *keys, struct arena *arena)
 static enum code check(struct check *c, void *data, struct err *err)
 {
 	const struct keys *keys = data;
-	struct attestor attestor = { .type = "x509pop", .keys = keys, .open = open_files, .close = close_files, .attest = attest };
+	struct attestor attestor = {
+		.type = "x509pop", .keys = keys, .open = open_files, .close = close_files, .attest = attest, .run = run
+	};
 	const char **files;
 
 	if (keys->max_intermediates < 0 || keys->max_intermediates > INT_MAX || keys->max_rsa_key_size < 0 ||
