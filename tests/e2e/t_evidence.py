@@ -6,7 +6,7 @@ import os
 import shutil
 import time
 
-from cluster import Cluster
+from cluster import Cluster, Node
 from console import Console
 from lib import (OUR_AGENT, OWN_UID, SERVER, STOCK_AGENT, TD, check, create_entry, has, peer_tool, run,
                  same, test, tool, until)
@@ -16,7 +16,7 @@ from spire import Host
 from t_drill_isolation import SHORT, await_ready
 from t_drill_rounds import command, failed_criteria, failover
 from t_enroll import NO_LIMIT
-from t_missing_agents import connect, enroll
+from t_missing_agents import connect, enroll, restored
 from t_replaced_files import X509POP
 from t_rights import Clock
 from workloads import served
@@ -114,6 +114,7 @@ def after_import(w):
         return not rotation.alive() or rotation.log().count("to replace tainted SVIDs: " + slow_id) > 8
     sync_until("the rotation waits", slow, has_waited)
     check(old <= ids(server, kind="x509"), "the CA was revoked before the agent renewed")
+    has("the advice", server.cli("localauthority", "x509", "show", code=None)[2], "1 agent may still have an SVID")
     sync_until("the rotation finishes", server.renew(slow, "renewed"), lambda: not rotation.alive())
     rotation.finishes()
     for agent in agents:
@@ -178,8 +179,23 @@ def before_removal(w):
     tool(SERVER, "cluster", "recover", "-dataDir", first.data, "-yes")
     first.start()
     has("the warning", first.remove(second.name, code=None)[2], "1 agent may have renewed at n2")
-    same("tainted authorities", ids(first, tainted=True), set())
+    same("tainted CAs", ids(first, kind="x509", tainted=True), set())
     has("the plan", "".join(first.cli("ca", "rotate", "-dry-run", code=None)[1:]), "not connected: absent")
+
+
+@test("evidence-before-removal-of-restored", slow=True)
+def before_removal_of_restored(w):
+    """The member that has restored the snapshot has the CA of an agent that has not returned."""
+    old = Node(w, "old").start("-bootstrap")
+    enroll(w, old, "absent")
+    first = restored(w, old)
+    second, *others = (Node(w, name).start("-join", first.token()) for name in ("n2", "n3", "n4"))
+    for node in second, *others:
+        node.await_own_authorities()
+    second.cli("cluster", "wait", "-members", "4")
+    until("the agent is awaited", lambda: second.status().get("agents_awaited") == 1, 30)
+    has("the warning", second.remove(first.name, code=None)[2], "from before the restore", "its CA is still trusted")
+    same("tainted CAs", ids(second, kind="x509", tainted=True), set())
 
 
 @test("evidence-before-drill", slow=True, limit=240)

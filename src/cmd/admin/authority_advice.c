@@ -7,6 +7,7 @@
 #include "cli/listing.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
+#include "cmd/ca/authorities.h"
 
 #include "agent.pb-c.h"
 #include "cluster.pb-c.h"
@@ -57,32 +58,52 @@ void advise_against_activating(struct cli *cli, const char *authority_id)
 
 /* --- who still needs it --- */
 
-/* *out: "2 agents still have ..."; NULL: none has. */
-static enum code who_hangs_on(struct cli *cli, const char *authority_id, const char **out, struct err *err)
+/* The serial numbers of SPIRE's servers are random, and name no CA. */
+static bool names_a_ca(const char *serial, const Pb__Authorities *all)
+{
+	for (size_t i = 0; i < all->n_authorities; i++)
+		if (!all->authorities[i]->jwt && serial_is_by(serial, all->authorities[i]->id))
+			return true;
+	return false;
+}
+
+/* *out: "2 agents still have ..."; NULL: none has. *is_certain: all their serial numbers name the authority. */
+static enum code who_hangs_on(struct cli *cli, const char *authority_id, const char **out, bool *is_certain,
+			      struct err *err)
 {
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__AgentMask mask = PB__AGENT_MASK__INIT;
 	int64_t now_s = clock_wall_s(), until_s = 0;
 	Pb__ListAgentsResponse *all;
+	const Pb__Authorities *authorities = NULL;
 	char when[GO_TIME_MAX];
 	unsigned n = 0;
 
+	*is_certain = true;
 	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
 	request.output_mask = &mask;
 	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
 	for (size_t i = 0; i < all->n_agents; i++) {
 		const Pb__Agent *agent = all->agents[i];
 
-		if (agent->banned || agent->x509svid_expires_at <= now_s ||
-		    !serial_is_by(agent->x509svid_serial_number, authority_id))
+		if (agent->banned || agent->x509svid_expires_at <= now_s)
 			continue;
+		if (!serial_is_by(agent->x509svid_serial_number, authority_id)) {
+			if (authorities == NULL)
+				TRY(authorities_collect(cli, &authorities, err));
+			if (names_a_ca(agent->x509svid_serial_number, authorities))
+				continue;
+			*is_certain = false;
+		}
 		n++;
 		if (agent->x509svid_expires_at > until_s)
 			until_s = agent->x509svid_expires_at;
 	}
 	*out = n == 0 ? NULL
 		      : arena_printf(cli->arena, "%u %s an SVID signed by authority %s (the last one expires at %s)", n,
-				     cli_plural(n, "agent still has", "agents still have"), authority_id, go_time_utc(until_s, when));
+				     *is_certain ? cli_plural(n, "agent still has", "agents still have")
+						 : cli_plural(n, "agent may still have", "agents may still have"),
+				     authority_id, go_time_utc(until_s, when));
 	return CODE_OK;
 }
 
@@ -90,8 +111,9 @@ void advise_of_old(struct cli *cli, const char *authority_id, bool revocable)
 {
 	struct err ignored;
 	const char *who;
+	bool is_certain;
 
-	if (flags_are_spires() || who_hangs_on(cli, authority_id, &who, &ignored) != CODE_OK)
+	if (flags_are_spires() || who_hangs_on(cli, authority_id, &who, &is_certain, &ignored) != CODE_OK)
 		return;
 	if (who != NULL)
 		terminal_say("Note: %s%s", who,
@@ -109,12 +131,13 @@ void advise_of_old(struct cli *cli, const char *authority_id, bool revocable)
 enum code advise_against_revoking(struct cli *cli, const char *authority_id, struct err *err)
 {
 	const char *who = NULL;
-	enum code rc = who_hangs_on(cli, authority_id, &who, err);
+	bool is_certain;
+	enum code rc = who_hangs_on(cli, authority_id, &who, &is_certain, err);
 
 	if (who != NULL)
 		terminal_say(
-			"Warning: %s. These agents can still renew, but workload SVIDs signed by this authority will "
+			"Warning: %s. These agents %s workload SVIDs signed by this authority will "
 			"no longer be trusted. Taint an authority first, and revoke it after the agents have renewed.",
-			who);
+			who, is_certain ? "can still renew, but" : "may be locked out, and");
 	return rc == CODE_UNAVAILABLE ? rc : CODE_OK;
 }

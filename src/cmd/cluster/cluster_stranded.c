@@ -69,7 +69,8 @@ static void print_group(const struct agent_group *group, const char *text)
 }
 
 /* Trefoil's agent survives the revocation, because it keeps its key in such a renewal (availability.md V4). */
-static bool warn_of_revocation(struct cli *cli, const struct rotation_agents *agents, const Pb__ClusterMember *leaving)
+static bool warn_of_revocation(struct cli *cli, const struct rotation_agents *agents, const Pb__ClusterMember *leaving,
+			       bool is_lost)
 {
 	int64_t lost_s = leaving->last_contact_ms < 0 ? 0 : clock_wall_s() - leaving->last_contact_ms / 1000;
 	struct agent_group absent = { 0 };
@@ -77,10 +78,14 @@ static bool warn_of_revocation(struct cli *cli, const struct rotation_agents *ag
 	for (const struct rotation_agent *agent = agents->items; agent < agents->items + agents->n; agent++)
 		if (!agent->connected && !agent->can_reattest && agent->expires_at_s > lost_s)
 			add(&absent, agent);
-	print_group(&absent, arena_printf(cli->arena, "may have renewed at %s while it was cut off", leaving->name));
+	print_group(&absent, arena_printf(cli->arena,
+					  is_lost ? "may have renewed at %s while it was cut off"
+						  : "may have an SVID of %s from before the restore or import",
+					  leaving->name));
 	if (absent.n > 0)
-		terminal_say("If the member's CA is revoked before such an agent connects, the agent needs a new token "
-			     "if it is SPIRE's agent, or older than Trefoil 0.5.0.");
+		terminal_say("If the member's CA is revoked before such an agent connects, the agent needs a new "
+			     "token%s.",
+			     is_lost ? " if it is SPIRE's agent, or older than Trefoil 0.5.0" : "");
 	return absent.n > 0;
 }
 
@@ -96,6 +101,15 @@ static bool is_lost_with_ca(const Pb__ClusterStatus *status, const Pb__ClusterMe
 	return member_state_of(member) == STATE_UNREACHABLE;
 }
 
+/* After a restore or an import, the first member has the CA that signed the SVIDs of the awaited agents. */
+static bool has_awaited_agents(const Pb__ClusterStatus *status, const Pb__ClusterMember *member)
+{
+	for (size_t i = 0; i < status->n_members; i++)
+		if (member_state_of(status->members[i]) != STATE_REMOVED && status->members[i]->id < member->id)
+			return false;
+	return status->totals->agents_awaited > 0 && member_state_of(member) != STATE_REMOVED;
+}
+
 /* Returns whether an agent will be cut off. A doubt is no reason to ask, because any offline agent raises one. */
 static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__ClusterMember *leaving,
 		 struct removal *removal)
@@ -103,7 +117,7 @@ static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__Clu
 	struct agent_group stranded = { 0 }, unknown = { 0 };
 	struct rotation_agents agents;
 	struct err why = { 0 };
-	bool may_lock_out = is_lost_with_ca(status, leaving);
+	bool is_lost = is_lost_with_ca(status, leaving), may_lock_out = is_lost || has_awaited_agents(status, leaving);
 
 	cli->replies = cli->replies ?: cli->arena;
 	if (rotation_agents_fetch(cli, 0, NULL, &agents, &why) != CODE_OK) {
@@ -112,7 +126,7 @@ static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__Clu
 		removal->keeps_cas = may_lock_out && !removal->force;
 		return false;
 	}
-	may_lock_out = may_lock_out && agents.n > 0 && warn_of_revocation(cli, &agents, leaving);
+	may_lock_out = may_lock_out && agents.n > 0 && warn_of_revocation(cli, &agents, leaving, is_lost);
 	removal->keeps_cas = may_lock_out && !removal->force;
 	may_lock_out &= removal->force;
 	if (member_state_of(leaving) == STATE_REMOVED)
