@@ -18,6 +18,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { HANG_UP_PING_MS = 2000, FIRST_MESSAGE_MS = 60 * 1000 };
 
@@ -173,6 +174,18 @@ static void add_node_trailer(struct call *call)
 	call->trailers = trailer;
 }
 
+/* Every response of a recovered cluster tells its epoch. Clients check a server with Led, so that call always does. */
+static void add_epoch_trailer(struct call *call)
+{
+	struct epoch epoch;
+
+	if (call->caller->local)
+		return;
+	epoch = availability_epoch(call->server->availability);
+	if (epoch.number > 1 || (epoch.number == 1 && strcmp(call->route->method, "Led") == 0))
+		call_trailer(call, TRAILER_EPOCH, epoch_text(&epoch, call->arena));
+}
+
 static void count_denied(int number)
 {
 	const ProtobufCEnumValue *reason =
@@ -199,6 +212,7 @@ enum code dispatch_call(struct call *call)
 	enum code rc;
 
 	add_node_trailer(call);
+	add_epoch_trailer(call);
 	if (route->stream == NULL) {
 		size_t before = arena_used(call->arena);
 

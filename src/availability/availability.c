@@ -15,9 +15,11 @@
 #include "base/task.h"
 #include "raft/log/record_file.h"
 #include "server/settings_report.h"
+#include "store/record.h"
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -37,6 +39,8 @@ enum {
 	NO_COMMIT_MS = 7500,   /* shorter than STALE_MS, so that signing does not pause */
 	CUT_OFF_MS = 1000,     /* V3: others had a leader this long after this node's last contact with one */
 };
+
+OWNABLE_STRUCT(reader, reader_close)
 
 static const char REMOVED[] = "it is no longer a member of the cluster";
 
@@ -230,6 +234,7 @@ struct availability {
 	bool has_saved;      /* the file says that this node has been led */
 	int64_t next_confirm_ms;
 	unsigned confirming;
+	struct epoch epoch; /* constant once the port has opened */
 
 	pthread_mutex_t lock; /* the machine is read by all loops */
 	struct availability_machine machine;
@@ -376,6 +381,27 @@ static void report_service(struct availability *self, const struct availability_
 	replica_set_service(self->server->replica, reason, machine->fresh_boot_ms == 0 ? 0 : confirmed_ms);
 }
 
+/* On a worker thread. Only offline commands change the epoch. */
+static void read_epoch(void *arg)
+{
+	struct availability *self = arg;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(reader) reader = NULL;
+	OWN_STRUCT(view) view = NULL;
+	struct replica_cluster cluster;
+	Pb__RestoreRecord *record;
+	struct err err = { 0 };
+
+	if (replica_cluster(self->server->replica, arena, &cluster, &err) != CODE_OK)
+		return;
+	snprintf(self->epoch.cluster_id, sizeof self->epoch.cluster_id, "%s", cluster.cluster_id);
+	self->epoch.number = cluster.epoch;
+	if (cluster.epoch > 1 && replica_reader(self->server->replica, &reader, &err) == CODE_OK &&
+	    view_open(reader, &view, &err) == CODE_OK &&
+	    view_record(view, RECORD_OF_RESTORE, &pb__restore_record__descriptor, arena, &record, &err) == CODE_OK)
+		self->epoch.began_s = record->restored_at;
+}
+
 static void set_port(struct availability *self, bool open)
 {
 	if (open) /* before the first client comes: what it reads counts (V6) */
@@ -417,6 +443,8 @@ static void look(struct availability *self)
 	pthread_mutex_unlock(&self->lock);
 	if (!self->has_saved && now.fresh_wall_ms != 0) /* before the port opens: what answers agents has been led */
 		save(self);
+	if (now.open && self->epoch.number == 0)
+		offload_wait(read_epoch, self);
 	say(self, &before, &now);
 	if (!self->stopped && !task_cancelled() && now.open != self->port_open)
 		set_port(self, now.open);
@@ -508,6 +536,11 @@ bool availability_is_led(const struct availability *self, int64_t *ago_ms)
 	machine = machine_of(self);
 	*ago_ms = availability_machine_age_ms(&machine, clock_boot_ms(), clock_wall_ms());
 	return machine.state == NODE_LED && *ago_ms != INT64_MAX;
+}
+
+struct epoch availability_epoch(const struct availability *self)
+{
+	return self == NULL ? (struct epoch){ 0 } : self->epoch;
 }
 
 bool availability_others_are_led(const struct availability *self)

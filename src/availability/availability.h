@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/loop.h"
+#include "grpc/epoch.h"
 #include "server/server.h"
 
 /* May this node answer? (availability.md "States", "Calls".) A server without a cluster {} block always may.
@@ -93,6 +94,9 @@ bool availability_is_led(const struct availability *self, int64_t *ago_ms);
 const char *availability_asked(const struct availability *self, uint64_t member, struct arena *arena);
 /* Why this node cannot reach the API address of another member that is up and holds its port; NULL: nothing is known against it. */
 const char *availability_unreachable(const struct availability *self, uint64_t member, struct arena *arena);
+
+/* For calls on the TCP port, because it is read before that port opens. */
+struct epoch availability_epoch(const struct availability *self);
 
 bool availability_others_are_led(const struct availability *self); /* see availability_machine.others_led */
 enum node_state availability_now(const struct availability *self);

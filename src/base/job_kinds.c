@@ -146,6 +146,12 @@ const struct job_kind_info job_kinds[JOB_KINDS] = {
 		"history_short", JOB_CONDITION, "the history holds less than history.keep",
 		"Raise history.max_records, or lower history.keep, with `" NAME " settings set`.",
 	},
+	[JOB_FORMER_MEMBER] = {
+		"former_member_running", JOB_CONDITION, "outdated identities may be issued by former member",
+		"On that machine, run `" NAME " reset -force`, which stops the server and moves its data aside. Until "
+		"then, block its API port. Do not follow that node's own advice to remove members "
+		"(docs/incidents/disaster-recovery.md#if-the-lost-members-return).",
+	},
 	[JOB_MAINTENANCE] = {
 		"maintenance_failing", JOB_RETRIED, "cannot finish the task to",
 		"Remove the cause, and solve the other problems of this node. The task keeps retrying.",

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/foreign_text.h"
+#include "cli/context.h"
 #include "cli/flags.h"
 #include "cli/terminal.h"
 #include "grpc/metadata.h"
@@ -31,6 +32,8 @@ struct client {
 	struct header metadata[METADATA_MAX];
 	int64_t timeout_ms;
 	size_t response_max; /* 0, the default, for a server that is not verified */
+	const char *context_name, *login_id; /* NULL without a login */
+	struct fence fence;
 };
 
 bool client_is_load;
@@ -55,9 +58,12 @@ static void run_job(void *arg)
 enum code client_run(struct client *client, client_task_fn *task, void *arg, struct err *err)
 {
 	struct job job = { client->channel, task, arg, err, CODE_OK };
+	unsigned fence_version = client->fence.version;
 
 	if (!loop_run_task(client->loop, run_job, &job))
 		return err_set(err, CODE_RESOURCE_EXHAUSTED, "cannot start a task: out of memory");
+	if (client->fence.version != fence_version && !client->server.insecure)
+		context_update_epoch(client->context_name, client->login_id, &client->fence.seen);
 	return job.rc;
 }
 
@@ -97,6 +103,14 @@ static void copy_trust(struct client *client, const struct client_options *optio
 		client->server.id = arena_strdup(client->arena, options->server_id);
 }
 
+static void use_fence(struct client *client, const struct context *login)
+{
+	client->context_name = arena_strdup(client->arena, login->name);
+	client->login_id = arena_strdup(client->arena, login->login_id);
+	client->fence.seen = context_stored_epoch(login);
+	channel_set_fence(client->channel, &client->fence);
+}
+
 enum code client_open(const struct client_options *options, struct client **out, struct err *err)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -130,6 +144,8 @@ enum code client_open(const struct client_options *options, struct client **out,
 		TRY(identity_new(options->key, options->chain, options->n_chain, &identity, err));
 		channel_set_identity(client->channel, identity);
 	}
+	if (options->login != NULL)
+		use_fence(client, options->login);
 	TRY(client_run(client, connect_task, NULL, err));
 	*out = TAKE(client);
 	return CODE_OK;

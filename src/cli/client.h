@@ -8,6 +8,7 @@
 /* A blocking facade over a gRPC channel, for commands. A client has one server and makes one call at a time. Any thread
  * may use it, one at a time, but not a task. Errors are those of grpc/channel.h and grpc/channel_stream.h. */
 struct client;
+struct context;
 
 struct client_options {
 	const char *unix_path; /* or: */
@@ -19,6 +20,7 @@ struct client_options {
 	const struct span *chain; /* the client certificate in DER, leaf first; optional */
 	size_t n_chain;
 	EVP_PKEY *key;
+	const struct context *login; /* optional: its file keeps the epoch that the client has seen (grpc/epoch.h) */
 
 	bool is_default_path;       /* as in grpc/channel.h */
 	bool plain_path;            /* errors name unix_path as spire-agent does, without the "//" of spire-server */

@@ -93,7 +93,8 @@ enum code context_parse(struct span text, struct arena *arena, struct context *o
 				 .login_name = json_text_of(doc, "login_name"),
 				 .role = json_text_of(doc, "role"),
 				 .fixed_addresses = fixed != NULL && fixed->kind == JSON_BOOL && fixed->truth,
-				 .key_pem = { (const uint8_t *)key, strlen(key) } };
+				 .key_pem = { (const uint8_t *)key, strlen(key) },
+				 .epoch = epoch_parse(json_text_of(doc, "epoch")) };
 	if (!token_is_word(out->trust_domain))
 		wrong = "trust_domain";
 	else if (!login_is_id(out->login_id))
@@ -191,7 +192,7 @@ static enum code write_locked(const struct context *context, struct arena *arena
 		J_STR("login_name", context->login_name), J_OPT("role", context->role),
 		J_OPT("expires_at", context->expires_at == 0 ? "" : go_time_rfc3339(context->expires_at, time)),
 		J_STRINGS("addresses", context->addresses.items, context->addresses.n),
-		J_BOOL("fixed_addresses", context->fixed_addresses),
+		J_BOOL("fixed_addresses", context->fixed_addresses), J_OPT("epoch", epoch_text(&context->epoch, arena)),
 		J_STRN("key", (const char *)context->key_pem.data, context->key_pem.len),
 		J_BASE64("proof_key", context->proof_key, LOGIN_KEY_LEN));
 	json_indent(&text, buf_span(&compact), "  ");
@@ -212,6 +213,11 @@ enum code context_write(const struct context *context, struct err *err)
 	return CODE_OK;
 }
 
+static bool read_login(const char *name, const char *login_id, struct arena *arena, struct context *out)
+{
+	return context_read(name, arena, out, &(struct err){ 0 }) == CODE_OK && strcmp(out->login_id, login_id) == 0;
+}
+
 void context_update_addresses(const struct context *context, struct strings addresses)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -220,11 +226,32 @@ void context_update_addresses(const struct context *context, struct strings addr
 	OWN_LOCK held = -1;
 
 	if (lock(LOCK_NB, arena, &held, &ignored) != CODE_OK ||
-	    context_read(context->name, arena, &stored, &ignored) != CODE_OK ||
-	    strcmp(stored.login_id, context->login_id) != 0)
+	    !read_login(context->name, context->login_id, arena, &stored))
 		return;
 	stored.addresses = addresses;
 	write_locked(&stored, arena, &ignored);
+}
+
+void context_update_epoch(const char *name, const char *login_id, const struct epoch *epoch)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err ignored = { 0 };
+	struct context stored;
+	OWN_LOCK held = -1;
+
+	if (lock(0, arena, &held, &ignored) != CODE_OK || !read_login(name, login_id, arena, &stored) ||
+	    fence_refuses(&(struct fence){ stored.epoch }, epoch))
+		return;
+	stored.epoch = *epoch;
+	write_locked(&stored, arena, &ignored);
+}
+
+struct epoch context_stored_epoch(const struct context *context)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct context stored;
+
+	return read_login(context->name, context->login_id, arena, &stored) ? stored.epoch : context->epoch;
 }
 
 static enum code remove_file(const char *path, struct err *err)

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "ca/login_keys.h"
 #include "config/config.h"
+#include "grpc/epoch.h"
 
 /* A context is the client's half of a login: one file in ~/.config/trefoil/contexts that only its owner can read. The
  * file `current` beside that directory names the context that commands use by default. Each file is replaced
@@ -24,6 +25,7 @@ struct context {
 	bool fixed_addresses;     /* the members' addresses do not replace them */
 	struct span key_pem;      /* the client key */
 	uint8_t proof_key[LOGIN_KEY_LEN];
+	struct epoch epoch; /* of the last recovery that a command has seen */
 };
 
 /* By this machine's clock, and by the server's rule: the second `expires_at` is the first one without the login. */
@@ -40,6 +42,9 @@ enum code context_read(const char *name, struct arena *arena, struct context *ou
 enum code context_write(const struct context *context, struct err *err);
 /* Stores new addresses, unless the file has been deleted or has another login by now. A failure is ignored. */
 void context_update_addresses(const struct context *context, struct strings addresses);
+/* The same for the epoch. Other commands may store one at any time, so each connection reads it again. */
+void context_update_epoch(const char *name, const char *login_id, const struct epoch *epoch);
+struct epoch context_stored_epoch(const struct context *context);
 /* Also unsets the current context if it is this one. */
 enum code context_delete(const char *name, struct err *err);
 

@@ -209,7 +209,7 @@ enum code credentials_of_context(const struct context *context, struct arena *ar
 	    login_certificate(out->key, context->login_id, &cert, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot use the key in %s; log in again", path);
 	*chain = (struct span){ arena_memdup(arena, cert.data, cert.len), cert.len };
-	out->options = (struct client_options){ .chain = chain, .n_chain = 1, .key = out->key };
+	out->options = (struct client_options){ .chain = chain, .n_chain = 1, .key = out->key, .login = context };
 	out->context = context;
 	return CODE_OK;
 }

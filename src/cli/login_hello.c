@@ -15,6 +15,7 @@ static enum code ask(const struct client_options *options, const Pb__LoginHelloR
 {
 	/* No client certificate, and no SPIFFE ID: the proof decides whether this is the right server. */
 	const struct client_options unverified = { .tcp = options->tcp,
+						   .login = options->login,
 						   .connect_timeout_ms = options->connect_timeout_ms };
 	OWN_STRUCT(client) client = NULL;
 	enum code rc;

@@ -547,6 +547,8 @@ static void note_failure(struct failures *failures, const struct client *client,
 
 	if (err->reason == REASON_LOGIN_UNCHECKED)
 		progress = LOGIN_UNCHECKED;
+	if (err->reason == REASON_RETIRED)
+		progress = REFUSED;
 	if (client != NULL)
 		progress = rc == CODE_UNAVAILABLE && client_trailer(client, "grpc-status") != NULL ? ANSWERED
 												   : NOT_ANSWERED;

@@ -18,12 +18,16 @@
 #include "base/reason.h"
 #include "base/span_text.h"
 #include "base/urgency.h"
+#include "cluster.pb-c.h"
+#include "grpc/metadata.h"
 #include "net/dialing.h"
 #include "net/lookup.h"
 #include "net/place.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <netdb.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -34,6 +38,7 @@
  * would make that worse. */
 enum { QUICK_MS = 2000, DIAL_MS = 3000, HANDSHAKE_MS = 15 * 1000, HANDSHAKE_AMONG_MANY_MS = 5000 };
 enum { FIRST_PATIENCE_MS = 10 * 1000, LONGEST_HANDSHAKE_MS = 120 * 1000 }; /* see channel_set_handshake_timeout */
+enum { FENCED_REDIALS = 8 };                                               /* a cluster has at most nine members */
 enum { WINDOW = 1 << 20, MAX_STREAMS = 1 << 29 };
 
 #define DIAL_FAILED "transport: Error while dialing"
@@ -46,6 +51,7 @@ struct channel {
 	struct conn_pool *own_pool;
 	struct tls_context *tls;
 	struct identity *identity;
+	struct fence *fence; /* may be NULL */
 
 	struct link transports;
 	struct transport *current; /* takes new streams */
@@ -244,6 +250,63 @@ static void on_closed(void *ctx, struct transport *transport, const struct err *
 		channel->options.on_failure(channel->options.ctx);
 }
 
+/* SPIRE and a single server have no epoch. Other errors can come from a member, before it has looked at the call. */
+static bool is_no_member(const struct channel_stream *stream, enum code rc)
+{
+	return channel_stream_trailer(stream, "grpc-status") != NULL &&
+	       channel_stream_trailer(stream, TRAILER_NODE) == NULL &&
+	       (rc == CODE_UNIMPLEMENTED || rc == CODE_FAILED_PRECONDITION || rc == CODE_PERMISSION_DENIED ||
+		rc == CODE_UNAUTHENTICATED);
+}
+
+/* Asks the server of `pending`. Release 0.6.0 sends no TRAILER_EPOCH, but has its epoch in this response. */
+static enum code ask_epoch(struct channel *channel, int64_t deadline_ms, struct epoch *out, struct err *err)
+{
+	const struct channel_call call = { .path = "/" NAME ".cluster.v1.Cluster/Led", .deadline_ms = deadline_ms };
+	OWN_STRUCT(channel_stream) stream = channel_stream_new(channel, &call);
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__ClusterLed *led, *end;
+	enum code rc;
+
+	transport_start_stream(channel->pending, stream);
+	channel_stream_send_bytes(stream, (struct span){ (const uint8_t *)"", 0 });
+	channel_stream_close_send(stream);
+	rc = channel_stream_recv(stream, &pb__cluster_led__descriptor, arena, &led, err)
+		     ?: channel_stream_recv(stream, &pb__cluster_led__descriptor, arena, &end, err);
+	*out = epoch_parse(channel_stream_trailer(stream, TRAILER_EPOCH));
+	if (out->number != 0 || is_no_member(stream, rc))
+		return CODE_OK;
+	if (rc == CODE_OK && led != NULL) {
+		snprintf(out->cluster_id, sizeof out->cluster_id, "%s", led->cluster_id);
+		out->number = led->epoch;
+	}
+	return rc;
+}
+
+/* Closes `pending` unless the fence accepts its server. */
+static void check_epoch(struct channel *channel, const char *address, int64_t deadline_ms)
+{
+	struct epoch epoch;
+	struct err why = { 0 };
+	enum code rc = ask_epoch(channel, deadline_ms, &epoch, &why);
+
+	if (channel->pending == NULL) /* the connection is lost, or the channel and its fence have been freed */
+		return;
+	if (rc != CODE_OK)
+		err_set(&why, CODE_UNAVAILABLE, "cannot check the server's epoch: %s", why.text);
+	else if (fence_refuses(channel->fence, &epoch))
+		rc = err_because(&why, CODE_UNAVAILABLE, REASON_RETIRED,
+				 "the cluster was recovered without the server at %s, which has epoch %" PRIu64
+				 " instead of %" PRIu64 "; stop that server (docs/incidents/disaster-recovery.md)",
+				 address, epoch.number, channel->fence->seen.number);
+	if (rc == CODE_OK) {
+		channel->pending->fence_version = channel->fence->version;
+		return;
+	}
+	transport_close(channel->pending, true, why.text);
+	channel->error = why;
+}
+
 /* Takes over the socket. Sets `current` or `error`. */
 static void handshake(struct channel *channel, const struct endpoint *endpoint, int fd, int64_t deadline_ms)
 {
@@ -268,12 +331,15 @@ static void handshake(struct channel *channel, const struct endpoint *endpoint, 
 		return;
 	}
 	list_push(&channel->transports, &channel->pending->link);
+	channel->pending->fence = channel->fence;
 	while (rc == CODE_OK && channel->pending != NULL && channel->pending->state != TRANSPORT_READY)
 		rc = context_error(condition_wait(&channel->changed, deadline_ms), &channel->error);
 	if (channel->pending != NULL && rc != CODE_OK) {
 		transport_close(channel->pending, false, channel->error.text);
 		channel->error.reason = rc == CODE_DEADLINE_EXCEEDED ? REASON_NO_HANDSHAKE : 0;
 	}
+	if (channel->pending != NULL && channel->fence != NULL && channel->fence->seen.number != 0)
+		check_epoch(channel, endpoint->address, deadline_ms);
 	channel->current = TAKE(channel->pending);
 }
 
@@ -311,12 +377,20 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 		return;
 	}
 	endpoint->has_failed = clock_mono_ms() - began_ms < QUICK_MS * 3 / 4;
-	if (rc == CODE_OK && options->round_robin) /* only the errors of dialing name the address */
+	/* Only the errors of dialing and of the fence name the address. */
+	if (rc == CODE_OK && options->round_robin && channel->error.reason != REASON_RETIRED)
 		err_because(&channel->error, CODE_UNAVAILABLE, channel->error.reason, "%s (server %s)",
 			    channel->error.text, endpoint->address);
 }
 
 /* --- all endpoints --- */
+
+/* A single address is often a load balancer, which may still have former members beside the recovered ones. */
+static bool may_balance_past_fence(const struct channel *channel)
+{
+	return channel->current == NULL && channel->error.reason == REASON_RETIRED && channel->n_endpoints == 1 &&
+	       !task_cancelled();
+}
 
 static void connect_any(struct channel *channel, struct tier *tier, bool quickly, struct err *unverified)
 {
@@ -326,6 +400,8 @@ static void connect_any(struct channel *channel, struct tier *tier, bool quickly
 		if (endpoint->has_failed)
 			continue;
 		connect_endpoint(channel, endpoint, quickly);
+		for (int k = 0; k < FENCED_REDIALS && may_balance_past_fence(channel); k++)
+			connect_endpoint(channel, endpoint, quickly);
 		while (channel->current != NULL && channel->identity_changed) {
 			transport_drain(TAKE(channel->current));
 			connect_endpoint(channel, endpoint, quickly);
@@ -333,7 +409,8 @@ static void connect_any(struct channel *channel, struct tier *tier, bool quickly
 		if (channel->current != NULL)
 			channel->first += (unsigned)i;
 		else if (channel->error.reason == REASON_UNVERIFIED ||
-			 (channel->error.reason == REASON_REJECTED && unverified->code == CODE_OK))
+			 ((channel->error.reason == REASON_REJECTED || channel->error.reason == REASON_RETIRED) &&
+			  unverified->code == CODE_OK))
 			*unverified = channel->error;
 	}
 }
@@ -422,6 +499,9 @@ static void start_connecting(struct channel *channel)
 {
 	if (channel->current != NULL && channel->current->n_started >= channel->options.max_streams)
 		channel_disconnect(channel, CHANNEL_RECONNECT);
+	if (channel->current != NULL && channel->fence != NULL &&
+	    channel->current->fence_version != channel->fence->version) /* another connection has seen a recovery */
+		channel_disconnect(channel, CHANNEL_RECONNECT);
 	if (channel->current != NULL && !transport_takes_streams(channel->current))
 		channel_disconnect(channel, CHANNEL_FAILOVER);
 	if (channel->current != NULL || channel->connector != NULL)
@@ -489,6 +569,11 @@ static struct identity *get_identity(void *ctx)
 	const struct channel *channel = ctx;
 
 	return channel->identity != NULL ? identity_ref(channel->identity) : NULL;
+}
+
+void channel_set_fence(struct channel *channel, struct fence *fence)
+{
+	channel->fence = fence;
 }
 
 void channel_set_expiry(struct channel *channel, int64_t not_after_s)

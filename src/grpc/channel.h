@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/own.h"
 #include "ca/svid.h"
+#include "grpc/epoch.h"
 #include "net/conn.h"
 
 #include <stdbool.h>
@@ -72,6 +73,10 @@ void channel_set_addresses(struct channel *channel, const char *const *addresses
 /* Sets the client certificate, and takes a reference. Open streams finish on their connection; later streams get a new
  * one. */
 void channel_set_identity(struct channel *channel, struct identity *identity);
+
+/* Borrows the fence, and updates it from the servers' responses. Once it has an epoch, each new connection begins with
+ * a check. A server that the fence refuses gets no other call, and counts as unreachable, with REASON_RETIRED. */
+void channel_set_fence(struct channel *channel, struct fence *fence);
 
 /* Waits in a task until the channel has a connection. Each address is tried. UNAVAILABLE (`connection error: desc =
  * ...`) has the last failure, or with REASON_UNVERIFIED that of a server whose chain was not trusted. If the task is

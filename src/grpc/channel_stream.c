@@ -8,7 +8,7 @@
 
 #include <stdlib.h>
 
-struct channel_stream *channel_stream_open(struct channel *channel, const struct channel_call *call)
+struct channel_stream *channel_stream_new(struct channel *channel, const struct channel_call *call)
 {
 	struct channel_stream *stream = xcalloc(1, sizeof *stream);
 	struct arena *arena = stream->arena = arena_new();
@@ -25,6 +25,13 @@ struct channel_stream *channel_stream_open(struct channel *channel, const struct
 	stream->reader.max = call->message_max;
 	list_init(&stream->link);
 	list_init(&stream->unread);
+	return stream;
+}
+
+struct channel_stream *channel_stream_open(struct channel *channel, const struct channel_call *call)
+{
+	struct channel_stream *stream = channel_stream_new(channel, call);
+
 	channel_start_stream(channel, stream);
 	return stream;
 }

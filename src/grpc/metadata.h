@@ -18,6 +18,7 @@
 #define REPEAT_CHALLENGE METADATA_REPEAT ":"
 
 #define TRAILER_NODE NAME "-node"
+#define TRAILER_EPOCH NAME "-epoch"       /* see grpc/epoch.h */
 #define TRAILER_REVISION NAME "-revision" /* a lower bound for a read; for a write, its own revision */
 #define TRAILER_STALE NAME "-stale"
 #define TRAILER_PENDING NAME "-pending"

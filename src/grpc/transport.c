@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "grpc/h2_inside.h"
+#include "grpc/metadata.h"
 
 #include <nghttp2/nghttp2.h>
 
@@ -62,9 +63,21 @@ void transport_end_stream(struct channel_stream *stream, bool lost)
 	notify(stream);
 }
 
+static void learn_epoch(struct transport *transport, const struct header *trailers)
+{
+	const struct epoch epoch = epoch_parse(header_find(trailers, TRAILER_EPOCH));
+
+	if (epoch.number == 0 || fence_refuses(transport->fence, &epoch))
+		return;
+	fence_learn(transport->fence, &epoch);
+	transport->fence_version = transport->fence->version;
+}
+
 /* The server has sent END_STREAM. */
 static void complete(struct channel_stream *stream)
 {
+	if (stream->transport->fence != NULL)
+		learn_epoch(stream->transport, stream->headers);
 	if (frame_parse_status(stream->headers, stream->arena, &stream->status) == CODE_OK && stream->reader.n_head > 0)
 		err_set(&stream->status, CODE_INTERNAL, "unexpected EOF");
 	if (nghttp2_session_get_stream_local_close(stream->transport->session, stream->id) == 0)

@@ -33,6 +33,8 @@ struct transport {
 	uint32_t n_started;
 	int64_t received_ms, ping_ms; /* see struct channel_activity */
 	bool has_pinged;              /* since the last response */
+	struct fence *fence;          /* may be NULL */
+	unsigned fence_version;       /* the last one that has accepted this server */
 };
 
 struct unread_message {
@@ -82,6 +84,8 @@ void transport_start_stream(struct transport *transport, struct channel_stream *
 void transport_resume_stream(struct channel_stream *stream); /* `out` has changed */
 /* Ends an open stream with its `status`, and resets it if it is on a transport. The stream's owner may free it. */
 void transport_end_stream(struct channel_stream *stream, bool lost);
+
+struct channel_stream *channel_stream_new(struct channel *channel, const struct channel_call *call); /* not started */
 
 /* Starts the stream on the channel's connection, or queues it until there is one. */
 void channel_start_stream(struct channel *channel, struct channel_stream *stream);

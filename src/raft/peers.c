@@ -4,6 +4,7 @@
 #include "raft/peers.h"
 
 #include "base/fault.h"
+#include "base/file.h"
 #include "base/file_later.h"
 #include "base/rand.h"
 #include "kube/pod_remedy.h"
@@ -20,8 +21,10 @@
 #include "raft/snapshot_install.h"
 #include "raft/status.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { RETURN_MS = 15 * 1000, UNREACHED_MS = 5 * 1000 };
 
@@ -190,6 +193,47 @@ static void exit_removed(void *text)
 	free(text);
 }
 
+/* The name has this node's epoch, so `cluster recover` on this directory overrides the mark. */
+static const char *excluded_mark(const struct replica *r, struct arena *arena)
+{
+	return arena_printf(arena, "%s/excluded-%" PRIu64, r->peers->node_dir, r->record.epoch);
+}
+
+static const char *explain_exclusion(const char *survivor, struct arena *arena)
+{
+	return arena_printf(arena,
+			    "the cluster was recovered on '%s' without this node, so its data is outdated: run `" NAME
+			    " reset -force` here, and join again. If the recovery was a mistake, keep the data and see "
+			    "docs/incidents/disaster-recovery.md#return-to-the-old-cluster",
+			    survivor);
+}
+
+enum code peers_check_excluded(const struct replica *r, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *survivor;
+
+	if (r->peers->node_dir == NULL || access(excluded_mark(r, arena), F_OK) != 0)
+		return CODE_OK;
+	TRY(file_read_line(excluded_mark(r, arena), arena, &survivor, err));
+	return err_set(err, CODE_FAILED_PRECONDITION, "%s", explain_exclusion(survivor, arena));
+}
+
+/* Agents of SPIRE know no epoch, so only this node can keep them from the outdated state (V20). It exits, which also
+ * ends its backups and its publishing of bundles. */
+static void leave_excluded(struct replica *r, uint64_t survivor)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *name = member_table_name(r, survivor);
+
+	if (!status_mark_removed(r))
+		return;
+	file_replace_later(excluded_mark(r, arena), (struct span){ (const uint8_t *)name, strlen(name) }, NULL,
+			   LOG_ERROR, "Failed to mark the data directory as outdated");
+	raft_loop_spawn(r, "removed", exit_removed, xstrdup(explain_exclusion(name, arena)));
+	member_table_notify(r);
+}
+
 static void on_refused(void *ctx, uint64_t member, bool by_us, enum link_refusal reason, const char *text)
 {
 	struct replica *r = ctx;
@@ -200,6 +244,8 @@ static void on_refused(void *ctx, uint64_t member, bool by_us, enum link_refusal
 	LOG_(expected ? LOG_DEBUG : LOG_WARN, by_us ? "Rejected a peer connection" : "A peer rejected this node",
 	     KV("subsystem_name", "raft"), KV_NUM("member", (int64_t)member), KV("reason", link_refusal_name(reason)),
 	     KV("error", text));
+	if (!by_us && reason == LINK_REFUSED_EXCLUDED && !r->peers->attended) /* a pod follows its ConfigMap */
+		leave_excluded(r, member);
 	if (by_us || (!is_clone && reason != LINK_REFUSED_REMOVED))
 		return;
 	if (is_clone || r->peers->attended)

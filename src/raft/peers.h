@@ -7,6 +7,8 @@
 void peers_init(struct replica *replica, const struct replica_options *options);
 /* Loads the peer key and opens the peer port, except on a single server. `starts` is the incarnation number. */
 enum code peers_open(struct replica *replica, uint64_t starts, struct err *err);
+/* Fails if this node has learned that the cluster was recovered without it. Needs the member record. */
+enum code peers_check_excluded(const struct replica *replica, struct err *err);
 void peers_close(struct replica *replica); /* may be called again */
 
 /* The core's send, queued and link callbacks. */

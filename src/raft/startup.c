@@ -243,6 +243,7 @@ static enum code recover(struct startup *s, struct err *err)
 	TRY(open_raft_dir(s, is_new, arena, err));
 	adopt_cluster_id(s);
 	TRY(adopt_epoch(s, path, arena, err));
+	TRY(peers_check_excluded(r, err));
 	r->id = r->record.id;
 	if (r->record.joined != JOINED_FULLY)
 		learned_members_load(r);

@@ -340,24 +340,36 @@ static void other_trust_domain(struct node *n)
 	n->trust_domain = "other.org";
 }
 
-static void other_epoch(struct node *n)
-{
-	n->epoch = 2;
-}
-
 static void same_name(struct node *n)
 {
 	n->as_name = "n1";
+}
+
+/* n2 has the later epoch. n1 learns that it is excluded only if it has dialed. */
+static void other_epoch(bool old_dials, enum link_refusal reason)
+{
+	struct node *old = node(1), *recovered = node(2);
+	struct link_member of_old = row_of(old), of_recovered = row_of(recovered);
+
+	recovered->epoch = 2;
+	introduce(recovered);
+	(old_dials ? &of_old : &of_recovered)->address = ""; /* so it is not dialed */
+	link_set_members(old->links, &of_recovered, 1);
+	link_set_members(recovered->links, &of_old, 1);
+	UNTIL(old->refusals + old->ups + recovered->ups > 0);
+	CHECK_NUM(old->ups + recovered->ups, 0);
+	expect_refusal(old, !old_dials, reason,
+		       ": the cluster was restored or recovered without 'n1'; do not remove the recovered node");
+	stop_all();
 }
 
 TEST(other_clusters_and_epochs_are_refused)
 {
 	wrong(other_cluster, LINK_REFUSED_CLUSTER, "belongs to cluster ");
 	wrong(other_trust_domain, LINK_REFUSED_TRUST_DOMAIN, "is configured for trust domain \"");
-	wrong(other_epoch, LINK_REFUSED_EPOCH,
-	      ": the cluster was restored or recovered without 'n1'; unless 'n1' still has a quorum, rejoin that "
-	      "node with an empty data directory");
 	wrong(same_name, LINK_REFUSED_NAME, "two nodes are named 'n1'");
+	other_epoch(true, LINK_REFUSED_EXCLUDED);
+	other_epoch(false, LINK_REFUSED_EPOCH);
 }
 
 static void older_version(struct node *n)

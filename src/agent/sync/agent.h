@@ -48,6 +48,7 @@ struct members {
 	int64_t learned_at_s;
 	bool prefers_configured; /* the agent reaches a member at a configured address that the members do not list */
 	uint64_t warned_sum;     /* of the last list that had unusable addresses */
+	struct fence fence;      /* of all connections to the servers */
 	bool is_unsaved, is_saving, has_logged_failure;
 };
 

@@ -2,7 +2,9 @@
 /* The members' API addresses, which the agent learns from News if follow_members allows it.
  *
  * The list only adds candidates. The configured addresses always stay, and a server at a learned address is verified
- * like any other. The saved list is valid only together with the configured addresses that it was learned from. */
+ * like any other. The saved list is valid only together with the configured addresses that it was learned from.
+ *
+ * The same file keeps the epoch of the last recovery that the agent has seen. That applies with any configuration. */
 #include "agent/sync/inside.h"
 
 #include "agent/sync/one_shot.h"
@@ -128,7 +130,8 @@ static enum code write_file(const struct agent *agent, struct err *err)
 			  J_STRINGS("members", members->addresses.items, members->addresses.n),
 			  J_BOOL("prefers_configured", members->prefers_configured),
 			  J_NUM("history_id", members->history_id), J_NUM("revision", members->revision),
-			  J_NUM("learned_at", members->learned_at_s));
+			  J_NUM("learned_at", members->learned_at_s),
+			  J_OPT("epoch", epoch_text(&members->fence.seen, arena)));
 	return file_replace(path_join(arena, agent->config->data_dir, AGENT_MEMBERS_FILE), buf_span(&text), NULL, err);
 }
 
@@ -151,6 +154,23 @@ static void save(void *arg)
 	members->is_saving = false;
 }
 
+static void save_soon(struct agent *agent)
+{
+	if (agent->members.is_unsaved && !agent->members.is_saving)
+		agent->members.is_saving = task_spawn(loop_self(), "save the members' addresses", save, agent) != NULL;
+}
+
+static void on_new_epoch(void *ctx)
+{
+	struct agent *agent = ctx;
+
+	log_info("Learned the cluster's epoch; refusing members with an earlier one", MANAGER,
+		 KV("cluster_id", agent->members.fence.seen.cluster_id),
+		 KV_NUM("epoch", (int64_t)agent->members.fence.seen.number));
+	agent->members.is_unsaved = true;
+	save_soon(agent);
+}
+
 static bool read_number(const struct json *object, const char *name, uint64_t *out)
 {
 	const struct json *value = json_get(object, name);
@@ -168,8 +188,11 @@ static enum code read_file(struct agent *agent, const char *path, struct arena *
 
 	TRY(file_read(path, arena, &text, err));
 	TRY(json_parse((const char *)text.data, text.len, arena, &saved, err));
+	members->fence.seen = epoch_parse(json_text_of(saved, "epoch"));
 	for (const struct json *at = json_first(saved, "members", JSON_ARRAY); at != NULL; at = at->next)
 		ARENA_PUSH(arena, given.items, given.n, at->kind == JSON_STRING ? at->text : "");
+	if (agent->config->agent->follow == FOLLOW_NEVER || (given.n == 0 && members->fence.seen.number != 0))
+		return CODE_OK;
 	if (select_usable(given, true, arena, &usable) != NULL || usable.n == 0 ||
 	    !read_number(saved, "history_id", &history_id) || !read_number(saved, "revision", &revision) ||
 	    !read_number(saved, "learned_at", &learned_at_s) || learned_at_s > UINT32_MAX)
@@ -190,8 +213,10 @@ void members_load(struct agent *agent)
 	const char *path = path_join(arena, agent->config->data_dir, AGENT_MEMBERS_FILE);
 	struct err err = { 0 };
 
-	if (agent->config->agent->follow != FOLLOW_NEVER && access(path, F_OK) == 0 &&
-	    read_file(agent, path, arena, &err) != CODE_OK)
+	agent->members.fence = (struct fence){ .on_change = on_new_epoch, .ctx = agent };
+	uplink_set_fence(agent->uplink, &agent->members.fence);
+	uplink_set_fence(agent->stranger, &agent->members.fence);
+	if (access(path, F_OK) == 0 && read_file(agent, path, arena, &err) != CODE_OK)
 		log_warn("Ignoring the saved addresses of the members; starting with server_address", MANAGER,
 			 KV("path", path), KV("error", err.text));
 	members_apply(agent, NULL);
@@ -229,6 +254,7 @@ void members_learn(struct agent *agent, const Pb__News *news, const char *target
 	struct strings usable;
 	bool is_indirect;
 
+	save_soon(agent); /* after a failure */
 	if (!follows(agent, listed) || is_outdated(members, news) || address == NULL)
 		return;
 	skipped = select_usable(listed, host_is_loopback(address), arena, &usable);
@@ -251,6 +277,5 @@ void members_learn(struct agent *agent, const Pb__News *news, const char *target
 		members->is_unsaved = true;
 		log_info("Learned the members' addresses", MANAGER, KV("addresses", joined(usable, arena)));
 	}
-	if (members->is_unsaved && !members->is_saving)
-		members->is_saving = task_spawn(loop_self(), "save the members' addresses", save, agent) != NULL;
+	save_soon(agent);
 }

@@ -70,6 +70,12 @@ void uplink_set_addresses(struct uplink *uplink, struct strings addresses, size_
 		buf_printf(&uplink->servers, "%s%s", i > 0 ? "," : "", addresses.items[i]);
 }
 
+void uplink_set_fence(struct uplink *uplink, struct fence *fence)
+{
+	uplink->fence = fence;
+	channel_set_fence(uplink->channel, fence);
+}
+
 bool uplink_probe_leader(const struct uplink *uplink, const char *address)
 {
 	const Pb__ClusterLedRequest request = PB__CLUSTER_LED_REQUEST__INIT;
@@ -83,7 +89,10 @@ bool uplink_probe_leader(const struct uplink *uplink, const char *address)
 	options.addresses = &address;
 	options.n_addresses = 1;
 	options.connect_timeout_ms = PROBE_MS;
-	if (channel_new(&options, &channel, &err) != CODE_OK || channel_connect(channel, &err) != CODE_OK)
+	if (channel_new(&options, &channel, &err) != CODE_OK)
+		return false;
+	channel_set_fence(channel, uplink->fence);
+	if (channel_connect(channel, &err) != CODE_OK)
 		return false;
 	call.deadline_ms = clock_mono_ms() + PROBE_MS;
 	return channel_unary(channel, &call, &request, &pb__cluster_led__descriptor, arena, &answer, &err) == CODE_OK &&

@@ -17,6 +17,7 @@ void uplink_free(struct uplink *uplink); /* after the loop has stopped; NULL is 
 void uplink_set_bundle(struct uplink *uplink, const Pb__Bundle *bundle);
 /* See channel_set_addresses. Long polls report the addresses, so that `cluster remove` can warn about this agent. */
 void uplink_set_addresses(struct uplink *uplink, struct strings addresses, size_t n_preferred);
+void uplink_set_fence(struct uplink *uplink, struct fence *fence); /* see channel_set_fence */
 /* Asks the server at `address`, on a connection of its own, whether it has contact with a leader. Waits. */
 bool uplink_probe_leader(const struct uplink *uplink, const char *address);
 void uplink_leave(struct uplink *uplink); /* moves to the next address; open calls finish, except long polls */

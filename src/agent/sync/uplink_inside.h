@@ -10,6 +10,7 @@ struct uplink {
 	struct svid_trust server;
 	struct channel_options options;
 	struct channel *channel;
+	struct fence *fence;            /* may be NULL */
 	struct buf servers;             /* the value of METADATA_SERVERS */
 	struct identity *next_identity; /* NULL: the channel has the latest one */
 	int64_t failovers_paid_ms; /* the rate limit after UNAVAILABLE: all failovers so far are paid off by then */

@@ -290,8 +290,8 @@ static bool has_mixed_versions(const Pb__ClusterStatus *status)
 	return false;
 }
 
-/* A recovery cannot be undone, and beside a working majority it creates a second cluster. No node can rule out such a
- * majority among the members that it cannot reach. */
+/* A recovery cannot be undone, and beside a working majority it creates a second cluster, which then stops the first.
+ * No node can rule out such a majority among the members that it cannot reach. */
 static const char *no_quorum_remedy(struct arena *arena, const Pb__ClusterStatus *status)
 {
 	unsigned answering = 0;

@@ -392,6 +392,7 @@ enum code cluster_led(struct call *call, const void *request __attribute__((unus
 	Pb__ClusterLed *out = reply;
 	struct replica_cluster cluster;
 
+	call->logged = true; /* clients that check the epoch also ask a single server */
 	TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
 	out->cluster_id = cluster.cluster_id;
 	out->epoch = cluster.epoch;

@@ -95,8 +95,8 @@ static enum code ask(const struct offline_about *about, struct arena *arena, str
 	print_about(about);
 	print_outlook(about, 1);
 	return terminal_confirm(arena_printf(arena, "data directory %s", about->data_dir), about->trust_domain,
-				"A recovery cannot be undone. The other members must never be started again with their "
-				"current data directories.",
+				"A recovery cannot be undone. It excludes all other members, and stops those that "
+				"still run, even if they have a quorum.",
 				err);
 }
 

@@ -7,6 +7,7 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
+#include "base/job.h"
 #include "base/rand.h"
 #include "kube/pod_remedy.h"
 
@@ -17,7 +18,7 @@
 
 #define PROTOCOL "cluster-peer/1"
 
-enum { HANDSHAKE_MS = 5000, REDIAL_MAX_MS = 1000, UNKNOWN_PEER_MS = 10 * 1000 };
+enum { HANDSHAKE_MS = 5000, REDIAL_MAX_MS = 1000, UNKNOWN_PEER_MS = 10 * 1000, EXCLUDED_MS = 10 * 1000 };
 
 struct links *links_ref(struct links *links)
 {
@@ -106,6 +107,26 @@ void links_refused(struct links *links, struct peer *peer, bool by_us, enum link
 	else
 		snprintf(links->reported[links->n_reported++ % REPORTED_MAX], LINK_WHY_MAX, "%s", text);
 	links->events->refused(links->ctx, peer != NULL ? peer->id : 0, by_us, reason, text);
+}
+
+void links_report_excluded(struct peer *peer)
+{
+	char cause[LINK_WHY_MAX];
+
+	snprintf(cause, sizeof cause, "the cluster was recovered without that node (%s), but it still runs",
+		 peer->row_address);
+	if (peer->excluded_ms == 0)
+		job_report(JOB_FORMER_MEMBER, peer->name, CODE_FAILED_PRECONDITION, cause);
+	peer->excluded_ms = clock_mono_ms();
+}
+
+/* A former member that runs dials every second. */
+static void expire_excluded(struct peer *peer, int64_t now_ms)
+{
+	if (peer->excluded_ms == 0 || now_ms - peer->excluded_ms < EXCLUDED_MS)
+		return;
+	peer->excluded_ms = 0;
+	job_forget(JOB_FORMER_MEMBER, peer->name);
 }
 
 bool links_is_self(const struct peer *peer)
@@ -232,6 +253,7 @@ void link_set_members(struct links *links, const struct link_member *members, si
 		if (peer->keep)
 			continue;
 		cut(peer, true, "it is no longer a member");
+		expire_excluded(peer, INT64_MAX);
 		list_remove(&peer->link);
 		list_push(&links->gone, &peer->link);
 	}
@@ -338,6 +360,7 @@ static void work(struct links *links)
 	LIST_FOR (item, &links->peers) {
 		close_if_cut(LIST_ITEM(item, struct peer, link));
 		stall_tick(LIST_ITEM(item, struct peer, link), now);
+		expire_excluded(LIST_ITEM(item, struct peer, link), now);
 	}
 	links_dial(links);
 	clones_step(links);

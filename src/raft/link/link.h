@@ -65,14 +65,15 @@ enum link_refusal {
 	LINK_REFUSED_EPOCH = 4,
 	LINK_REFUSED_UNKNOWN_KEY = 5,
 	LINK_REFUSED_REMOVED = 6,
-	LINK_REFUSED_ROLLED_BACK = 7,  /* a start counter that has been seen: the data directory is an old copy */
-	LINK_REFUSED_NAME = 8,         /* two nodes of one name */
-	LINK_REFUSED_NODE_ID = 9,      /* one key, two nodes */
-	LINK_REFUSED_SELF = 10,        /* it has dialled itself */
-	LINK_REFUSED_PROTOCOL = 11,    /* it sent what makes no sense */
+	LINK_REFUSED_ROLLED_BACK = 7,   /* a start counter that has been seen: the data directory is an old copy */
+	LINK_REFUSED_NAME = 8,          /* two nodes of one name */
+	LINK_REFUSED_NODE_ID = 9,       /* one key, two nodes */
+	LINK_REFUSED_SELF = 10,         /* it has dialled itself */
+	LINK_REFUSED_PROTOCOL = 11,     /* it sent what makes no sense */
 	LINK_REFUSED_NOT_A_MEMBER = 12, /* the side that was dialled is not in a cluster (yet) */
 	LINK_REFUSED_FEATURES = 13,     /* an older version: it does not know what the state may hold */
-	LINK_REFUSED_DUPLICATE = 14     /* another process is the member; sent as ROLLED_BACK with a flag */
+	LINK_REFUSED_DUPLICATE = 14,    /* another process is the member; sent as ROLLED_BACK with a flag */
+	LINK_REFUSED_EXCLUDED = 15      /* the cluster was recovered without the dialer; sent as EPOCH with a flag */
 };
 const char *link_refusal_name(enum link_refusal reason); /* "removed" */
 
@@ -124,7 +125,8 @@ struct link_events {
 	 * (consensus.md "Detecting a crashed leader"). */
 	void (*dead)(void *ctx, uint64_t member);
 	/* One side does not want the other: `by_us`: this node refused it. Told once for the same words on end.
-	 * REMOVED, ROLLED_BACK or DUPLICATE, said by the others: this node must stop. `member` 0: an unknown node. */
+	 * REMOVED, ROLLED_BACK, DUPLICATE or EXCLUDED, said by the others: this node must stop. `member` 0: an unknown
+	 * node. */
 	void (*refused)(void *ctx, uint64_t member, bool by_us, enum link_refusal reason, const char *text);
 	/* Room again after link_send has said no. */
 	void (*writable)(void *ctx, uint64_t member);

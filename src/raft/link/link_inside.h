@@ -60,6 +60,7 @@ struct peer {
 	bool refused; /* the last dial of it was: nobody listens there */
 	bool rejects_key; /* see struct link_status */
 	bool bereft; /* a stream of it has ended since the last `up`, and `dead` has not been told */
+	int64_t excluded_ms; /* when it last dialed with an earlier epoch; 0: not lately */
 	struct pin told_pin;
 	uint32_t told; /* refusals since the last `up`, a bit each */
 	char why[LINK_WHY_MAX];
@@ -197,6 +198,7 @@ bool links_is_self(const struct peer *peer);
 bool links_is_cut(const struct peer *peer, bool has_dialed);
 void links_heard(struct peer *peer);
 void links_moved(struct peer *peer, const char *address); /* by its own words; the one that it is dialled at ends */
+void links_report_excluded(struct peer *peer);            /* it has dialed with an earlier epoch */
 void links_dial(struct links *links);
 void links_refused(struct links *links, struct peer *peer, bool by_us, enum link_refusal reason, const char *text);
 

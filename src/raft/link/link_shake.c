@@ -52,6 +52,7 @@ const char *link_refusal_name(enum link_refusal reason)
 		[LINK_REFUSED_NOT_A_MEMBER] = "not-a-member",
 		[LINK_REFUSED_FEATURES] = "features",
 		[LINK_REFUSED_DUPLICATE] = "duplicate",
+		[LINK_REFUSED_EXCLUDED] = "epoch",
 	};
 
 	return (size_t)reason < sizeof names / sizeof names[0] ? names[reason] : "other";
@@ -88,7 +89,8 @@ void shake_put_refusal(struct buf *out, enum link_refusal reason, const char *te
 	OWN_BUF bytes = { 0 };
 
 	refusal.duplicate = reason == LINK_REFUSED_DUPLICATE;
-	refusal.reason = refusal.duplicate ? LINK_REFUSED_ROLLED_BACK : reason;
+	refusal.excluded = reason == LINK_REFUSED_EXCLUDED;
+	refusal.reason = refusal.duplicate ? LINK_REFUSED_ROLLED_BACK : refusal.excluded ? LINK_REFUSED_EPOCH : reason;
 	refusal.text = text;
 	pb_encode(&refusal, &bytes);
 	link_frame_put(out, LINK_FRAME_REFUSE, bytes.data, bytes.len);
@@ -181,9 +183,9 @@ static void judge_cluster(const struct own *own, const Pb__NodeHello *words, boo
 	else if (!stranger && words->epoch != own->epoch)
 		REFUSE(v, LINK_REFUSED_EPOCH,
 		       "'%s' is at epoch %llu, but '%s' is at epoch %llu: the cluster was restored or recovered "
-		       "without '%s'; unless '%s' still has a quorum, %s",
+		       "without '%s'; do not remove the recovered node; on '%s', %s",
 		       words->name, (unsigned long long)words->epoch, own->name, (unsigned long long)own->epoch, old,
-		       old, pod_remedy(REMEDY_REJOIN, "rejoin that node with an empty data directory"));
+		       old, pod_remedy(REMEDY_REJOIN, "run `" NAME " reset -force` and join again"));
 }
 
 /* Only a node that has joined knows the cluster's ID, so the rejecting node is usually the one that is wrong. */
@@ -271,6 +273,8 @@ static void judge(struct wire *wire, const Pb__NodeHello *words, struct verdict 
 		return;
 	}
 	judge_cluster(own, words, stranger, v);
+	if (v->refused && v->reason == LINK_REFUSED_EPOCH && words->epoch < own->epoch)
+		v->reason = LINK_REFUSED_EXCLUDED;
 	if (!v->refused && wire->kind != LINK_KIND_ASK)
 		judge_features(own, words, v);
 	if (!v->refused && !stranger)
@@ -336,6 +340,8 @@ static void take_words(struct wire *wire, const Pb__NodeHello *words)
 	struct link_peer peer;
 
 	judge(wire, words, &v);
+	if (v.refused && v.reason == LINK_REFUSED_EXCLUDED && wire->peer != NULL) /* its key proves who it is */
+		links_report_excluded(wire->peer);
 	if (v.refused) {
 		wire_refuse(wire, v.reason, v.why.text);
 		return;
@@ -378,6 +384,9 @@ static void take_refusal(struct wire *wire, const struct link_frame *frame, stru
 
 	if (reason == LINK_REFUSED_ROLLED_BACK && refusal->duplicate)
 		reason = LINK_REFUSED_DUPLICATE;
+	/* Only the node at a member's address counts, so that a recovered copy of its data elsewhere stops nobody. */
+	if (reason == LINK_REFUSED_EXCLUDED || (reason == LINK_REFUSED_EPOCH && refusal->excluded))
+		reason = wire->dialled ? LINK_REFUSED_EXCLUDED : LINK_REFUSED_EPOCH;
 	/* The text of release 0.5.0 and earlier suggests emptying this node's data directory. */
 	if (reason == LINK_REFUSED_UNKNOWN_KEY && wire->peer != NULL) {
 		explain_unknown_key(wire->links->self.name, peer_key_pin(wire->links->key), wire->peer->name, &why);
@@ -385,7 +394,8 @@ static void take_refusal(struct wire *wire, const struct link_frame *frame, stru
 	}
 	/* These reasons retire this node for good, and a signer may not change the members. The voters will judge. */
 	if (wire->peer != NULL && wire->peer->signer &&
-	    (reason == LINK_REFUSED_REMOVED || reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE))
+	    (reason == LINK_REFUSED_REMOVED || reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE ||
+	     reason == LINK_REFUSED_EXCLUDED))
 		reason = LINK_REFUSED_OTHER;
 	/* Only a member can make this node stop. Anyone can ask to join, and a held process may be a clone. */
 	if (wire->peer != NULL && wire->kind != LINK_KIND_ASK && wire->state != WIRE_HELD)
