@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -34,9 +35,11 @@ struct client {
 	size_t response_max; /* 0, the default, for a server that is not verified */
 	const char *context_name, *login_id; /* NULL without a login */
 	struct fence fence;
+	unsigned epochs_read; /* epochs_stored, when the fence was last read from the context */
 };
 
 bool client_is_load;
+static atomic_uint epochs_stored; /* by all clients of this process */
 
 /* --- the loop --- */
 
@@ -62,8 +65,10 @@ enum code client_run(struct client *client, client_task_fn *task, void *arg, str
 
 	if (!loop_run_task(client->loop, run_job, &job))
 		return err_set(err, CODE_RESOURCE_EXHAUSTED, "cannot start a task: out of memory");
-	if (client->fence.version != fence_version && !client->server.insecure)
+	if (client->fence.version != fence_version && !client->server.insecure) {
 		context_update_epoch(client->context_name, client->login_id, &client->fence.seen);
+		atomic_fetch_add(&epochs_stored, 1);
+	}
 	return job.rc;
 }
 
@@ -103,11 +108,22 @@ static void copy_trust(struct client *client, const struct client_options *optio
 		client->server.id = arena_strdup(client->arena, options->server_id);
 }
 
+/* The console keeps several connections open. If one of them sees a recovery, the others must check their servers. */
+static void read_fence(struct client *client)
+{
+	struct epoch stored;
+
+	client->epochs_read = atomic_load(&epochs_stored);
+	stored = context_stored_epoch(client->context_name, client->login_id);
+	fence_learn(&client->fence, &stored);
+}
+
 static void use_fence(struct client *client, const struct context *login)
 {
 	client->context_name = arena_strdup(client->arena, login->name);
 	client->login_id = arena_strdup(client->arena, login->login_id);
-	client->fence.seen = context_stored_epoch(login);
+	client->fence.seen = login->epoch;
+	read_fence(client);
 	channel_set_fence(client->channel, &client->fence);
 }
 
@@ -284,6 +300,8 @@ enum code client_call(struct client *client, const char *method, const void *req
 		      const ProtobufCMessageDescriptor *reply, struct arena *arena, void **out, struct err *err)
 {
 	channel_stream_free(TAKE(client->stream));
+	if (client->context_name != NULL && client->epochs_read != atomic_load(&epochs_stored))
+		read_fence(client);
 	/* The server may have left since the last call: read its last frames, and then the end of the connection. */
 	loop_turn(client->loop);
 	loop_turn(client->loop);

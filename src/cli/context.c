@@ -246,12 +246,12 @@ void context_update_epoch(const char *name, const char *login_id, const struct e
 	write_locked(&stored, arena, &ignored);
 }
 
-struct epoch context_stored_epoch(const struct context *context)
+struct epoch context_stored_epoch(const char *name, const char *login_id)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct context stored;
 
-	return read_login(context->name, context->login_id, arena, &stored) ? stored.epoch : context->epoch;
+	return read_login(name, login_id, arena, &stored) ? stored.epoch : (struct epoch){ 0 };
 }
 
 static enum code remove_file(const char *path, struct err *err)

@@ -44,7 +44,7 @@ enum code context_write(const struct context *context, struct err *err);
 void context_update_addresses(const struct context *context, struct strings addresses);
 /* The same for the epoch. Other commands may store one at any time, so each connection reads it again. */
 void context_update_epoch(const char *name, const char *login_id, const struct epoch *epoch);
-struct epoch context_stored_epoch(const struct context *context);
+struct epoch context_stored_epoch(const char *name, const char *login_id);
 /* Also unsets the current context if it is this one. */
 enum code context_delete(const char *name, struct err *err);
 

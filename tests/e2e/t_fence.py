@@ -6,7 +6,7 @@ import shutil
 
 from cluster import Cluster, Node
 from fleet import Balancer
-from lib import OUR_AGENT, OWN_UID, SERVER, TD, check, create_entry, has, peer_tool, run, same, test, until
+from lib import OUR_AGENT, OWN_UID, SERVER, TD, check, create_entry, has, peer_tool, run, same, test, tool, until
 from logins import Laptop
 from problems import problems, shows
 from t_agent_members import address, enrolled
@@ -160,6 +160,8 @@ def members(w):
     recover(old[1]).start()
     host.serves("only-old")
     laptop.cli("entry", "count", "-server", address(old[1]))
+    tool(SERVER, "reset", "-force", "-yes", "-config", old[0].conf)
+    old[0].start("-join", old[1].token())
 
 
 @test("fence-spire-agent", agent=True, limit=240)
