@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/foreign_text.h"
+#include "cli/context.h"
 #include "cli/flags.h"
 #include "cli/terminal.h"
 #include "grpc/metadata.h"
@@ -14,6 +15,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -31,9 +33,13 @@ struct client {
 	struct header metadata[METADATA_MAX];
 	int64_t timeout_ms;
 	size_t response_max; /* 0, the default, for a server that is not verified */
+	const char *context_name, *login_id; /* NULL without a login */
+	struct fence fence;
+	unsigned epochs_read; /* epochs_stored, when the fence was last read from the context */
 };
 
 bool client_is_load;
+static atomic_uint epochs_stored; /* by all clients of this process */
 
 /* --- the loop --- */
 
@@ -55,9 +61,14 @@ static void run_job(void *arg)
 enum code client_run(struct client *client, client_task_fn *task, void *arg, struct err *err)
 {
 	struct job job = { client->channel, task, arg, err, CODE_OK };
+	unsigned fence_version = client->fence.version;
 
 	if (!loop_run_task(client->loop, run_job, &job))
 		return err_set(err, CODE_RESOURCE_EXHAUSTED, "cannot start a task: out of memory");
+	if (client->fence.version != fence_version && !client->server.insecure) {
+		context_update_epoch(client->context_name, client->login_id, &client->fence.seen);
+		atomic_fetch_add(&epochs_stored, 1);
+	}
 	return job.rc;
 }
 
@@ -97,6 +108,25 @@ static void copy_trust(struct client *client, const struct client_options *optio
 		client->server.id = arena_strdup(client->arena, options->server_id);
 }
 
+/* The console keeps several connections open. If one of them sees a recovery, the others must check their servers. */
+static void read_fence(struct client *client)
+{
+	struct epoch stored;
+
+	client->epochs_read = atomic_load(&epochs_stored);
+	stored = context_stored_epoch(client->context_name, client->login_id);
+	fence_learn(&client->fence, &stored);
+}
+
+static void use_fence(struct client *client, const struct context *login)
+{
+	client->context_name = arena_strdup(client->arena, login->name);
+	client->login_id = arena_strdup(client->arena, login->login_id);
+	client->fence.seen = login->epoch;
+	read_fence(client);
+	channel_set_fence(client->channel, &client->fence);
+}
+
 enum code client_open(const struct client_options *options, struct client **out, struct err *err)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -130,6 +160,8 @@ enum code client_open(const struct client_options *options, struct client **out,
 		TRY(identity_new(options->key, options->chain, options->n_chain, &identity, err));
 		channel_set_identity(client->channel, identity);
 	}
+	if (options->login != NULL)
+		use_fence(client, options->login);
 	TRY(client_run(client, connect_task, NULL, err));
 	*out = TAKE(client);
 	return CODE_OK;
@@ -272,6 +304,8 @@ enum code client_call(struct client *client, const char *method, const void *req
 		      const ProtobufCMessageDescriptor *reply, struct arena *arena, void **out, struct err *err)
 {
 	channel_stream_free(TAKE(client->stream));
+	if (client->context_name != NULL && client->epochs_read != atomic_load(&epochs_stored))
+		read_fence(client);
 	/* The server may have left since the last call: read its last frames, and then the end of the connection. */
 	loop_turn(client->loop);
 	loop_turn(client->loop);
