@@ -174,7 +174,7 @@ static void add_node_trailer(struct call *call)
 	call->trailers = trailer;
 }
 
-/* Every response of a recovered cluster tells its epoch. Clients check a server with Led, so that call always does. */
+/* Every response of a recovered cluster reports its epoch. Clients check a server with Led, so it always does. */
 static void add_epoch_trailer(struct call *call)
 {
 	struct epoch epoch;

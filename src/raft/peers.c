@@ -220,7 +220,7 @@ enum code peers_check_excluded(const struct replica *r, struct err *err)
 }
 
 /* Agents of SPIRE know no epoch, so only this node can keep them from the outdated state (V20). It exits, which also
- * ends its backups and its publishing of bundles. */
+ * stops its backups and its publishing of bundles. */
 static void leave_excluded(struct replica *r, uint64_t survivor)
 {
 	OWN_STRUCT(arena) arena = arena_new();
