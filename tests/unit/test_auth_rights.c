@@ -180,6 +180,25 @@ static void not_active(struct harness *h, struct caller who)
 	       PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE);
 }
 
+TEST(an_expiry_is_final_only_if_the_clock_has_run_for_the_whole_lifetime)
+{
+	struct harness *h = harness_open();
+	struct err err = { 0 };
+	uint8_t id[AUTH_KEY_LEN];
+	struct caller caller;
+
+	has_signed(h, id);
+	CHECK_NUM(attest(h, "1")->code, CODE_OK);
+	caller = signed_by(h, id, "1", 0);
+	caller.not_after_s = clock_wall_s() - 1;
+	caller.not_before_s = caller.not_after_s - 3600;
+	CHECK_CODE(call(h, caller, "Entry.GetAuthorizedEntries", &err), CODE_UNAVAILABLE);
+	h->server->replica->clocks->steady.since_ms -= 3600 * 1000;
+	denied(h, caller, "Entry.GetAuthorizedEntries", ENTRY "GetAuthorizedEntries",
+	       PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED);
+	harness_close(h);
+}
+
 /* Its records are as old as its disk: what it has signed since is good, what a record knows to be over is not. */
 TEST(a_server_alone_believes_what_it_has_signed_after_the_record)
 {
@@ -221,7 +240,7 @@ TEST(v4_a_record_that_was_brought_back_adopts_a_later_svid_of_a_member_once)
 	CHECK_CODE(agents_bring_back(h->server->replica->store, &n, &err), CODE_OK);
 	CHECK_NUM(n, 1);
 	not_active(h, signed_by(h, NULL, "2", 60));
-	unknown(h, signed_by(h, other, "2", 60)); /* of a downstream CA, say */
+	unknown(h, signed_by(h, other, "2", 60));    /* of a downstream CA, say */
 	not_active(h, signed_by(h, id, "2", -60));   /* not later */
 	CHECK_CODE(call(h, signed_by(h, id, "2", 60), "Entry.GetAuthorizedEntries", &err), CODE_OK);
 	CHECK_CODE(call(h, signed_by(h, id, "2", 60), "Entry.GetAuthorizedEntries", &err), CODE_OK);

@@ -330,9 +330,7 @@ static enum code by_state(struct call *call)
 			TRY(late_or_denied(call, &verdict, elsewhere, &again));
 		if (again)
 			continue;
-		if (verdict.reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED ||
-		    verdict.reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE)
-			TRY(auth_check_denial(call));
+		TRY(auth_check_denial(call, verdict.reason));
 		return deny(call, &verdict);
 	}
 	return err_set(call->err, CODE_UNAVAILABLE, "cannot authorize '%s': its record keeps changing; try again",

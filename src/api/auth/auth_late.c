@@ -6,6 +6,7 @@
 #include "api/auth/auth_upstream.h"
 #include "api/auth/leaderless_svid.h"
 #include "api/auth/signers.h"
+#include "api/call/cached.h"
 #include "availability/availability.h"
 #include "availability/renewals.h"
 #include "base/clock.h"
@@ -15,6 +16,7 @@
 #include "ca/serial.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
+#include "raft/clocks.h"
 #include "server/server.h"
 #include "store/author.h"
 #include "store/record.h"
@@ -260,7 +262,7 @@ static enum code may_have_lost_record(struct call *call, struct view *view, cons
 	return CODE_OK;
 }
 
-enum code auth_check_denial(struct call *call)
+static enum code check_knowledge(struct call *call)
 {
 	OWN_STRUCT(view) view = NULL;
 	struct agent_record record;
@@ -268,8 +270,6 @@ enum code auth_check_denial(struct call *call)
 	bool is_unknown;
 	enum code rc;
 
-	if (call->caller->peer == NULL || call->caller->peer->n_signers == 0 || !may_need_its_svid(call))
-		return CODE_OK;
 	TRY(call_view(call, &view));
 	TRY(whose(call, view, &signed_by));
 	rc = view_agent(view, call->caller->id, call->arena, &record, NULL);
@@ -284,6 +284,35 @@ enum code auth_check_denial(struct call *call)
 		call->err, CODE_UNAVAILABLE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED,
 		"this server's data is older than the agent's SVID, or belongs to another installation; start "
 		"the server with its current data, or else enroll the machine again");
+}
+
+/* Only a clock that has not jumped for the SVID's whole lifetime proves the expiry. */
+static enum code check_expiry(struct call *call)
+{
+	int64_t lifetime_s = call->caller->not_after_s - call->caller->not_before_s - X509_BACKDATE_S;
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record record;
+
+	if (clocks_unchanged_ms(call->server->replica) >= lifetime_s * 1000 ||
+	    call_agent_record(call, &view, &record, NULL) != CODE_OK || record.can_reattest || record.serial[0] == '\0')
+		return CODE_OK;
+	call->hang_up = true;
+	return err_set(call->err, CODE_UNAVAILABLE, "the agent's SVID has expired, or this server's clock is ahead");
+}
+
+enum code auth_check_denial(struct call *call, int reason)
+{
+	if (call->caller->peer == NULL || call->caller->peer->n_signers == 0 || !may_need_its_svid(call))
+		return CODE_OK;
+	switch (reason) {
+	case PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED:
+		return check_expiry(call);
+	case PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED:
+	case PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE:
+		return check_knowledge(call);
+	default:
+		return CODE_OK;
+	}
 }
 
 /* --- the adoption --- */

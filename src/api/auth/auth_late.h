@@ -30,9 +30,9 @@ static inline bool late_is_possible(const struct late *late)
 /* Makes the record adopt the caller's SVID. *is_adopted is false if the record has changed since it was read. */
 enum code auth_adopt(struct call *call, const struct agent_record *record, enum late_rule rule, bool *is_adopted);
 
-/* Before a denial for an SVID that no record names. UNAVAILABLE: this state cannot know the SVID, and the agent could
- * not replace it. The server may have started with no data or old data, and SPIRE's agent deletes a denied SVID. */
-enum code auth_check_denial(struct call *call);
+/* Before a denial with this reason, on which SPIRE's agent deletes its SVID. UNAVAILABLE: the agent could not replace
+ * the SVID, and the server cannot be sure. It may have started with no data, with old data or with a wrong clock. */
+enum code auth_check_denial(struct call *call, int reason);
 
 /* Whether the peer has the key of one of the record's SVIDs. A CA key alone cannot forge that. */
 bool auth_has_recorded_key(const struct agent_record *record, const struct auth_peer *peer);
