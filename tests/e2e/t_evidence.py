@@ -249,7 +249,8 @@ def ca_expires(w):
     clears(server, "attestor_ca")
 
     renewed = w.dir + "/renewed.pem"
-    tool("openssl", "req", "-x509", "-key", w.dir + "/pop-ca.key", "-days", "90", "-subj", "/CN=pop-ca", "-out", renewed)
+    tool("openssl", "req", "-x509", "-key", w.dir + "/pop-ca.key", "-days", "90", "-subj", "/CN=pop-ca",
+         "-out", renewed)
     with open(renewed) as f:
         w.write("both.pem", f.read(), "a")
     server.stop()

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* NodeAttestor "x509pop": the agent shows a certificate and proves that it has the key. What is judged, and the texts, are in
- * ca/x509pop.h. */
+/* NodeAttestor "x509pop": the agent shows a certificate and proves that it has the key. The checks and their texts are
+ * in ca/x509pop.h. */
 #include "agent.pb-c.h"
 #include "api/attest/attest.h"
 #include "base/clock.h"
