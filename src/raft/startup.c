@@ -396,8 +396,7 @@ static enum code join(struct startup *s, struct err *err)
 	return CODE_OK;
 }
 
-/* No leader tells a single server that its state is behind, so it applies its whole log before anything reads the
- * state. */
+/* A single server always takes its state as current. So it applies its whole log before anything reads the state. */
 static enum code start_alone(struct startup *s, struct err *err)
 {
 	uint64_t last = s->n_entries > 0 ? s->entries[s->n_entries - 1]->index : 0;

@@ -123,7 +123,7 @@ def go_wrong(kind):
     if kind == "cancel":
         raise Refused(1, "the plugin canceled the call")
     if kind == "invalid":
-        raise Refused(3, "it is told to blame an argument")
+        raise Refused(3, "the service has failed")
     if kind == "deny":
         raise Refused(7, "it is told to deny")
     if kind == "fail":

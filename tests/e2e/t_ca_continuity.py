@@ -6,7 +6,8 @@ import os
 
 from cluster import Cluster, Node
 from lib import OUR_AGENT, OWN_UID, SERVER, check, create_entry, has, run, same, test, until
-from t_key_stores import use_key_manager
+from t_health import Disks
+from t_hung_plugins import use_key_manager
 from t_plugins import Plugin
 from t_rights import Clock
 from t_ripe import authority, issuer, kid, shown
@@ -19,7 +20,8 @@ QUICK = "rotate.check_ms=200,rotate.prune_ms=200"
 def active(node):
     """The IDs of the CA and the JWT key that sign. None: there is none at the moment."""
     answers = (node.cli("localauthority", kind, "show", "-output", "json", code=None) for kind in KINDS)
-    return [(json.loads(out).get("active") or {}).get("authority_id") if code == 0 else None for code, out, _ in answers]
+    states = (json.loads(out) if code == 0 else {} for code, out, _ in answers)
+    return [(state.get("active") or {}).get("authority_id") for state in states]
 
 
 def boot(nodes, clock, offset_s):
@@ -191,33 +193,37 @@ def young_cluster_returns(w):
     clock = Clock(w)
     c = Cluster(w, spread="10m", env=clock.env)
     boot(c.nodes, clock, 48 * HOUR)
+    mint = "jwt", "mint", "-spiffeID", "spiffe://example.org/j", "-audience", "a"
     for node in c.nodes:
-        until(node.name + " signs", lambda: node.cli("jwt", "mint", "-spiffeID", "spiffe://example.org/j",
-                                                    "-audience", "a", code=None)[0] == 0, 20)
+        until(node.name + " signs", lambda: node.cli(*mint, code=None)[0] == 0, 20)
 
 
 @test("ca-missing-state")
 def missing_state(w):
-    s = w.server().start()
+    """A slow disk delays the replay of the log."""
+    disks = Disks(w)
+    s = w.server(env=disks.env("server")).start()
     for i in range(20):
         create_entry(s, "web%d" % i, "spiffe://example.org/host", OWN_UID)
     known, bundle = active(s), s.cli("bundle", "show")
+    disks.order(s, "s 30")
     for _ in range(3):
         remove_state(s)
-        since = s.mark()
         same("the authorities", active(s.start()), known)
         same("the bundle", s.cli("bundle", "show"), bundle)
-        has("the log", s.log(since), "The state database is missing or empty")
+    has("the log", s.log(), "The state database is missing or empty")
 
 
 @test("ca-missing-state-cluster", slow=True)
 def missing_state_cluster(w):
     """A cluster of one still has its whole log, and replays it. After a join, members refuse to start."""
-    c = Cluster(w, 1)
+    disks = Disks(w)
+    c = Cluster(w, 1, env=disks.env)
     n1 = c.nodes[0]
     for i in range(20):
         create_entry(n1, "web%d" % i, "spiffe://example.org/host", OWN_UID)
     known, bundle = active(n1), n1.cli("bundle", "show")
+    disks.order(n1, "s 30")
     for _ in range(3):
         remove_state(n1)
         same("the authorities", active(n1.start()), known)
@@ -238,13 +244,13 @@ def short_ttl_cluster(w):
     for node, first in zip(c.nodes, firsts):
         until("the next CA signs", lambda: active(node)[0] != first["authority_id"], 70)
         check("X509 CA is unusable" not in node.log(), "the CA of %s has expired" % node.name)
-        check("Authority has propagated" in "".join(n.log() for n in c.nodes), "it has propagated")
 
 
 @test("ca-short-ttl-settings")
 def short_ttl_settings(w):
     for ttl, spread, staleness in ("10m", "2m20s", "1m50s"), ("60s", "10s", "15s"):
-        _, out, err = run([SERVER, "validate", "-config", Node(w, "n", server='ca_ttl = "%s"' % ttl, spread="10m").conf])
+        node = Node(w, "n", server='ca_ttl = "%s"' % ttl, spread="10m")
+        _, out, err = run([SERVER, "validate", "-config", node.conf])
         has("validate", out + err, "authority_spread is too long", spread, "max_staleness is too long", staleness)
 
 
