@@ -17,7 +17,7 @@ import time
 
 from cluster import Node
 from fleet import Balancer
-from lib import OUR_AGENT, OWN_UID, SERVER, TD, Fail, accepts, check, create_entry, test, tool, until
+from lib import OUR_AGENT, OWN_UID, SERVER, TD, Fail, Process, accepts, check, create_entry, test, tool, until
 from rotations import Rotation, bundle_keys
 from spire import Host
 from t_offline_root import Pki, bootstrapped, read
@@ -284,6 +284,14 @@ def crash_a_server(site):
     site.start_nodes()
 
 
+@event(1)
+def freeze_a_server(site):
+    node = site.dice.choice(site.nodes)
+    node.freeze()
+    site.let_pass(EXPOSURE_S)
+    node.resume()
+
+
 @event(1, has_default_lifetimes)
 def power_cut(site):
     for process in *site.nodes, *site.agents.values():
@@ -453,6 +461,15 @@ def delete_an_entry(site):
 def withdraw_an_agent(site):
     name = site.dice.choice(sorted({"ours-spare", "stock-spare"} - site.withdrawn.keys()))
     site.withdraw(name, site.dice.choice(["ban", "evict"]))
+
+
+@event(1, lambda site: site.is_cluster)
+def run_a_drill(site):
+    """It may refuse to start, or fail. The partitions are shortened."""
+    flags = site.dice.choice([("transfer",), ("isolate", "-duration", "15s"), ("no-quorum", "-duration", "15s")])
+    drill = Process(site.w, "drill", [SERVER, "drill", "failover", *flags, "-rounds", "1", "-yes", "-socketPath",
+                                      site.server().sock]).spawn()
+    site.wait("the drill ends", lambda: not drill.alive(), 180)
 
 
 @event(1)

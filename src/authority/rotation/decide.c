@@ -201,13 +201,14 @@ void rotation_note_action(struct rotation_facts *facts, enum rotation_verb verb)
 		facts->is_due = false;
 }
 
-/* The first authority of a node that has joined is prepared in the current slot. */
+/* The first authority of a node that has joined is prepared in the current slot. After a wrong clock or a long
+ * outage, the next slot has a prepared one too. */
 static enum request_verdict judge_activation(const struct request_facts *f)
 {
 	if (!f->has_id)
 		return REQUEST_NO_ID;
-	if (f->current == SLOT_PREPARED)
-		return f->is_current ? REQUEST_ALLOWED : REQUEST_UNKNOWN_ID;
+	if (f->current == SLOT_PREPARED && f->is_current)
+		return REQUEST_ALLOWED;
 	if (!f->is_next)
 		return REQUEST_UNKNOWN_ID;
 	return f->next == SLOT_PREPARED ? REQUEST_ALLOWED : REQUEST_WRONG_STATUS;

@@ -61,11 +61,12 @@ static enum code authority_command(struct rotation *r, const struct request *req
 }
 
 /* The first one of a node that has joined is prepared in the current slot: until it is ripe a member signs. */
-static struct slot *to_activate(struct slots *slots)
+static struct slot *to_activate(struct slots *slots, const struct request *request)
 {
-	struct slot *current = slots_current(slots);
+	struct slot *current = slots_current(slots), *next = slots_next(slots);
+	bool wants_next = request->op == AUTHORITY_ACTIVATE && strcmp(request->authority_id, next->authority_id) == 0;
 
-	return current->status == SLOT_PREPARED ? current : slots_next(slots);
+	return current->status == SLOT_PREPARED && !wants_next ? current : next;
 }
 
 /* A change that the cluster did not take: whoever asks may try UNAVAILABLE again. */
@@ -146,7 +147,7 @@ static enum code perform_request(struct rotation *r, struct slots *slots, const 
 	case AUTHORITY_PREPARE:
 		return op_prepare(r, slots, err);
 	case AUTHORITY_ACTIVATE:
-		return op_activate(r, slots, to_activate(slots), err);
+		return op_activate(r, slots, to_activate(slots, request), err);
 	case AUTHORITY_TAINT:
 	case AUTHORITY_REVOKE:
 		if (authority_command(r, request, err) != CODE_OK)
@@ -163,7 +164,7 @@ static enum code perform_request(struct rotation *r, struct slots *slots, const 
 static void serve_request(struct rotation *r, struct request *request)
 {
 	struct slots *slots = request->kind == AUTHORITY_X509 ? &r->x509 : &r->jwt;
-	struct slot *acted = to_activate(slots); /* activation makes it the current one: the answer is still about it */
+	struct slot *acted = to_activate(slots, request); /* the answer is about it, also after its activation */
 	struct authority_state orphan = { 0 };
 
 	request->code = rotate_admit(r, slots, request->op, request->authority_id, &orphan, &request->err);
