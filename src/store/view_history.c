@@ -49,16 +49,14 @@ enum code view_history_state(struct view *view, struct arena *arena, Pb__History
 	return history_state_read(view->db, arena, out, err);
 }
 
-enum code view_history_has_eviction(struct view *view, const char *agent_id, int64_t since_s, bool *out,
-				    struct err *err)
+enum code view_history_has_eviction(struct view *view, const char *agent_id, bool *out, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 
 	TRY(table_exists(view->db, TABLE_HISTORY_RECORD, out, err));
 	if (*out)
 		TRY(query_first(view->db, SQL_HISTORY_DELETIONS_OF, CELLS(TEXT(agent_id)), &q, out, err));
-	while (*out && (column_int(&q, RECORD_KIND) != PB__OBJECT_KIND__AGENT ||
-			column_int(&q, RECORD_STAMP_MS) / 1000 < since_s))
+	while (*out && column_int(&q, RECORD_KIND) != PB__OBJECT_KIND__AGENT)
 		TRY(query_step(&q, out, err));
 	return CODE_OK;
 }

@@ -14,9 +14,8 @@
 enum code view_history_state(struct view *view, struct arena *arena, Pb__HistoryState **out, struct err *err);
 /* The time of the oldest record; INT64_MAX if there is none. */
 enum code view_history_oldest(struct view *view, int64_t *stamp_ms, struct err *err);
-/* Whether a record shows that the agent was deleted at this time or later. */
-enum code view_history_has_eviction(struct view *view, const char *agent_id, int64_t since_s, bool *out,
-				    struct err *err);
+/* Whether a record shows that the agent was deleted. Its time may be from a wrong clock, so any record counts. */
+enum code view_history_has_eviction(struct view *view, const char *agent_id, bool *out, struct err *err);
 
 /* The SPIFFE ID of a record's entry after the write, or before its deletion. NULL: the record is not about an entry. */
 const char *record_spiffe_id(const Pb__HistoryRecord *record, struct arena *arena);

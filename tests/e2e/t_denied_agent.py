@@ -11,6 +11,7 @@ from t_jobs import edit
 from t_jobs_agent import join, new_agent
 from t_outage import Fleet
 from t_replaced_files import X509POP
+from t_rights import Clock
 from workloads import create, entry, joined, served
 
 UNKNOWN = "this server's data is older than the agent's SVID"
@@ -101,6 +102,21 @@ def after_restore(w):
     a.kill()
     create(s, entry("b"))
     served(joined(w, s), "a", "b")
+
+
+@test("denied-after-wrong-clock", slow=True)
+def after_wrong_clock(w):
+    """The server has started since the agent enrolled, and dates the eviction before the SVID."""
+    clock = Clock(w)
+    s = w.server(env=clock.env).start()
+    a = joined(w, s)
+    agent_id = a.id(s)
+    s.kill()
+    clock.set(-600)
+    s.start()
+    clock.set(0)
+    s.cli("agent", "evict", "-spiffeID", agent_id)
+    same("the exit code", a.exit_code(60), 1)
 
 
 @test("denied-keeps-its-key")

@@ -256,7 +256,7 @@ static enum code may_have_lost_record(struct call *call, struct view *view, cons
 	bool is_evicted;
 
 	TRY(view_record(view, RECORD_OF_RESTORE, &pb__restore_record__descriptor, call->arena, &restore, call->err));
-	TRY(view_history_has_eviction(view, call->caller->id, call->caller->not_before_s, &is_evicted, call->err));
+	TRY(view_history_has_eviction(view, call->caller->id, &is_evicted, call->err));
 	*out = !is_evicted && (signed_by->signer == NULL || issued_s <= restore->restored_at ||
 			       (signed_by->alone && issued_s <= wall_s_of(call->server, call->server->started_ms)));
 	return CODE_OK;
