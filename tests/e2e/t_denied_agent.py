@@ -119,6 +119,15 @@ def after_wrong_clock(w):
     same("the exit code", a.exit_code(60), 1)
 
 
+@test("denied-without-history", slow=True)
+def without_history(w):
+    s = w.server(top='history { keep = "0" }').start()
+    a = joined(w, s)
+    s.stop()
+    s.start().cli("agent", "evict", "-spiffeID", a.id(s))
+    same("the exit code", a.exit_code(60), 1)
+
+
 @test("denied-keeps-its-key")
 def keeps_its_key(w):
     s = w.server().start()

@@ -17,6 +17,7 @@
 #include "ca/x509.h"
 #include "proto/pb.h"
 #include "raft/clocks.h"
+#include "server/history_settings.h"
 #include "server/server.h"
 #include "store/author.h"
 #include "store/record.h"
@@ -248,17 +249,20 @@ static bool may_need_its_svid(const struct call *call)
 	return path != NULL && text_after(path, "k8s_psat/") == NULL && text_after(path, "x509pop/") == NULL;
 }
 
-/* A restore, or an older disk of the only server, loses the agents that have enrolled since. */
+/* A restore, or an older disk of the only server, loses the agents that have enrolled since. Only the history tells
+ * that from an eviction. */
 static enum code may_have_lost_record(struct call *call, struct view *view, const struct whose *signed_by, bool *out)
 {
-	int64_t issued_s = call->caller->not_before_s + X509_BACKDATE_S;
+	int64_t issued_s = call->caller->not_before_s + X509_BACKDATE_S, lost_until_s = 0;
+	bool has_history = history_settings_get(call->server).keep_s != 0, is_evicted;
 	Pb__RestoreRecord *restore;
-	bool is_evicted;
 
 	TRY(view_record(view, RECORD_OF_RESTORE, &pb__restore_record__descriptor, call->arena, &restore, call->err));
 	TRY(view_history_has_eviction(view, call->caller->id, &is_evicted, call->err));
-	*out = !is_evicted && (signed_by->signer == NULL || issued_s <= restore->restored_at ||
-			       (signed_by->alone && issued_s <= wall_s_of(call->server, call->server->started_ms)));
+	if (signed_by->alone)
+		lost_until_s = wall_s_of(call->server, call->server->started_ms);
+	*out = !is_evicted &&
+	       (signed_by->signer == NULL || (has_history && issued_s <= MAX(restore->restored_at, lost_until_s)));
 	return CODE_OK;
 }
 
