@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An authority counts if a restored node would load it (authority/slots.c): it is the newest entry of its slot, and is
- * active or prepared. */
+ * active or prepared. An old CA counts too if only a wrong clock has replaced it, because the node returns to it. */
 #include "backup/validity.h"
 
 #include "authority/slots.h"
 #include "authority/upstream_chain.h"
+#include "base/clock.h"
 #include "ca/x509.h"
 
 #include <string.h>
@@ -52,6 +53,11 @@ const Pb__Journal *validity_journal(const struct snapshot_authorities *authoriti
 	return NULL;
 }
 
+static bool is_valid_now(const Pb__Journal__X509Authority *ca)
+{
+	return ca->issued_at - X509_BACKDATE_S <= clock_wall_s() && clock_wall_s() < ca->not_after;
+}
+
 static bool x509_counts(const struct snapshot_authorities *a, const Pb__Journal *journal, size_t i)
 {
 	const Pb__Journal__X509Authority *ca = journal->x509[i];
@@ -59,7 +65,10 @@ static bool x509_counts(const struct snapshot_authorities *a, const Pb__Journal 
 	for (size_t k = i + 1; k < journal->n_x509; k++)
 		if (strcmp(journal->x509[k]->slot, ca->slot) == 0)
 			return false;
-	return (int)ca->status != SLOT_OLD && (ca->n_upstream_chain > 0 || publishes_cert(a->bundle, &ca->certificate));
+	if ((int)ca->status == SLOT_OLD &&
+	    (ca->n_upstream_chain > 0 || !is_valid_now(ca) || is_valid_now(journal->x509[journal->n_x509 - 1])))
+		return false;
+	return ca->n_upstream_chain > 0 || publishes_cert(a->bundle, &ca->certificate);
 }
 
 static bool jwt_counts(const struct snapshot_authorities *a, const Pb__Journal *journal, size_t i)

@@ -5,7 +5,7 @@ import json
 import os
 
 from cluster import Cluster, Node
-from lib import OUR_AGENT, OWN_UID, SERVER, check, create_entry, has, run, same, test, until
+from lib import OUR_AGENT, OWN_UID, SERVER, check, create_entry, has, run, same, test, tool, until
 from t_health import Disks
 from t_hung_plugins import use_key_manager
 from t_plugins import Plugin
@@ -95,6 +95,23 @@ def one_wrong_boot(w):
 def several_wrong_boots(w):
     """Each later boot needs a slot for another CA, and must not take the one that agents know."""
     wrong_boots(w, [-6, -6], [-6, -12], [-20, -7], [30, 60], [21, 34], [13, 26], [-6, 30, -12])
+
+
+@test("ca-backup-during-wrong-boot", slow=True)
+def backup_during_wrong_boot(w):
+    clock = Clock(w)
+    s = w.server(env=dict(clock.env, TREFOIL_SET=QUICK)).start()
+    w.attest(s, "agent")
+    known = active(s)
+    for offset_s in 48 * HOUR, -72 * HOUR:
+        path = "%s/%d.snap" % (w.dir, offset_s)
+        boot([s], clock, offset_s)
+        s.cli("snapshot", "save", path)
+        s.kill()
+        clock.set(0)
+        tool("sh", "-c", 'rm -r "$0"/node "$0"/raft "$0"/state.*', s.data)
+        tool(SERVER, "snapshot", "restore", path, "-config", s.conf)
+        returns_to(w, s.start(), known)
 
 
 @test("ca-wrong-boot-after-long-outage")
