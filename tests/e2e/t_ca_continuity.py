@@ -97,6 +97,20 @@ def several_wrong_boots(w):
     wrong_boots(w, [-6, -6], [-6, -12], [-20, -7], [30, 60], [21, 34], [13, 26], [-6, 30, -12])
 
 
+@test("ca-prepare-after-wrong-boot")
+def prepare_after_wrong_boot(w):
+    """The operator is quicker than the next check of the schedule."""
+    clock = Clock(w)
+    s = w.server(env=clock.env).start()
+    w.attest(s, "agent")
+    known = active(s)
+    boot([s], clock, 48 * HOUR)
+    clock.set(0)
+    for kind in KINDS:
+        s.cli("localauthority", kind, "prepare")
+    same("the active authorities", active(s), known)
+
+
 @test("ca-backup-during-wrong-boot", slow=True)
 def backup_during_wrong_boot(w):
     clock = Clock(w)

@@ -83,13 +83,16 @@ static bool must_keep_next(const struct rotation_facts *f)
 	       (!has_key(current) || !is_valid(current, f->agents_s) || begins_later(next, current));
 }
 
-/* The current authority replaced one that was not valid yet. Agents may know only that one, and it is valid now. */
+/* The current authority replaced one that was not valid yet. Agents may know only that one, and it is valid now.
+ * The schedule undoes the work of a clock that was ahead, but a requested preparation would overwrite the key first. */
 static struct rotation_decision follow_clock(const struct rotation_facts *f)
 {
 	int other = 1 - f->current;
 	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[other];
+	bool is_at_risk = f->request == WANTS_PREPARE && !is_valid(current, f->now_s);
 
-	return when(has_key(current) && may_return(next) && is_valid(next, f->now_s) && begins_later(next, current),
+	return when(has_key(current) && may_return(next) && is_valid(next, f->now_s) &&
+			    (begins_later(next, current) || is_at_risk),
 		    next->is_revived ? DO_ACTIVATE : DO_REVIVE, other);
 }
 
@@ -169,9 +172,9 @@ static struct rotation_decision let_others_sign(const struct rotation_facts *f, 
 
 struct rotation_decision rotation_decide(const struct rotation_facts *facts)
 {
-	static struct rotation_decision (*const rules[])(const struct rotation_facts *) = {
-		follow_state, follow_request, follow_clock, follow_schedule, clean_up
-	};
+	static struct rotation_decision (*const rules[])(const struct rotation_facts *) = { follow_state, follow_clock,
+											    follow_request,
+											    follow_schedule, clean_up };
 	struct rotation_decision d = { DO_NOTHING };
 	bool writes;
 
