@@ -69,7 +69,7 @@ def empty_server_stock(w):
 
 @test("denied-by-old-data", agent=True)
 def old_data(w):
-    """The agents have enrolled after the copy. An eviction still ends them, also after a restart of the server."""
+    """The agents have enrolled after the copy. They still exit after an eviction."""
     s = w.server().start()
     create(s, entry("a"))
     copy_data(s)

@@ -416,7 +416,7 @@ def lose_all_servers_and_rotate(site):
 
 @event(3, lambda site: site.shape == "cluster")
 def lose_a_site(site):
-    """Nobody can switch off the lost members, which boot later."""
+    """The lost members are out of reach, and boot later."""
     site.converge()
     survivor = site.dice.choice(site.nodes)
     lost = [node for node in site.nodes if node is not survivor]
@@ -447,7 +447,7 @@ def rotate_the_cas(site):
     rotation, end = Rotation(site.w, site.server(), "x509", "-yes"), time.monotonic() + 8
     site.wait("the rotation waits", lambda: not rotation.alive() or not site.away or time.monotonic() > end, 30)
     site.away.clear()
-    site.wait("the rotation ends", lambda: not rotation.alive(), 180)
+    site.wait("the rotation exits", lambda: not rotation.alive(), 180)
     rotation.finishes()
 
 
@@ -469,7 +469,7 @@ def run_a_drill(site):
     flags = site.dice.choice([("transfer",), ("isolate", "-duration", "15s"), ("no-quorum", "-duration", "15s")])
     drill = Process(site.w, "drill", [SERVER, "drill", "failover", *flags, "-rounds", "1", "-yes", "-socketPath",
                                       site.server().sock]).spawn()
-    site.wait("the drill ends", lambda: not drill.alive(), 180)
+    site.wait("the drill exits", lambda: not drill.alive(), 180)
 
 
 @event(1)

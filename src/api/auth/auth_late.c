@@ -249,8 +249,8 @@ static bool may_need_its_svid(const struct call *call)
 	return path != NULL && text_after(path, "k8s_psat/") == NULL && text_after(path, "x509pop/") == NULL;
 }
 
-/* A restore, or an older disk of the only server, loses the agents that have enrolled since. Only the history tells
- * that from an eviction. */
+/* A restore, or an older disk of the only server, loses the agents that have enrolled since. Only the history can
+ * distinguish that from an eviction. */
 static enum code may_have_lost_record(struct call *call, struct view *view, const struct whose *signed_by, bool *out)
 {
 	int64_t issued_s = call->caller->not_before_s + X509_BACKDATE_S, lost_until_s = 0;
