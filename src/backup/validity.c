@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An authority counts if a restored node would load it (authority/slots.c): it is the newest entry of its slot, and is
- * active or prepared. An old CA counts too if only a wrong clock has replaced it, because the node returns to it. */
+ * active or prepared. An old CA counts too if only a wrong clock has replaced it. */
 #include "backup/validity.h"
 
 #include "authority/slots.h"
@@ -65,8 +65,7 @@ static bool x509_counts(const struct snapshot_authorities *a, const Pb__Journal 
 	for (size_t k = i + 1; k < journal->n_x509; k++)
 		if (strcmp(journal->x509[k]->slot, ca->slot) == 0)
 			return false;
-	if ((int)ca->status == SLOT_OLD &&
-	    (ca->n_upstream_chain > 0 || !is_valid_now(ca) || is_valid_now(journal->x509[journal->n_x509 - 1])))
+	if ((int)ca->status == SLOT_OLD && (!is_valid_now(ca) || is_valid_now(journal->x509[journal->n_x509 - 1])))
 		return false;
 	return ca->n_upstream_chain > 0 || publishes_cert(a->bundle, &ca->certificate);
 }
@@ -145,7 +144,7 @@ struct validity validity_without_upstream(const struct snapshot_authorities *aut
 	for (size_t i = 0; journal != NULL && i < journal->n_x509; i++) {
 		if (!x509_counts(authorities, journal, i))
 			continue;
-		if (v.begins_s == 0)
+		if (v.begins_s == 0 || journal->x509[i]->issued_at < v.begins_s)
 			v.begins_s = journal->x509[i]->issued_at;
 		/* After ca_ttl was lowered, the prepared CA can expire before the active one. */
 		if (journal->x509[i]->not_after > v.ca_expires_s)

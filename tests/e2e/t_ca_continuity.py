@@ -97,6 +97,22 @@ def several_wrong_boots(w):
     wrong_boots(w, [-6, -6], [-6, -12], [-20, -7], [30, 60], [21, 34], [13, 26], [-6, 30, -12])
 
 
+@test("ca-step-after-wrong-boot", slow=True)
+def step_after_wrong_boot(w):
+    """The clock steps ahead while the server still trusts the time of its boot."""
+    clock = Clock(w)
+    s = w.server(env=dict(clock.env, TREFOIL_SET=QUICK)).start()
+    w.attest(s, "agent")
+    known = active(s)
+    boot([s], clock, -72 * HOUR)
+    clock.set(0)
+    returns_to(w, s, known)
+    clock.set(48 * HOUR)
+    until("the server has other authorities", lambda: not set(active(s)) & {*known, None}, 20)
+    clock.set(0)
+    returns_to(w, s, known)
+
+
 @test("ca-prepare-after-wrong-boot")
 def prepare_after_wrong_boot(w):
     """The operator is quicker than the next check of the schedule."""

@@ -5,6 +5,7 @@ import os
 import pathlib
 import shutil
 
+from cluster import UNAVAILABLE
 from lib import OUR_AGENT, SERVER, accepts, check, has, run, same, test, tool, until
 from problems import FAST, clears, shows
 from t_jobs import edit
@@ -117,6 +118,22 @@ def after_wrong_clock(w):
     clock.set(0)
     s.cli("agent", "evict", "-spiffeID", agent_id)
     same("the exit code", a.exit_code(60), 1)
+
+
+@test("denied-by-wrong-clock")
+def wrong_clock(w):
+    """The clock returns to its wrong time before the server has come to trust the right one."""
+    clock = Clock(w)
+    s = w.server(env=clock.env).start()
+    agent, _ = w.attest(s, "a")
+    s.stop()
+    clock.set(6 * 3600)
+    s.start()
+    clock.set(0)
+    link = s.link(agent)
+    same("with the right time", link.call("Entry.GetAuthorizedEntries", [{}])[1], 0)
+    clock.set(6 * 3600)
+    same("with the wrong time", link.call("Entry.GetAuthorizedEntries", [{}])[1], UNAVAILABLE)
 
 
 @test("denied-without-history", slow=True)

@@ -306,14 +306,14 @@ static enum code check_expiry(struct call *call)
 
 enum code auth_check_denial(struct call *call, int reason)
 {
-	if (call->caller->peer == NULL || call->caller->peer->n_signers == 0 || !may_need_its_svid(call))
+	if (call->caller->peer == NULL || !may_need_its_svid(call))
 		return CODE_OK;
 	switch (reason) {
 	case PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED:
 		return check_expiry(call);
 	case PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED:
 	case PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE:
-		return check_knowledge(call);
+		return call->caller->peer->n_signers > 0 ? check_knowledge(call) : CODE_OK;
 	default:
 		return CODE_OK;
 	}

@@ -104,7 +104,9 @@ static struct rotation_decision replace(const struct rotation_facts *f)
 	int other = 1 - f->current;
 	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[other];
 	bool is_distrusted = current->status != SLOT_UNKNOWN && current->trust != TRUST_GOOD;
-	bool spares_next = is_valid(next, f->steady_s) && !is_valid(current, f->steady_s); /* until the clock is back */
+	/* Until the clock is back. But the steady time is the wrong one if agents depend on the current authority. */
+	bool spares_next =
+		is_valid(next, f->steady_s) && !is_valid(current, f->steady_s) && !is_valid(current, f->agents_s);
 	bool has_failed = !has_key(current) && !current->may_revive; /* a preparation in the current slot */
 
 	if (has_key(current) && !is_distrusted && current->not_after_s > f->now_s && f->clocks_are_split)
