@@ -11,6 +11,7 @@ from t_hung_plugins import use_key_manager
 from t_plugins import Plugin
 from t_rights import Clock
 from t_ripe import authority, issuer, kid, shown
+from workloads import served
 
 HOUR = 3600
 KINDS = "x509", "jwt"
@@ -63,7 +64,7 @@ def clock_behind_at_boot(w):
     agent.stop()
     agent.start()
     create_entry(s, "web", agent.id(s), OWN_UID)
-    until("the agent syncs", lambda: "web" in json.dumps(agent.x509()), 30)
+    served(agent, "web")
 
 
 def wrong_boots(w, *histories):

@@ -153,7 +153,6 @@ def unrelated(w):
     named_agent(w, s, "db1")
     quiet("another agent", create(s, "a", parent="db1"))
     quiet("another workload", create(s, "b", selector="unix:uid:4242"))
-    quiet("an entry that no workload uses", create(s, "a2", selector="unix:uid:4242"))
     quiet("a stored SVID", create(s, "c", "-storeSVID"))
     quiet("the same SPIFFE ID", warnings(s, "entry", "create", "-entryID", "d", "-spiffeID", "/payments", "-parentID",
                                          "/host/web1", "-selector", OWN_UID, "-selector", OWN_GID))

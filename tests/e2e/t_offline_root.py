@@ -18,6 +18,7 @@ from workloads import API, ask, field, served, values
 
 DAY = 86400
 OK, DENIED = 0, 7
+UNKNOWN = 14  # refused, but not finally, because the state has no journal with the SVID's CA
 HOST = "spiffe://%s/host" % TD
 DISK = """UpstreamAuthority "disk" { plugin_data {
   cert_file_path = "%(dir)s/ca.crt" key_file_path = "%(dir)s/ca.key" bundle_file_path = "%(dir)s/root.crt" } }"""
@@ -450,13 +451,13 @@ def restore_adoption(w):
     refused["a CA from after the restore"] = signed(w, "f", ids["absent"], openssl_ca(w, "f-ca", issuer=intermediate),
                                                     intermediate[0])
     for what, who in refused.items():
-        same(what, status_of(node, who), DENIED)
+        same(what, status_of(node, who), DENIED if who is banned else UNKNOWN)
     check(ADOPTED not in node.log(), "an SVID was adopted")
 
     for what, who in ("the backup's intermediate CA", first), ("a lost intermediate CA", second), ("twice", twice):
         same(what, status_of(node, who), OK)
     has("the log", node.log(), ADOPTED)
-    same("a second adoption", status_of(node, later), DENIED)
+    same("a second adoption", status_of(node, later), UNKNOWN)
     same("the SVID of the backup", status_of(node, svids["first"]), DENIED)
     renewed(w, node, second, "second-2")
     same("problems", problems(node), [])
@@ -465,7 +466,7 @@ def restore_adoption(w):
     Pki(w, "new")
     rotate(node)
     node.cli("upstreamauthority", "taint", "-subjectKeyID", pki.root_id)
-    same("a tainted root", status_of(node, genuine), DENIED)
+    same("a tainted root", status_of(node, genuine), UNKNOWN)
 
 
 def dated_ca(w, name, issuer, not_before):
@@ -494,7 +495,7 @@ def restore_direct(w):
     svid = renewed(w, server, svid, "agent-1")
     lose_and_restore(server, w.dir + "/backup")
     server.start()
-    same("an SVID from an older CA", status_of(server, signed(w, "a", spiffe_id, older)), DENIED)
+    same("an SVID from an older CA", status_of(server, signed(w, "a", spiffe_id, older)), UNKNOWN)
     same("the renewed SVID", status_of(server, svid), OK)
 
 
@@ -517,7 +518,7 @@ def restore_nested(w):
     rotate(nested)
     svid = renewed(w, nested, svid, "below-1")
     lose_and_restore(nested, w.dir + "/backup")
-    same("an SVID from a lost CA", status_of(nested.start(), svid), DENIED)
+    same("an SVID from a lost CA", status_of(nested.start(), svid), UNKNOWN)
 
 
 def active_ca_expiry(server):

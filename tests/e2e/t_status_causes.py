@@ -154,7 +154,7 @@ def service_down(w):
 
         agent_id = json.loads(m.run("trefoil-agent status -output json", code=None).splitlines()[0])["agent_id"]
         m.run("trefoil agent ban -spiffeID " + agent_id)
-        reports(m, "trefoil-agent", "Its last error: failed to", "join token does not exist")
+        reports(m, "trefoil-agent", "Its last error: an administrator has banned the agent")
 
         m.run("systemctl stop trefoil-agent trefoil; cat /dev/zero > /var/lib/trefoil/filler;"
               "systemctl start --no-block trefoil")

@@ -64,7 +64,7 @@ static void check_bundle(struct reader *reader, struct view *fresh, const char *
 		CHECK(got.len == want.len && memcmp(got.data, want.data, got.len) == 0);
 }
 
-static enum code ignore_blob(struct span blob __attribute__((unused)), void *ctx __attribute__((unused)),
+static enum code ignore_blob(struct span blob __attribute__((unused)), uint32_t, void *ctx __attribute__((unused)),
 			     struct err *error __attribute__((unused)))
 {
 	return CODE_OK;

@@ -11,7 +11,7 @@ struct heard {
 	struct buf topics, shown;
 };
 
-static enum code add_entry(struct span blob, void *out, struct err *err __attribute__((unused)))
+static enum code add_entry(struct span blob, uint32_t, void *out, struct err *err __attribute__((unused)))
 {
 	buf_hex(out, blob.data, blob.len);
 	return CODE_OK;
@@ -20,7 +20,7 @@ static enum code add_entry(struct span blob, void *out, struct err *err __attrib
 static enum code add_bundle(uint64_t seq __attribute__((unused)), const char *td __attribute__((unused)), struct span blob, void *out,
 			    struct err *err)
 {
-	return add_entry(blob, out, err);
+	return add_entry(blob, 0, out, err);
 }
 
 static bool meet(const struct buf *a, const struct buf *b)
