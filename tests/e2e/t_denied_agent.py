@@ -6,7 +6,7 @@ import pathlib
 import shutil
 
 from cluster import UNAVAILABLE
-from lib import OUR_AGENT, SERVER, accepts, check, has, run, same, test, tool, until
+from lib import OUR_AGENT, SERVER, TD, accepts, check, has, run, same, test, tool, until
 from problems import FAST, clears, shows
 from t_jobs import edit
 from t_jobs_agent import join, new_agent
@@ -85,6 +85,23 @@ def old_data(w):
     for listed in json.loads(s.cli("agent", "list", "-output", "json"))["agents"]:
         s.cli("agent", "evict", "-spiffeID", listed["id"]["path"])
     same("exit codes", [agent.exit_code(30) for agent in agents], [1, 1])
+
+
+@test("denied-with-token-pipe", slow=True)
+def token_pipe(w):
+    """The pipe has no second token, so a read would block the agent."""
+    s = w.server().start()
+    create(s, entry("a"))
+    copy_data(s)
+    os.mkfifo(w.dir + "/token", 0o600)
+    a = w.agent(s, binary=OUR_AGENT, agent='join_token_file = "%s/token"' % w.dir).spawn()
+    w.write("token", s.cli("token", "generate", "-spiffeID", "spiffe://%s/host" % TD).split()[1])
+    served(a, "a")
+    swap_data(s)
+    a.wait_log(UNKNOWN, 30)
+    swap_data(s)
+    create(s, entry("b"))
+    served(a, "a", "b")
 
 
 @test("denied-after-restore", slow=True)

@@ -37,7 +37,7 @@ struct node_attestor node_attestor_of(const struct config *config);
 
 /* Whether the join token is, or claims to be, an enrollment token. A token file is read again, unless it is a pipe. */
 bool node_has_enrollment_token(const struct config_agent *agent);
-/* Whether there is a join token other than the one in this agent ID. */
+/* Whether there is a join token other than the one in this agent ID. A pipe is not read. */
 bool node_has_other_token(const struct config_agent *agent, const char *agent_id);
 
 #endif

@@ -78,7 +78,7 @@ bool node_has_other_token(const struct config_agent *agent, const char *agent_id
 	const struct enrollment_token *enrollment;
 
 	if (token == NULL || enrollment_token_unwrap(token, arena, &enrollment, &(struct err){ 0 }) != CODE_OK)
-		return agent->join_token_is_pipe;
+		return false;
 	return strcmp(enrollment != NULL ? enrollment->join_token : token, strrchr(agent_id, '/') + 1) != 0;
 }
 

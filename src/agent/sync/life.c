@@ -203,9 +203,10 @@ bool is_superseded(const struct agent *agent, enum code rc, const struct err *er
  * once, and so does one that has a new token for servers that do not know it. */
 static bool attests_anew(struct agent *agent, bool is_denial)
 {
-	bool has_credentials = strcmp(agent->attestor.name, "join_token") == 0
-				       ? node_has_other_token(agent->config->agent, agent->own.spiffe_id)
-				       : is_denial;
+	const struct config_agent *config = agent->config->agent;
+	/* Reading a pipe can block, and only a denied agent has nothing to serve meanwhile. */
+	bool can_compare = strcmp(agent->attestor.name, "join_token") == 0 && !config->join_token_is_pipe;
+	bool has_credentials = can_compare ? node_has_other_token(config, agent->own.spiffe_id) : is_denial;
 
 	if (agent->own.can_reattest || agent->has_tried_anew || !has_credentials ||
 	    (is_denial && agent->synced_at_s != 0))

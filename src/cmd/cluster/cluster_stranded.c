@@ -85,7 +85,7 @@ static bool warn_of_revocation(struct cli *cli, const struct rotation_agents *ag
 	if (absent.n > 0)
 		terminal_say("If the member's CA is revoked before such an agent connects, the agent needs a new "
 			     "token%s.",
-			     is_lost ? " if it is SPIRE's agent, or older than Trefoil 0.5.0" : "");
+			     is_lost ? " if it is SPIRE's agent" : "");
 	return absent.n > 0;
 }
 
