@@ -224,15 +224,11 @@ static bool is_final(enum code rc)
 	return rc == CODE_INVALID_ARGUMENT || rc == CODE_INTERNAL || rc == CODE_CANCELLED;
 }
 
-/* A member must not sign without one of this node's CredentialComposers. Releases up to 0.2.0 do not list theirs. They
- * are trusted only if `key_is_missing`, which is when they ask other members themselves. */
-static enum code check_composers(const struct server *server, const Pb__SignAnswer *answer, bool key_is_missing,
-				 struct err *err)
+/* A member must not sign without one of this node's CredentialComposers. */
+static enum code check_composers(const struct server *server, const Pb__SignAnswer *answer, struct err *err)
 {
 	const struct strings applied = { .items = answer->composers, .n = answer->n_composers };
 
-	if (!answer->lists_composers && key_is_missing)
-		return CODE_OK;
 	for (const struct composer *composer = server->config->composers; composer != NULL; composer = composer->next)
 		if (!strings_have(&applied, composer->declared->name))
 			return err_set(err, CODE_PERMISSION_DENIED,
@@ -255,7 +251,7 @@ static enum code ask_one(struct server *server, const struct replica_member *mem
 
 /* *own: this node's authority may be used by now, nobody has been asked in vain. */
 static enum code ask_members(struct server *server, enum authority_kind kind, const Pb__SignRequest *request,
-			     bool key_is_missing, int64_t deadline_ms, struct arena *arena, Pb__SignAnswer **out,
+			     int64_t deadline_ms, struct arena *arena, Pb__SignAnswer **out,
 			     struct keyring **own, struct err *err)
 {
 	int64_t latest_ms = clock_sooner(deadline_ms, LIMIT_WAIT_LEADER_MS);
@@ -274,7 +270,7 @@ static enum code ask_members(struct server *server, enum authority_kind kind, co
 			enum code rc = ask_one(server, &members[i], buf_span(&body), latest_ms, arena, &answer, err);
 
 			if (rc == CODE_OK) {
-				rc = check_composers(server, answer, key_is_missing, err);
+				rc = check_composers(server, answer, err);
 				n_lacking += rc != CODE_OK;
 				sign_stall_set_unaided(kind, n_lacking == n);
 			}
@@ -389,9 +385,7 @@ static enum code sign(struct server *server, const struct work *work, struct key
 		rc = try_here(work, keyring, arena, err);
 	if (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED)
 		return rc;
-	TRY(ask_members(server, work->kind, &work->ask,
-			sign_waits(keyring, work->kind) && !uses_key_process(keyring, work->kind), deadline_ms, arena,
-			answer, &own, err));
+	TRY(ask_members(server, work->kind, &work->ask, deadline_ms, arena, answer, &own, err));
 	return own == NULL ? CODE_OK : wait_here(work, own, arena, err);
 }
 

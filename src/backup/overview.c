@@ -78,7 +78,7 @@ static void add_member_blocks(struct server *server, const struct replica_member
 	if (backup_report_decode(backup_reports_get(server->replica, member->id, arena), member->name, arena, out)) {
 		for (size_t i = first; i < out->n_blocks; i++)
 			out->blocks[i]->unreachable = !member->up || member->state == STATE_UNREACHABLE;
-	} else if ((member->features & FEATURE_THIRD) != 0) { /* an older version cannot have a backup block */
+	} else {
 		ARENA_PUSH(arena, out->unreported, out->n_unreported, member->name);
 	}
 }

@@ -7,7 +7,7 @@
 
 /* States that an operator may have chosen, or that an operation passes through. */
 static const char advice[] =
-	"api_unreachable asked_for_leader autopilot_inactive autopilot_paused autopilot_settings_differ drill "
+	"api_unreachable asked_for_leader autopilot_paused autopilot_settings_differ drill "
 	"former_peer_key key_manager_differs mixed_versions old_version orphaned_authority "
 	"rotation_unfinished settings_differ settings_overridden shared_node upstream_root_differs zone_majority";
 

@@ -64,9 +64,6 @@ static struct rollout_step wait_in(struct rollout state, enum rollout_phase phas
 /* A member that does not serve goes first: its restart costs nothing, and the others may have to wait for it. */
 static bool goes_first(const struct rollout_peer *peer, const struct rollout_facts *facts)
 {
-	FOR_PEERS (other, facts)
-		if (other->is_old)
-			return peer->id < facts->self;
 	return peer->serves != facts->serves ? !peer->serves : peer->id < facts->self;
 }
 
@@ -76,8 +73,6 @@ static enum rollout_obstacle obstacle_of(const struct rollout_peer *peer, const 
 		return OBSTACLE_NONE;
 	if (peer->is_up && peer->is_current && peer->phase == ROLLOUT_FAILED)
 		return OBSTACLE_FAILURE;
-	if (peer->is_old) /* if it is down, the settings may be the cause */
-		return goes_first(peer, facts) ? OBSTACLE_TURN : OBSTACLE_NONE;
 	if (!peer->is_up)
 		return OBSTACLE_NONE;
 	if (!peer->is_current || peer->phase == ROLLOUT_CHECKING)
@@ -91,7 +86,7 @@ static struct rollout_step announce(struct rollout state, const struct rollout_f
 
 	state.ticket = state.ticket ?: facts->new_ticket;
 	FOR_PEERS (peer, facts) {
-		if (peer->is_up && !peer->is_old && peer->accepted != state.ticket)
+		if (peer->is_up && peer->accepted != state.ticket)
 			return wait_in(state, ROLLOUT_ANNOUNCED, OBSTACLE_SILENCE, peer->id);
 		voters += peer->is_voter;
 		running += peer->is_voter && peer->is_up;

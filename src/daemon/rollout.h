@@ -16,7 +16,7 @@
  * So a member that does not return halts the rollout, even after its removal. */
 
 enum rollout_phase {                  /* members exchange these numbers */
-		     ROLLOUT_UNKNOWN, /* the member has not reported, or runs release 0.4.0 */
+		     ROLLOUT_UNKNOWN, /* the member has not reported */
 		     ROLLOUT_APPLIED, /* it needs no restart */
 		     ROLLOUT_CHECKING,
 		     ROLLOUT_WAITING,
@@ -48,7 +48,6 @@ struct rollout_peer {
 	enum rollout_phase phase;
 	bool is_voter, is_up, serves;
 	bool is_current; /* it has seen the same stored settings */
-	bool is_old;     /* it knows no tickets, and restarts after the members with lower IDs */
 	bool is_absent;  /* it is down, and has had enough time for a restart */
 };
 

@@ -83,8 +83,7 @@ static struct rollout_peer peer_of(const struct settings_task *task, const struc
 				   struct arena *arena)
 {
 	const Pb__SettingsReport *report = settings_report_of(task->server, member, arena);
-	struct rollout_peer peer = { member->id, .is_voter = member->voter, .is_up = settings_member_is_up(member),
-				     .is_old = settings_member_is_old(member, report) };
+	struct rollout_peer peer = { member->id, .is_voter = member->voter, .is_up = settings_member_is_up(member) };
 
 	peer.is_absent = settings_progress(member, report, task->sync.stored ?: "", arena)->absent;
 	if (report == NULL)
@@ -94,10 +93,6 @@ static struct rollout_peer peer_of(const struct settings_task *task, const struc
 	peer.serves = report->serves;
 	peer.is_current = report->applied == task->sync.checksum || report->pending == task->sync.checksum;
 	peer.phase = report->phase <= ROLLOUT_FAILED ? (enum rollout_phase)report->phase : ROLLOUT_UNKNOWN;
-	if (peer.is_old && report->failed)
-		peer.phase = ROLLOUT_FAILED;
-	else if (peer.is_old)
-		peer.phase = report->applied == task->sync.checksum ? ROLLOUT_APPLIED : ROLLOUT_WAITING;
 	return peer;
 }
 

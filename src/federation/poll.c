@@ -444,7 +444,7 @@ enum code poll_store(const struct poll *poll, struct err *err)
 	enum code rc;
 
 	create.bundle = set.bundle = poll->update;
-	if (facts->bundle == NULL) { /* older members refuse a second creation too */
+	if (facts->bundle == NULL) { /* a second creation is refused */
 		command.kind_case = PB__COMMAND__KIND_BUNDLE_CREATE;
 		command.bundle_create = &create;
 	} else {

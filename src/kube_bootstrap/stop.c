@@ -38,7 +38,7 @@ struct stop {
 
 /* --- the facts --- */
 
-/* A member of release 0.2.0 does not report that it is stopping, but its pod shows it. */
+/* A pod is terminating before its member gets the signal and reports that it is stopping. */
 static void ask_api_server(struct stop *stop, const struct replica_cluster *cluster)
 {
 	int64_t deadline_ms = clock_mono_ms() + ASK_MS;
@@ -170,7 +170,7 @@ static bool run_round(struct stop *stop)
 		return true;
 	}
 	log_wait(stop, decision);
-	/* The leader may run release 0.2.0, or be waiting for remove_after. */
+	/* The leader may be waiting for remove_after. */
 	scale_down_remove_members(stop->pod, &cluster, &stop->set,
 				  stop->set.state == STATEFULSET_UNKNOWN ? fault_number("pod.missing_ms", MISSING_MS)
 									 : INT64_MAX);

@@ -18,14 +18,14 @@ uint64_t admission_features(const struct replica *r, const Pb__Member *member)
 
 	if (member->id == r->id)
 		return store_features();
-	return (report != NULL && report->heard_ms > 0 ? report->features : member->features) | FEATURE_FIRST;
+	return report != NULL && report->heard_ms > 0 ? report->features : member->features;
 }
 
 static enum code check_feature(struct replica *r, uint64_t feature, struct err *err)
 {
 	enum code rc = CODE_OK;
 
-	if (feature == FEATURE_FIRST || r->cluster == NULL)
+	if (feature == 0 || r->cluster == NULL)
 		return CODE_OK;
 	pthread_mutex_lock(&r->lock);
 	for (size_t i = 0; i < r->members->n && rc == CODE_OK; i++) {
@@ -41,44 +41,6 @@ static enum code check_feature(struct replica *r, uint64_t feature, struct err *
 	return rc;
 }
 
-bool admission_has_feature(struct replica *r, uint64_t feature)
-{
-	return check_feature(r, feature, NULL) == CODE_OK;
-}
-
-void admission_enable_features(struct replica *r, Pb__Command *command)
-{
-	command->resets_hint_age =
-		command->right == PB__COMMAND__RIGHT__ROLE && admission_has_feature(r, FEATURE_HINT_AGE);
-	switch (command->kind_case) {
-	case PB__COMMAND__KIND_ENTRY_DELETE:
-	case PB__COMMAND__KIND_ENTRY_PRUNE:
-	case PB__COMMAND__KIND_AGENT_DELETE:
-	case PB__COMMAND__KIND_BUNDLE_DELETE:
-	case PB__COMMAND__KIND_COMPARE_AND_SET:
-	case PB__COMMAND__KIND_RESTORE:
-		command->unique_versions = admission_has_feature(r, FEATURE_THIRD);
-		break;
-	case PB__COMMAND__KIND_AUTHORITY_REVOKE:
-		command->remembers_revocation = admission_has_feature(r, FEATURE_REVOCATIONS);
-		break;
-	case PB__COMMAND__KIND_AGENT_ATTEST:
-	case PB__COMMAND__KIND_AGENT_RENEW:
-	case PB__COMMAND__KIND_AGENT_REPLAY:
-	case PB__COMMAND__KIND_AGENT_ADOPT:
-	case PB__COMMAND__KIND_MEMBER_REMOVE:
-	case PB__COMMAND__KIND_BUNDLE_APPEND:
-		command->records_trust = admission_has_feature(r, FEATURE_TRUST_RECORDS);
-		break;
-	case PB__COMMAND__KIND_JOURNAL_SET: /* a rotation must not wait for an upgrade */
-		if (command->rotation[0] != '\0' && !admission_has_feature(r, FEATURE_ROTATION_HISTORY))
-			command->rotation = "";
-		break;
-	default:
-		break;
-	}
-}
-
 enum code admission_check(struct replica *r, const Pb__Command *command, struct err *err)
 {
 	char text[512];
@@ -88,17 +50,43 @@ enum code admission_check(struct replica *r, const Pb__Command *command, struct 
 	return check_feature(r, command_needs(command), err);
 }
 
+/* A row is raised when its member starts. So this member is down, or it runs a release that is too old. */
+static const Pb__Member *find_outdated(const struct replica *r)
+{
+	for (size_t i = 0; i < r->members->n; i++) {
+		const Pb__Member *row = r->members->rows[i];
+
+		if (!row->removed && (row->features & FEATURES_PREVIOUS) != FEATURES_PREVIOUS)
+			return row;
+	}
+	return NULL;
+}
+
+/* A leader of the previous release would pass this node's commands on to an outdated member, which would ignore some of
+ * their fields and diverge. So while such a member exists, this node connects only to its own release. */
 uint64_t admission_required_features(const struct replica *r)
 {
 	uint64_t all = ~0ull;
 	size_t n = 0;
 
+	if (find_outdated(r) != NULL)
+		return store_features();
 	for (size_t i = 0; i < r->members->n; i++)
 		if (!r->members->rows[i]->removed) {
-			all &= r->members->rows[i]->features | FEATURE_FIRST;
+			all &= r->members->rows[i]->features;
 			n++;
 		}
-	return n == 0 ? 0 : all & ~(uint64_t)FEATURE_FIRST; /* the first release announces no features */
+	return n == 0 ? FEATURES_PREVIOUS : all;
+}
+
+const char *admission_upgrade_advice(const struct replica *r, struct arena *arena)
+{
+	const Pb__Member *outdated = find_outdated(r);
+
+	if (outdated != NULL)
+		return arena_printf(arena, "member '%s' last ran version %s, so " UPGRADE_WAYS, outdated->name,
+				    outdated->software);
+	return r->members->n == 0 ? UPGRADE_WAYS : "upgrade it to version " VERSION;
 }
 
 void admission_check_version(const struct replica *r)

@@ -93,40 +93,10 @@ void autopilot_take_report(struct member_report *member, const Pb__AutopilotRepo
 
 /* --- status --- */
 
-/* The row decides, not the member's latest report: once all rows have the bit, no older version can start or join. */
-static enum code check_active(const struct replica *r, struct err *err)
-{
-	for (size_t i = 0; i < r->members->n; i++)
-		if (!r->members->rows[i]->removed && (r->members->rows[i]->features & FEATURE_THIRD) == 0)
-			return err_set(err, CODE_FAILED_PRECONDITION,
-				       "member '%s' (version %s) does not support spares and the autopilot; "
-				       "upgrade it first",
-				       r->members->rows[i]->name, r->members->rows[i]->software);
-	return CODE_OK;
-}
-
-enum code autopilot_require(struct replica *r, struct err *err)
-{
-	enum code rc;
-
-	TRY(replica_check_cluster(r, err));
-	pthread_mutex_lock(&r->lock);
-	rc = check_active(r, err);
-	pthread_mutex_unlock(&r->lock);
-	return rc;
-}
-
-bool autopilot_is_active(const struct replica *r)
-{
-	return check_active(r, NULL) == CODE_OK;
-}
-
 unsigned autopilot_max_voters(const struct replica *r)
 {
 	const struct member_report *leader = member_reports_get(r, r->role.leader);
 
-	if (!autopilot_is_active(r))
-		return 0;
 	return leader != NULL && leader->has_autopilot ? leader->autopilot.voters : r->cluster->autopilot.voters;
 }
 
@@ -161,7 +131,7 @@ bool autopilot_plan_zones(struct replica *r, struct arena *arena, Pb__MemberPlan
 		plan->zones[plan->n_zones++]->zone = arena_strdup(arena, zone);
 	}
 	pthread_mutex_unlock(&r->lock);
-	return plan->n_zones > 0 && autopilot_is_active(r);
+	return plan->n_zones > 0;
 }
 
 enum code autopilot_pause(struct replica *r, int64_t until_ms, const Pb__CallerRight *right, int64_t deadline_ms,
@@ -170,7 +140,7 @@ enum code autopilot_pause(struct replica *r, int64_t until_ms, const Pb__CallerR
 	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
 
-	TRY(autopilot_require(r, err));
+	TRY(replica_check_cluster(r, err));
 	plan.sets_pause = true;
 	plan.paused_until_ms = until_ms;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_PLAN;

@@ -7,12 +7,10 @@
 #include "peer.pb-c.h"
 
 /* The autopilot lets a cluster repair itself: the leader gives the vote of a failed voter to a spare or to a waiting
- * learner (docs/operate/autopilot.md). It is inactive until every member's row announces FEATURE_THIRD, because an
- * older member would drop the role `spare` and promote that member. */
+ * learner (docs/operate/autopilot.md). */
 
 /* From any thread: */
-int64_t autopilot_paused_until_ms(struct replica *replica);            /* Unix time; 0: not paused */
-enum code autopilot_require(struct replica *replica, struct err *err); /* fails without a cluster, or if inactive */
+int64_t autopilot_paused_until_ms(struct replica *replica); /* Unix time; 0: not paused */
 /* The zone that the platform reports for this node; a configured zone takes precedence. */
 void autopilot_set_zone(struct replica *replica, const char *zone);
 void autopilot_set_kubernetes_node(struct replica *replica, const char *name);
@@ -22,7 +20,6 @@ enum code autopilot_pause(struct replica *replica, int64_t until_ms, const Pb__C
 
 /* On the Raft loop: */
 struct member_report;
-bool autopilot_is_active(const struct replica *replica);
 unsigned autopilot_max_voters(const struct replica *replica); /* the leader's setting; 0: no limit */
 Pb__AutopilotReport *autopilot_report(struct replica *replica, struct arena *arena);
 void autopilot_take_report(struct member_report *member, const Pb__AutopilotReport *report); /* under the lock */

@@ -92,7 +92,6 @@ static struct replica_member describe_member(const struct replica *r, const Pb__
 		.why = "",
 		.refusal = "",
 		.kubernetes_node = "",
-		.lacks_autopilot = !row->removed && (row->features & FEATURE_THIRD) == 0,
 		.features = admission_features(r, row),
 	};
 

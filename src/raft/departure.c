@@ -3,7 +3,6 @@
  * that ask at the same time, at least one is therefore refused. This also holds across a change of the leader. */
 #include "raft/departure.h"
 
-#include "base/foreign_text.h"
 #include "raft/leader_requests.h"
 #include "raft/replica_inside.h"
 
@@ -40,23 +39,9 @@ enum departure departure_now(const struct replica *r)
 	return (enum departure)atomic_load(&r->departure);
 }
 
-/* Members of release 0.3.0 compare these texts. */
 const char *departure_reason(const struct replica *r)
 {
 	if (atomic_load(&r->departure) == DEPARTURE_NONE)
 		return NULL;
 	return departure_now(r) == DEPARTURE_HOLDING ? "it will stop when the quorum is safe" : "it is stopping";
-}
-
-enum departure departure_decode(const Pb__AboutAnswer *report)
-{
-	uint32_t state = report->health->departure;
-	int reason;
-
-	if (report->guards_quorum)
-		return state < DEPARTURE_EXITING ? (enum departure)state : DEPARTURE_EXITING;
-	reason = foreign_reason(FOREIGN_OLD_REPORT, report->health->out_of_service);
-	if (reason == REASON_WAITS_TO_STOP)
-		return DEPARTURE_HOLDING;
-	return reason == REASON_STOPPING ? DEPARTURE_EXITING : DEPARTURE_NONE;
 }

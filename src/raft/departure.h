@@ -20,6 +20,5 @@ void departure_cancel(struct replica *replica); /* releases the reservation */
 enum departure departure_now(const struct replica *replica); /* including a reservation */
 /* An announced state as the reason for which this node is out of service; NULL without an announcement. */
 const char *departure_reason(const struct replica *replica);
-enum departure departure_decode(const Pb__AboutAnswer *report); /* `report->health` must be set */
 
 #endif

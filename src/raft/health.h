@@ -71,7 +71,7 @@ enum departure {
 	DEPARTURE_EXITING,
 };
 
-/* What a member says about itself. A member of release 0.2.0 fills in only `stored` and `out_of_service`. */
+/* What a member says about itself. */
 struct health_report {
 	uint64_t stored;                                   /* the last log index on its disk */
 	int64_t disk_wait_ms, apply_wait_ms, sign_wait_ms; /* the age of the oldest unfinished operation */

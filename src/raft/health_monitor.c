@@ -222,18 +222,8 @@ static void copy_printable(char out[HEALTH_REASON_MAX], const char *text)
 			*c = '?';
 }
 
-void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *out)
+void health_report_decode(const Pb__MemberHealth *from, struct health_report *out)
 {
-	const Pb__MemberHealth *from = answer->health;
-
-	if (from == NULL) { /* release 0.2.0 or older */
-		*out = (struct health_report){ .stored = answer->applied,
-					       .confirmed_ms = HEALTH_NEVER_MS,
-					       .handed_over_ms = HEALTH_NEVER_MS,
-					       .agents = -1 };
-		copy_printable(out->out_of_service, answer->holds_ports ? "" : "its API port is closed");
-		return;
-	}
 	*out = (struct health_report){
 		.stored = from->stored,
 		.disk_wait_ms = from->disk_wait_ms,
@@ -245,7 +235,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 		.handed_over_ms = from->handed_over_ms,
 		.agents = from->agents,
 		.recovering = from->recovering,
-		.departure = departure_decode(answer),
+		.departure = from->departure < DEPARTURE_EXITING ? (enum departure)from->departure : DEPARTURE_EXITING,
 		.key_process_down = from->key_process_down,
 		.log_stalled = from->log_stalled,
 	};

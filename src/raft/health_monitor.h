@@ -21,7 +21,7 @@ void health_monitor_assess(struct replica *replica, struct health *out);
 
 /* This node's report for another member, and that member's answer as a report. */
 Pb__MemberHealth *health_monitor_report(struct replica *replica, struct arena *arena);
-void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *out);
+void health_report_decode(const Pb__MemberHealth *from, struct health_report *out);
 
 /* On the raft loop: the verdict of the last tick. */
 bool health_monitor_was_healthy(const struct replica *replica, uint64_t member);

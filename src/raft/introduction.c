@@ -102,7 +102,7 @@ enum code introduction_endorse(struct replica *r, uint64_t member, struct err *e
 	TRY(endorsement_append(given->endorsements, peers_key(r), &pins[0], &table, arena, err));
 	given->table = present_members(r, arena);
 	rc = peer_rpc_ask(r, member, METHOD_ENDORSE, given, clock_mono_ms() + ENDORSE_MS, arena, &ignored, err);
-	if (rc == CODE_OK || rc == CODE_UNIMPLEMENTED) /* an earlier release */
+	if (rc == CODE_OK)
 		return CODE_OK;
 	return err_set(err, CODE_UNAVAILABLE, "the member has not stored the leader's endorsement: %s",
 		       arena_strdup(arena, err->text));

@@ -54,8 +54,6 @@ enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, enum jo
 					   "no leader has initialized the member list yet");
 		TRY(task_sleep(FOUNDER_MS));
 	}
-	if (role == JOIN_AS_SPARE)
-		TRY(autopilot_require(r, err));
 	for (int self = 1; self >= 0; self--) /* this node's own address first; a signer cannot admit nodes */
 		for (size_t i = 0; i < cluster.n && token.n_addresses < JOIN_ADDRESSES_MAX; i++)
 			if (!cluster.members[i].removed && !cluster.members[i].signer &&
@@ -278,16 +276,14 @@ static enum code knock(struct replica *r, bool attended, const struct join_token
 	}
 }
 
-/* *admitted: the member is too old to make an offer. */
 static enum code consider_offer(const struct replica_options *options, struct span body, struct arena *arena,
-				bool *admitted, struct err *err)
+				struct err *err)
 {
 	const Pb__ClusterJoinAnswer *answer = message_unpack(&pb__cluster_join_answer__descriptor, body, arena);
 	const Pb__JoinOffer *offer = answer != NULL ? answer->offer : NULL;
 
-	*admitted = offer == NULL;
-	if (*admitted)
-		return CODE_OK;
+	if (offer == NULL)
+		return err_set(err, CODE_INTERNAL, "the member sent an invalid response");
 	return options->accept_offer(
 		options->ctx,
 		&(struct join_offer){ offer->member, offer->settings, pb_span(offer->report), offer->signer }, err);
@@ -321,7 +317,7 @@ enum code join_cluster(struct replica *r, const struct replica_options *options,
 		TRY(knock(r, options->attended, &token, &stranger, arena, &answer, err));
 		admitted = !request.wants_offer;
 		if (!admitted)
-			TRY(consider_offer(options, answer.body, arena, &admitted, err));
+			TRY(consider_offer(options, answer.body, arena, err));
 	}
 	TRY(take_answer(r, answer.body, err));
 	peers_set_members(r);

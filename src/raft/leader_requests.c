@@ -6,7 +6,6 @@
 #include "base/cond.h"
 #include "base/rand.h"
 #include "base/reason.h"
-#include "raft/autopilot.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
 #include "raft/member_task.h"
@@ -85,28 +84,19 @@ static bool catch_up(struct replica *r, int64_t deadline_ms)
 	return is_current;
 }
 
-/* Decides from this node's view, for lack of a leader that does. A leader of release 0.3.0 or older counts every
- * connected voter, and does not hand over before its own removal. *again: repeat the attempt after the next event. */
-static enum code decide_here(struct replica *r, const struct routed_request *routed, const Pb__NameRequest *in,
-			     struct arena *arena, bool *again, struct err *err)
+/* Decides from this node's view, for lack of a leader. *again: repeat the attempt after the next event. */
+static enum code decide_stop_here(struct replica *r, const struct routed_request *routed, const Pb__NameRequest *in,
+				  struct arena *arena, bool *again, struct err *err)
 {
-	struct membership_request request = { routed->kind };
-	Pb__NameRequest successor = PB__NAME_REQUEST__INIT;
+	struct membership_request request = { REQUEST_STOP };
 	struct replica_cluster cluster;
 	struct membership_step step;
-	struct span ignored;
 
-	if (request.kind != REQUEST_STOP)
-		catch_up(r, clock_sooner(routed->deadline_ms - LAST_TRY_MS, SETTLE_MS));
 	TRY(replica_survey(r, routed->deadline_ms, arena, &cluster, err));
 	TRY(member_task_resolve(r, in, &request, err));
 	step = membership_decide(cluster.membership, request);
-	if (step.kind == STEP_TRANSFER && request.kind != REQUEST_TRANSFER) {
-		successor.name = step.member->name;
-		TRY(peer_rpc_ask(r, cluster.leader, METHOD_TRANSFER, &successor, routed->deadline_ms, arena, &ignored,
-				 err));
+	if (step.kind == STEP_TRANSFER)
 		return err_set(err, CODE_UNAVAILABLE, "the leader has changed");
-	}
 	if (step.kind == STEP_PENDING || step_is_action(step))
 		return CODE_OK;
 	*again = step.kind == STEP_PROBE || (step.kind == STEP_WAIT && clock_mono_ms() < routed->patience_ms);
@@ -160,7 +150,6 @@ static enum code forward(struct replica *r, struct routed_request *routed, Pb__N
 
 static enum code attempt(struct replica *r, struct routed_request *routed, bool *again, struct err *err)
 {
-	const struct member_report *leader = member_reports_get(r, r->role.leader);
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__NameRequest in = PB__NAME_REQUEST__INIT;
 	Pb__CallerRight right = PB__CALLER_RIGHT__INIT;
@@ -175,21 +164,17 @@ static enum code attempt(struct replica *r, struct routed_request *routed, bool 
 	in.right = &right;
 	right.caller = routed->caller;
 	right.right = routed->right;
-	TRY(member_task_check_id(r, &in, err)); /* a leader of release 0.5.0 or older ignores the ID */
 	if (routed->author_len > 0)
 		in.author = message_unpack(&pb__author__descriptor, (struct span){ routed->author, routed->author_len },
 					   arena);
 	replica_view(r, &view); /* during an election, the next leader's probe is worth waiting for */
 	if (r->role.leader == 0 && (routed->kind != REQUEST_STOP || clock_mono_ms() - view.leader_heard_ms < SETTLE_MS))
 		return err_because(err, CODE_UNAVAILABLE, REASON_NO_LEADER, "no leader");
-	if (r->role.leader != r->id && (leader == NULL || !leader->guards_quorum)) {
-		TRY(decide_here(r, routed, &in, arena, again, err));
-		if (routed->kind == REQUEST_STOP)
-			return CODE_OK;
-	}
+	if (r->role.leader == 0)
+		return decide_stop_here(r, routed, &in, arena, again, err);
 	if (raft_call_is_abandoned(routed))
 		return err_set(err, CODE_CANCELLED, "the caller has left");
-	if (r->role.leader == r->id || r->role.leader == 0 || r->links == NULL)
+	if (r->role.leader == r->id || r->links == NULL)
 		TRY(member_task_run(r, routed->kind, &in, caller, &chosen, err));
 	else
 		TRY(forward(r, routed, &in, arena, &chosen, err));
@@ -228,8 +213,7 @@ enum code replica_request(struct replica *r, struct cluster_request *request, in
 	const Pb__Author *author = request->author;
 	enum code rc;
 
-	/* An older leader would not understand a replacement. */
-	TRY(request->kind == REQUEST_REPLACE ? autopilot_require(r, err) : replica_check_cluster(r, err));
+	TRY(replica_check_cluster(r, err));
 	if (author != NULL && protobuf_c_message_get_packed_size(&author->base) > sizeof routed.author)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the caller's SPIFFE ID is too long: nothing was changed");
 	if (author != NULL)

@@ -102,8 +102,6 @@ static void answered(struct replica *r, const struct peer_call *call, const stru
 
 	if (table == NULL || peer_policy_level(r, call->member) != PEER_TRUSTED)
 		return;
-	if (table->index == 0) /* an earlier release */
-		table->index = call->sequence;
 	learned_members_take(r, table, member_table_name(r, call->member));
 }
 
@@ -116,7 +114,7 @@ void learned_members_request(struct replica *r, uint64_t member, const Pb__About
 	replica_view(r, &view);
 	if (report->applied > view.applied)
 		peer_rpc_start(r, member, METHOD_MEMBERS, (struct span){ 0 }, clock_mono_ms() + ASK_MS,
-			       (struct peer_call){ answered, .sequence = report->applied });
+			       (struct peer_call){ answered });
 }
 
 static Pb__Member **find_row(const Pb__MembersAnswer *table, uint64_t id)

@@ -94,7 +94,6 @@ static Pb__Signing *encode_signing(const struct replica_signing *from, Pb__Signi
 	pb__signing__init(out);
 	out->signs = from->signs;
 	out->waits_s = from->waits_s;
-	out->rotation_fails = from->rotation_fails;
 	return from->settled ? out : NULL;
 }
 
@@ -114,7 +113,7 @@ enum code member_reports_handle(struct replica *r, struct peer_rpc *rpc, struct 
 	out.clock_ms = clock_wall_ms();
 	out.disk_free_mb = capacity_free_mb(r);
 	out.software = VERSION;
-	out.guards_quorum = true;
+	out.guards_quorum = true; /* release 0.6.0 reads it */
 	out.features = store_features();
 	out.election_timeout_ms = r->cluster->election_timeout_ms;
 	out.health = health_monitor_report(r, rpc->arena);
@@ -215,7 +214,7 @@ static struct replica_signing decode_signing(const Pb__Signing *from)
 {
 	if (from == NULL)
 		return (struct replica_signing){ 0 };
-	return (struct replica_signing){ true, from->signs, from->waits_s, from->rotation_fails };
+	return (struct replica_signing){ true, from->signs, from->waits_s };
 }
 
 static void take_health(const struct replica *r, struct member_report *report, const Pb__AboutAnswer *body,
@@ -229,7 +228,7 @@ static void take_health(const struct replica *r, struct member_report *report, c
 	if (returned || role->leader == 0 || (body->leader == role->leader && body->term == role->term))
 		report->led_ms = now_ms;
 	report->connected = true;
-	health_report_decode(body, &report->health);
+	health_report_decode(body->health, &report->health);
 }
 
 static void set_part(struct buf *part, struct span bytes)
@@ -256,7 +255,6 @@ static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, co
 	report->commit = body->commit;
 	report->term = body->term;
 	report->leader = body->leader;
-	report->guards_quorum = body->guards_quorum;
 	report->features = body->features;
 	report->disk_free_mb = body->disk_free_mb;
 	report->clock_ahead_ms = body->clock_ms - (clock_wall_ms() - way_ms);
@@ -268,9 +266,8 @@ static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, co
 	report->jwt = decode_signing(body->jwt);
 	take_marks(report, body);
 	autopilot_take_report(report, body->autopilot);
-	/* A member that is starting has no backup report yet, and its last one still holds. A downgraded member has no
-	 * health report either, and takes no backups. */
-	if ((body->backups.len > 0 || body->health == NULL) && body->backups.len <= BACKUP_REPORT_MAX)
+	/* A member that is starting has no backup report yet, and its last one still holds. */
+	if (body->backups.len > 0 && body->backups.len <= BACKUP_REPORT_MAX)
 		set_part(&report->backups, pb_span(body->backups));
 	if (body->settings.len > 0 && body->settings.len <= SETTINGS_REPORT_MAX)
 		set_part(&report->settings, pb_span(body->settings));
@@ -291,7 +288,7 @@ void member_reports_receive(struct replica *r, const struct peer_call *call, con
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__AboutAnswer *body = peer_rpc_decode(answer, &pb__about_answer__descriptor, arena);
 
-	if (body == NULL)
+	if (body == NULL || body->health == NULL)
 		return;
 	take_report(r, call->member, call->sent_ms, body);
 	if (body->autopilot != NULL && call->member == r->role.leader)

@@ -15,7 +15,6 @@ struct member_report {
 	int64_t heard_ms; /* clock_mono_ms of the last report; 0: none since this node started */
 	bool dead;        /* its process has exited, and it has not reported since */
 	bool connected;   /* it has reported on the current connection */
-	bool guards_quorum; /* AboutAnswer */
 	uint64_t sequence;  /* of the latest member_reports_request that it has answered */
 	uint64_t applied, commit, term, leader, features, disk_free_mb;
 	int64_t clock_ahead_ms, uncertain_ms;

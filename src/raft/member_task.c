@@ -98,7 +98,7 @@ static bool has_confirmed(const struct replica *r, uint64_t id)
 	       (id == r->id || (report != NULL && report->sequence >= probe->sequence));
 }
 
-/* The probe itself proves the leader's links. A member of release 0.2.0 reports none, so its links count. */
+/* The probe itself proves the leader's links. */
 static unsigned unconfirmed_links(const struct replica *r, const struct health *health, uint64_t id)
 {
 	const struct member_report *report = member_reports_get(r, id);
@@ -152,7 +152,7 @@ static struct replica_cluster observe(struct replica *r, struct arena *arena)
 	char differs[512];
 
 	state->settings = r->cluster->autopilot;
-	state->paused = !autopilot_is_active(r) || autopilot_paused_until_ms(r) != 0 || replica_differs(r, differs);
+	state->paused = autopilot_paused_until_ms(r) != 0 || replica_differs(r, differs);
 	/* The time of a drill counts toward no replacement and no removal. */
 	elapsed_ms = isolation_get(r, NULL) ? 0 : now_ms - r->member_task->observed_ms;
 	for (unsigned i = 0; i < state->n; i++) {
@@ -185,7 +185,8 @@ static enum code resolve_name(const struct replica *r, const char *name, uint64_
 }
 
 /* IDs only grow. A lower ID in the table means that this node has not applied the member's join yet. */
-enum code member_task_check_id(const struct replica *r, const Pb__NameRequest *in, struct err *err)
+/* ABORTED: the request names a member by its ID too, and a later member has that name now. */
+static enum code check_member_id(const struct replica *r, const Pb__NameRequest *in, struct err *err)
 {
 	const Pb__Member *row = member_table_find(r, in->name);
 
@@ -201,7 +202,7 @@ enum code member_task_resolve(const struct replica *r, const Pb__NameRequest *in
 {
 	request->accepts_outage = in->accepts_outage;
 	if (request->member == 0)
-		TRY(member_task_check_id(r, in, err));
+		TRY(check_member_id(r, in, err));
 	TRY(resolve_name(r, in->name, &request->member, err));
 	return resolve_name(r, in->successor, &request->successor, err);
 }

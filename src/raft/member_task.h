@@ -32,7 +32,5 @@ enum code member_task_resolve(const struct replica *replica, const Pb__NameReque
 int64_t member_task_patience_ms(int64_t deadline_ms);
 
 void member_task_hand_over(void *replica); /* a task for any node that stops; it spares the others an election */
-/* ABORTED: the request names a member by its ID too, and a later member has that name now. */
-enum code member_task_check_id(const struct replica *replica, const Pb__NameRequest *in, struct err *err);
 
 #endif

@@ -36,12 +36,6 @@ struct peers {
 	uint8_t boot[LINK_BOOT_LEN];
 	struct seen *seen; /* the other members' last incarnations */
 	int64_t unreached_warning_ms, denied_warning_ms;
-
-	/* From the peers' handshakes. The core cannot keep them, because a link can be older than the core. */
-	struct peer_features {
-		uint64_t member, features;
-	} *known;
-	size_t n_known;
 };
 
 void peers_init(struct replica *r, const struct replica_options *options)
@@ -92,17 +86,6 @@ void peers_warn_if_unreached(struct replica *r)
 					"check that cluster { advertise } is correct and that the peer port is open")));
 }
 
-/* Adds the member, without features, if it is not listed. */
-static uint64_t *features_of(struct peers *p, uint64_t member)
-{
-	for (size_t i = 0; i < p->n_known; i++)
-		if (p->known[i].member == member)
-			return &p->known[i].features;
-	p->known = xrealloc(p->known, (p->n_known + 1) * sizeof *p->known);
-	p->known[p->n_known] = (struct peer_features){ .member = member };
-	return &p->known[p->n_known++].features;
-}
-
 /* --- the core's callbacks --- */
 
 bool peers_send(void *replica, uint64_t to, const struct peer_message *message)
@@ -128,12 +111,9 @@ enum core_link peers_link_state(void *replica, uint64_t peer)
 	struct replica *r = replica;
 	struct link_status link;
 
-	if (!peers_is_up(r, peer, &link))
-		return link.opening ? CORE_LINK_OPENING : CORE_LINK_DOWN;
-	for (size_t i = 0; i < r->peers->n_known; i++)
-		if (r->peers->known[i].member == peer)
-			return r->peers->known[i].features & FEATURE_THIRD ? CORE_LINK_FULL : CORE_LINK_BASIC;
-	return CORE_LINK_DOWN;
+	if (peers_is_up(r, peer, &link))
+		return CORE_LINK_UP;
+	return link.opening ? CORE_LINK_OPENING : CORE_LINK_DOWN;
 }
 
 /* --- link events --- */
@@ -152,7 +132,6 @@ static void on_up(void *ctx, uint64_t member, uint64_t epoch __attribute__((unus
 
 	log_info("Peer is connected", KV("subsystem_name", "raft"), KV("peer", peer->name),
 		 KV("address", peer->address));
-	*features_of(r->peers, member) = peer->features;
 	status_invalidate(r);
 	if (r->core != NULL)
 		member_reports_request(r, member, false);
@@ -165,7 +144,6 @@ static void on_down(void *ctx, uint64_t member, enum link_down how __attribute__
 
 	log_info("Peer is disconnected", KV("subsystem_name", "raft"), KV("peer", member_table_name(r, member)),
 		 KV("reason", why));
-	*features_of(r->peers, member) = 0; /* the member's next process may be an earlier release */
 	status_invalidate(r);
 	member_reports_mark_disconnected(r, member);
 	member_table_notify(r);
@@ -351,6 +329,8 @@ struct link_self peers_hello(const struct replica *r)
 		.api_address = r->cluster->api_advertise,
 		.software = VERSION,
 		.features = store_features(),
+		.required = FEATURES_PREVIOUS,
+		.upgrade_advice = UPGRADE_WAYS,
 	};
 
 	memcpy(self.boot, r->peers->boot, sizeof self.boot);
@@ -432,6 +412,7 @@ void peers_set_members(struct replica *r)
 	self.cluster_id = r->record.cluster_id;
 	self.epoch = r->record.epoch;
 	self.required = admission_required_features(r);
+	self.upgrade_advice = admission_upgrade_advice(r, arena);
 	for (size_t i = 0; i < r->members->n; i++)
 		describe_member(r->peers, r->members->rows[i], &members[i]);
 	link_set_self(r->links, &self);

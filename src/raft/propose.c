@@ -3,18 +3,15 @@
  * only. */
 #include "raft/proposal.h"
 
-#include "base/offload.h"
 #include "base/reason.h"
 #include "proto/pb.h"
 #include "raft/admission.h"
 #include "raft/batches.h"
-#include "store/expect.h"
 
 #include <assert.h>
 #include <stdlib.h>
 
 OWNABLE_STRUCT(proposal, proposal_unref)
-OWNABLE_STRUCT(reader, reader_close)
 
 struct proposal *proposal_new(struct loop *home, size_t n)
 {
@@ -53,38 +50,37 @@ static Pb__Outcome *refusal_new(enum code code, const char *message, struct aren
 	return out;
 }
 
-struct late_check {
-	struct replica *replica;
-	const Pb__Command *command;
-};
-
-static enum code read_again(void *ctx, struct err *err)
+/* The appliers keep their former behavior for log entries without these fields, so that a replay has the same result. */
+static void select_current_behavior(Pb__Command *command)
 {
-	const struct late_check *check = ctx;
-	OWN_STRUCT(reader) reader = NULL;
-	OWN_STRUCT(view) view = NULL;
-
-	TRY(replica_reader(check->replica, &reader, err));
-	TRY(view_open(reader, &view, err));
-	return view_check_expectations(view, check->command, check->replica->trust_domain, err);
-}
-
-/* An older member would ignore the expectations, so they cannot be in the log. This check leaves only the time of one
- * commit unguarded. *refusal is NULL if they hold. */
-static enum code check_before_proposal(struct replica *replica, const Pb__Command *command, int64_t deadline_ms,
-				       struct arena *arena, Pb__Outcome **refusal, struct err *err)
-{
-	struct err why = { 0 };
-	enum code rc;
-
-	TRY(replica_barrier(replica, deadline_ms, err));
-	rc = offload_call(read_again, &(struct late_check){ replica, command }, &why);
-	*refusal = rc == CODE_ABORTED ? refusal_new(rc, arena_strdup(arena, why.text), arena) : NULL;
-	return rc == CODE_OK || rc == CODE_ABORTED ? CODE_OK : err_set(err, rc, "%s", why.text);
+	command->resets_hint_age = command->right == PB__COMMAND__RIGHT__ROLE;
+	switch (command->kind_case) {
+	case PB__COMMAND__KIND_ENTRY_DELETE:
+	case PB__COMMAND__KIND_ENTRY_PRUNE:
+	case PB__COMMAND__KIND_AGENT_DELETE:
+	case PB__COMMAND__KIND_BUNDLE_DELETE:
+	case PB__COMMAND__KIND_COMPARE_AND_SET:
+	case PB__COMMAND__KIND_RESTORE:
+		command->unique_versions = true;
+		break;
+	case PB__COMMAND__KIND_AUTHORITY_REVOKE:
+		command->remembers_revocation = true;
+		break;
+	case PB__COMMAND__KIND_AGENT_ATTEST:
+	case PB__COMMAND__KIND_AGENT_RENEW:
+	case PB__COMMAND__KIND_AGENT_REPLAY:
+	case PB__COMMAND__KIND_AGENT_ADOPT:
+	case PB__COMMAND__KIND_MEMBER_REMOVE:
+	case PB__COMMAND__KIND_BUNDLE_APPEND:
+		command->records_trust = true;
+		break;
+	default:
+		break;
+	}
 }
 
 static enum code add(struct replica *replica, struct proposal *proposal, const Pb__Command *command, size_t item,
-		     int64_t deadline_ms, struct arena *arena, Pb__Outcome **out, struct err *err)
+		     struct arena *arena, Pb__Outcome **out, struct err *err)
 {
 	Pb__Command framed = *command;
 	struct piece *piece = &proposal->pieces[proposal->n];
@@ -95,13 +91,7 @@ static enum code add(struct replica *replica, struct proposal *proposal, const P
 	TRY(command_check(&framed, err));
 	assert(command_is_guarded(&framed));
 	framed.unguarded_because = protobuf_c_empty_string;
-	if (framed.n_expects > 0 && !admission_has_feature(replica, FEATURE_EXPECTATIONS)) {
-		TRY(check_before_proposal(replica, &framed, deadline_ms, arena, out, err));
-		if (*out != NULL)
-			return CODE_OK;
-		framed.n_expects = 0;
-	}
-	admission_enable_features(replica, &framed);
+	select_current_behavior(&framed);
 	TRY(admission_check(replica, &framed, err));
 	len = protobuf_c_message_get_packed_size(&framed.base);
 	if (len > LIMIT_COMMAND) {
@@ -161,7 +151,7 @@ enum code propose_all(struct replica *replica, Pb__Command *const *commands, siz
 			       "the server accepts no changes, because files in its data_dir are missing; see `" NAME
 			       " status`");
 	for (size_t i = 0; i < n; i++)
-		TRY(add(replica, proposal, commands[i], i, deadline_ms, arena, &outs[i], err));
+		TRY(add(replica, proposal, commands[i], i, arena, &outs[i], err));
 	if (proposal->n == 0)
 		return CODE_OK;
 	proposal->held = arena_used(arena);

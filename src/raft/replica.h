@@ -133,7 +133,6 @@ struct replica_signing {     /* of the authorities of a kind (V8) */
 	bool settled;        /* the member has set them up since it started */
 	bool signs;          /* it has one that may be used, with its key */
 	int64_t waits_s;     /* one that may not be used yet is published, and was issued then; Unix seconds, 0: none */
-	bool rotation_fails; /* JOB_ROTATION, for members of version 0.4.0 */
 };
 
 /* The view of the cluster, from which status, metrics, remedies and membership decisions are all derived. */
@@ -173,7 +172,6 @@ struct replica_member {
 	struct replica_signing x509, jwt;
 	enum departure departure;
 	const struct config_autopilot *autopilot; /* its settings; NULL: unknown */
-	bool lacks_autopilot;                     /* its release has none, which keeps the autopilot inactive */
 	const char *refusal;                      /* why the leader has not promoted it; "": no reason is known */
 	const char *kubernetes_node;              /* "": unknown, or it is not a pod */
 };

@@ -11,7 +11,7 @@
 
 #include <string.h>
 
-/* An origin: 47 random bits, the low 15 bits of the member's ID, and a 0. Up to release 0.5.0, origins are odd. */
+/* An origin: 47 random bits, the low 15 bits of the member's ID, and a 0. */
 enum { ORIGIN_TAG = 0xffff };
 
 uint64_t signer_origin(uint64_t member, uint64_t random)
@@ -21,7 +21,7 @@ uint64_t signer_origin(uint64_t member, uint64_t random)
 
 static bool may_use_origin(const struct signer *signer, uint64_t origin)
 {
-	return origin % 2 == 1 || (origin & ORIGIN_TAG) == signer_origin(signer->id, 0);
+	return (origin & ORIGIN_TAG) == signer_origin(signer->id, 0);
 }
 
 static bool is_anothers_pin(const struct signer *signer, ProtobufCBinaryData pin)

@@ -32,20 +32,12 @@ void history_settings_set(struct server *server, struct config_history settings)
 
 const char *history_why_not_recording(struct server *server, bool was_started, struct arena *arena)
 {
-	const char *older = NULL, *leader = NULL;
+	const char *leader = NULL;
 	struct replica_member *members;
 
-	for (size_t i = 0, n = replica_members(server->replica, arena, &members); i < n; i++) {
-		const struct replica_member *member = &members[i];
-
-		if (member->leader)
-			leader = member->name;
-		if ((member->features & FEATURE_HISTORY) == 0)
-			older = arena_printf(arena, "%s%s'%s' (version %s)", older ?: "", older != NULL ? ", " : "",
-					     member->name, member->software);
-	}
-	if (older != NULL)
-		return arena_printf(arena, "the recording starts when all members support it; upgrade %s", older);
+	for (size_t i = 0, n = replica_members(server->replica, arena, &members); i < n; i++)
+		if (members[i].leader)
+			leader = members[i].name;
 	if (history_settings_get(server).keep_s == 0)
 		return "the configuration has history { keep = \"0\" }";
 	if (!server->config->cluster.enabled || (leader != NULL && strcmp(leader, server->config->cluster.name) == 0))
@@ -73,26 +65,14 @@ static bool differs(const Pb__HistoryState *state, struct config_history wanted)
 	return !recording || state->keep_s != wanted.keep_s || state->max_records != wanted.max_records;
 }
 
-/* Admission control goes by the members' reports. Their rows must have the feature too, because the rows decide whether
- * a node of an older version may join or start (V12). */
 static enum code is_due(struct upkeep *u, struct config_history wanted, struct arena *arena, bool *due, struct err *err)
 {
 	OWN_STRUCT(view) view = NULL;
-	struct replica_cluster cluster;
 	Pb__HistoryState *state;
-	Pb__Member **rows;
-	size_t n;
 
 	TRY(view_open(u->reader, &view, err));
 	TRY(view_history_state(view, arena, &state, err));
 	*due = differs(state, wanted);
-	if (!*due || replica_cluster(u->server->replica, arena, &cluster, NULL) != CODE_OK)
-		return CODE_OK;
-	for (size_t i = 0; i < cluster.n; i++)
-		*due &= cluster.members[i].removed || (cluster.members[i].features & FEATURE_HISTORY) != 0;
-	TRY(view_members(view, arena, &rows, &n, err));
-	for (size_t i = 0; i < n; i++)
-		*due &= rows[i]->removed || (rows[i]->features & FEATURE_HISTORY) != 0;
 	return CODE_OK;
 }
 

@@ -29,11 +29,6 @@ bool settings_member_is_up(const struct replica_member *member)
 	return member->self || (member->up && member->state != STATE_UNREACHABLE);
 }
 
-bool settings_member_is_old(const struct replica_member *member, const Pb__SettingsReport *report)
-{
-	return report != NULL ? report->phase == 0 : !member->self && strcmp(member->software, "0.4.0") == 0;
-}
-
 const Pb__SettingsReport *settings_report_of(const struct server *server, const struct replica_member *member,
 					     struct arena *arena)
 {
@@ -53,7 +48,6 @@ Pb__MemberSettings *settings_progress(const struct replica_member *member, const
 
 	out->name = member->name;
 	out->applied = report != NULL ? report->applied == checksum : text[0] == '\0';
-	out->old = settings_member_is_old(member, report);
 	out->absent = !settings_member_is_up(member);
 	if (out->applied && report != NULL) {
 		out->overridden = report->overridden;
@@ -62,7 +56,7 @@ Pb__MemberSettings *settings_progress(const struct replica_member *member, const
 		out->failed = report->failed;
 		out->blocked = report->blocked;
 		out->reason = report->reason;
-	} else if (report != NULL && report->pending == checksum && (report->restarts || out->old)) {
+	} else if (report != NULL && report->pending == checksum && report->restarts) {
 		out->absent = out->failed =
 			clock_mono_ms() - member->heard_ms > fault_number("settings.restart_ms", RESTART_MS);
 		out->reason = out->failed ? "it has not come back from its restart, so no other member restarts"

@@ -19,9 +19,8 @@ uint64_t settings_checksum(const char *text);
 uint64_t settings_restart_checksum(const char *text); /* of the keys that no reload applies */
 
 bool settings_member_is_up(const struct replica_member *member);
-bool settings_member_is_old(const struct replica_member *member, const Pb__SettingsReport *report); /* 0.4.0 */
 
-/* The member's last report. NULL: it has sent none, or runs an older version. */
+/* The member's last report. NULL: it has sent none. */
 const Pb__SettingsReport *settings_report_of(const struct server *server, const struct replica_member *member,
 					     struct arena *arena);
 

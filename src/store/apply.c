@@ -102,62 +102,24 @@ static uint64_t written_features(const Pb__CompareAndSet *command)
 
 uint64_t store_features(void)
 {
-	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | FEATURE_SETTINGS |
-	       FEATURE_ROTATION_HISTORY | FEATURE_REVOCATIONS | FEATURE_HINT_AGE | FEATURE_EXPECTATIONS |
-	       FEATURE_TRUST_RECORDS | field_features(NULL);
-}
-
-/* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
-uint64_t command_feature(Pb__Command__KindCase kind)
-{
-	static const struct {
-		int first, last;
-	} ranges[] = { { PB__COMMAND__KIND_ENTRY_CREATE, PB__COMMAND__KIND_ENTRY_PRUNE },
-		       { PB__COMMAND__KIND_AGENT_ATTEST, PB__COMMAND__KIND_TOKEN_CREATE },
-		       { PB__COMMAND__KIND_BUNDLE_APPEND, PB__COMMAND__KIND_AUTHORITY_REVOKE },
-		       { PB__COMMAND__KIND_JOURNAL_SET, PB__COMMAND__KIND_JOURNAL_PRUNE },
-		       { PB__COMMAND__KIND_RELATIONSHIP_CREATE, PB__COMMAND__KIND_RELATIONSHIP_DELETE },
-		       { PB__COMMAND__KIND_CLUSTER_FOUND, PB__COMMAND__KIND_JOIN_REDEEM } };
-
-	for (size_t i = 0; i < sizeof ranges / sizeof ranges[0]; i++)
-		if ((int)kind >= ranges[i].first && (int)kind <= ranges[i].last)
-			return FEATURE_FIRST;
-	if (kind >= PB__COMMAND__KIND_LOGIN_CREATE && kind <= PB__COMMAND__KIND_LOGIN_REVOKE)
-		return FEATURE_LOGINS;
-	if (kind == PB__COMMAND__KIND_COMPARE_AND_SET ||
-	    (kind >= PB__COMMAND__KIND_ROLE_SET && kind <= PB__COMMAND__KIND_HISTORY_PRUNE))
-		return FEATURE_HISTORY;
-	if (kind == PB__COMMAND__KIND_SETTINGS_SET)
-		return FEATURE_SETTINGS;
-	return kind == PB__COMMAND__KIND_MEMBER_PLAN ? FEATURE_THIRD : FEATURE_SECOND;
+	return FEATURES_PREVIOUS | FEATURE_THIS_RELEASE | field_features(NULL);
 }
 
 uint64_t command_needs(const Pb__Command *command)
 {
-	uint64_t features = command_feature(command->kind_case) | (command->unique_versions ? FEATURE_THIRD : 0);
 	const Pb__Entry *entry = NULL;
 
-	features |= command->resets_hint_age ? FEATURE_HINT_AGE : 0;
-	features |= command->records_trust ? FEATURE_TRUST_RECORDS : 0;
-	features |= command->n_expects > 0 ? FEATURE_EXPECTATIONS : 0;
 	if (command->kind_case == PB__COMMAND__KIND_RESTORE) /* the entries of the snapshot may set any field */
-		return features | field_features(NULL);
+		return field_features(NULL);
 	if (command->kind_case == PB__COMMAND__KIND_COMPARE_AND_SET)
-		return features | written_features(command->compare_and_set);
-	if (command->right == PB__COMMAND__RIGHT__ROLE ||
-	    (command->kind_case == PB__COMMAND__KIND_LOGIN_CREATE && command->login_create->role[0] != '\0'))
-		features |= FEATURE_HISTORY;
-	if (command->kind_case == PB__COMMAND__KIND_JOURNAL_SET && command->rotation[0] != '\0')
-		features |= FEATURE_ROTATION_HISTORY;
-	if (command->kind_case == PB__COMMAND__KIND_AUTHORITY_REVOKE && command->remembers_revocation)
-		features |= FEATURE_REVOCATIONS;
+		return written_features(command->compare_and_set);
 	if (command->kind_case == PB__COMMAND__KIND_ENTRY_CREATE)
 		entry = command->entry_create->entry;
 	else if (command->kind_case == PB__COMMAND__KIND_ENTRY_UPDATE)
 		entry = command->entry_update->entry;
 	else if (command->kind_case == PB__COMMAND__KIND_TOKEN_CREATE)
 		entry = command->token_create->alias;
-	return entry == NULL ? features : features | field_features(entry);
+	return entry == NULL ? 0 : field_features(entry);
 }
 
 bool command_changes_federation(const Pb__Command *command)

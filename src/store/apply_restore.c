@@ -249,7 +249,7 @@ enum code apply_restore(struct apply *a, struct err *err)
 	TRY(drop_by_td(&r, SQL_BUNDLE_ALL, TABLE_BUNDLE, &r.bundles, err));
 	TRY(each_record(&r, bring, err));
 	a->out->changed |= r.out->created + r.out->updated + r.out->deleted > 0;
-	/* Members store the outcome. unique_versions shows that all of them have FEATURE_THIRD, and so these fields. */
+	/* Members store the outcome. A log entry without unique_versions is from a release without these fields. */
 	if (!a->command->unique_versions)
 		r.out->bundle_changes = r.out->relationship_changes = NULL;
 	a->out->restored = r.out;

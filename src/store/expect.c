@@ -163,15 +163,6 @@ static enum code find_conflict(struct db *db, const Pb__Command *command, const 
 	return CODE_OK;
 }
 
-enum code view_check_expectations(struct view *view, const Pb__Command *command, const char *own_td, struct err *err)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	const char *conflict;
-
-	TRY(find_conflict(view->db, command, own_td, arena, &conflict, err));
-	return conflict == NULL ? CODE_OK : err_set(err, CODE_ABORTED, "%s", conflict);
-}
-
 enum code apply_check_expectations(struct apply *a, bool *holds, struct err *err)
 {
 	const char *conflict;

@@ -84,24 +84,14 @@ enum code store_edit(struct store *store, const struct store_step *at,
  * is fatal (V12): whoever takes commands in checks them first. */
 enum { COMMAND_FORMAT = 1 };
 enum code command_check(const Pb__Command *command, struct err *err);
-/* Kinds and formats come in sets, a bit each; all that this version knows, and the one that a kind belongs to (V12). FEATURE_FIRST is
- * what every version knows. */
+/* Each release announces one more feature bit, for the commands and formats that it adds (V12). */
 enum {
-	FEATURE_FIRST = 1 << 0,
-	FEATURE_SECOND = 1 << 1,
-	FEATURE_THIRD = 1 << 2,
-	FEATURE_LOGINS = 1 << 3,
-	FEATURE_HISTORY = 1 << 4, /* also CompareAndSet and roles */
-	FEATURE_SETTINGS = 1 << 5,
-	FEATURE_ROTATION_HISTORY = 1 << 6,
-	FEATURE_REVOCATIONS = 1 << 7,
-	FEATURE_HINT_AGE = 1 << 8,
-	FEATURE_EXPECTATIONS = 1 << 9,
-	FEATURE_TRUST_RECORDS = 1 << 10,
+	FEATURES_PREVIOUS = 0x7ff, /* those of PREVIOUS_RELEASE, which every running member has */
+	FEATURE_THIS_RELEASE = 0x800,
 };
+#define PREVIOUS_RELEASE "0.6.0"
 uint64_t store_features(void);
-uint64_t command_feature(Pb__Command__KindCase kind);
-/* The features that a member needs to apply the command: those of its kind and of the entry fields that it sets. */
+/* The features beyond FEATURES_PREVIOUS that a member needs to apply the command. */
 uint64_t command_needs(const Pb__Command *command);
 
 /* What a kind of command does if the state has changed since its proposer read it (docs/design/writes.md). */

@@ -15,6 +15,7 @@ enum { SENT = 64, APPLIED = 4096 };
 
 static struct {
 	struct core *core;
+	uint64_t id;
 	int64_t now;
 	uint64_t term, voted_for;
 	unsigned writes, stored; /* asked for, told to be done */
@@ -36,6 +37,10 @@ static struct {
 	struct watermark lost;
 	bool vote_pending, disk_hangs; /* the vote record is stored at once, unless the disk hangs */
 	enum core_link links[CONF_MAX + 1];
+	/* Until set_links, the peers have shared their watermarks and grant pre-votes, and `sent` omits both. */
+	bool peers_agree;
+	uint64_t pre_vote_round[CONF_MAX + 1];
+	bool has_shared[CONF_MAX + 1];
 } box;
 static struct err err;
 static struct core_submission submissions[64]; /* of one test; those that were refused too */
@@ -66,6 +71,10 @@ static inline void io_log_reset(void *ctx, uint64_t next)
 static inline bool io_send(void *ctx, uint64_t to, const struct peer_message *message)
 {
 	(void)ctx;
+	if (box.peers_agree && message->kind == PEER_PRE_VOTE && to <= CONF_MAX)
+		box.pre_vote_round[to] = message->pre_vote.round;
+	if (box.peers_agree && message->kind >= PEER_PRE_VOTE)
+		return true;
 	if (box.n_sent == SENT)
 		return false;
 	box.to[box.n_sent] = to;
@@ -176,6 +185,7 @@ static inline void store_votes(void)
 
 static inline void set_links(enum core_link link)
 {
+	box.peers_agree = false;
 	for (unsigned i = 0; i <= CONF_MAX; i++)
 		box.links[i] = link;
 }
@@ -202,8 +212,10 @@ static inline enum code start(const struct core_recovered *found, uint64_t id)
 
 	memset(&box, 0, sizeof(box));
 	used = 0;
+	box.id = id;
 	box.now = 1000;
-	set_links(CORE_LINK_BASIC); /* so that a timeout leads straight to a campaign */
+	set_links(CORE_LINK_UP);
+	box.peers_agree = true;
 	rand_use_seed(1);
 	return core_start(&options, found, &box.core, &err);
 }
@@ -218,10 +230,34 @@ static inline void start_founder(unsigned voters, uint64_t id)
 	entry_unref(entry);
 }
 
+static inline void play_peers(void)
+{
+	struct core_status status;
+
+	core_status(box.core, &status);
+	for (unsigned i = 0; box.peers_agree && i < status.conf.n; i++) {
+		uint64_t id = status.conf.servers[i].id;
+		struct peer_message marks = { .kind = PEER_WATERMARKS, .term = status.now.term };
+		struct peer_message grant = { .kind = PEER_PRE_VOTE_RESULT, .term = status.now.term };
+
+		if (id == box.id || id > CONF_MAX)
+			continue;
+		if (!box.has_shared[id])
+			CHECK_CODE(core_receive(box.core, id, &marks, &err), CODE_OK);
+		box.has_shared[id] = true;
+		grant.pre_vote_result.round = box.pre_vote_round[id];
+		grant.pre_vote_result.granted = true;
+		box.pre_vote_round[id] = 0;
+		if (grant.pre_vote_result.round != 0)
+			CHECK_CODE(core_receive(box.core, id, &grant, &err), CODE_OK);
+	}
+}
+
 static inline void tick(int64_t ms)
 {
 	box.now += ms;
 	core_tick(box.core, box.now);
+	play_peers();
 	store_votes();
 	core_flush(box.core);
 }
@@ -254,6 +290,7 @@ static inline enum code submit(unsigned n)
 
 static inline void receive(uint64_t from, struct peer_message *message)
 {
+	play_peers();
 	CHECK_CODE(core_receive(box.core, from, message, &err), CODE_OK);
 	peer_message_done(message);
 	store_votes();

@@ -253,8 +253,6 @@ void check_sent(struct node *node, uint64_t to, const struct peer_message *messa
 	bool granted = message->kind == PEER_VOTE_RESULT && message->vote_result.granted;
 	uint64_t voted_for = granted ? to : node->id, last;
 
-	if (message->kind >= PEER_PRE_VOTE && nodes[to].old)
-		violation("node %" PRIu64 " sends kind %d to an earlier release", node->id, message->kind);
 	if (granted || message->kind == PEER_VOTE) {
 		if (node->term < message->term || (node->term == message->term && node->voted_for != voted_for))
 			violation("node %" PRIu64 " votes for %" PRIu64 " in term %" PRIu64 " and has not stored it",

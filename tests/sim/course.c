@@ -199,8 +199,6 @@ static void restart(struct node *nobody, void *arg, uint64_t id)
 	(void)nobody, (void)arg;
 	if (node->up || !node->exists || node->removed_told)
 		return;
-	if (node->old && sim_chance(100)) /* a rolling upgrade */
-		node->old = false;
 	node_boot(node);
 }
 
@@ -538,7 +536,7 @@ static void grow(struct node *nobody, void *arg, uint64_t number)
 /* -- begin and end
  * ---------------------------------------------------------------------------------------------------------------- */
 
-void course_found(unsigned n, bool mixed)
+void course_found(unsigned n)
 {
 	struct conf conf = { 0 };
 	struct entry *entry;
@@ -549,7 +547,6 @@ void course_found(unsigned n, bool mixed)
 		memset(&nodes[i], 0, sizeof(nodes[i]));
 		nodes[i].id = (uint64_t)i;
 		nodes[i].memory = sim_chance(500) ? 4096 << sim_rand(8) : 0;
-		nodes[i].old = mixed && sim_chance(500);
 	}
 	for (unsigned i = 1; i <= voters; i++) {
 		snprintf(address, sizeof(address), "n%u", i);
@@ -574,7 +571,7 @@ void course_begin(void)
 
 	healed = false;
 	memset(&growth, 0, sizeof(growth));
-	course_found(sizes[options.seed % 4], options.seed % 3 == 0);
+	course_found(sizes[options.seed % 4]);
 	next_id = voters == 1 ? NODES + 1 : voters + 1; /* until it has grown */
 	again(client, 1, 400);
 	again(reader, 1, 400);

@@ -353,7 +353,7 @@ void gray_run(void)
 
 	voters = options.seed % 2 == 1 ? 3 : 5;
 	idle_ms = options.seed % 3 == 1 && !options.failovers ? 110 : 0;
-	course_found(voters, false);
+	course_found(voters);
 	if (sim_chance(500))
 		course_checkpoints();
 	writing = true;

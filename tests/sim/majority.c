@@ -16,7 +16,6 @@ enum {
 	CONFS_MAX = 256,
 	SETTLE_MS = 400, /* what was in flight at the fork proves nothing */
 	LIMIT_MS = 25000,
-	LIMIT_WITHOUT_PRE_VOTE_MS = 10 * LIMIT_MS,
 	VICTIM_TRIES = 6,
 };
 
@@ -109,21 +108,6 @@ static void describe_survivors(struct buf *out)
 	}
 }
 
-/* Without pre-vote, voters that do not know of a promotion keep raising the term, and do not tell the promoted node.
- * If only that node can win, it needs a lucky timeout. */
-static int64_t limit_ms(const struct candidates *all)
-{
-	for (const struct conf *conf = all->confs; conf < all->confs + all->n; conf++) {
-		for (unsigned i = 0; i < conf->n; i++) {
-			const struct node *node = &nodes[conf->servers[i].id];
-
-			if (conf->servers[i].role == CONF_VOTER && node->exists && node->old)
-				return LIMIT_WITHOUT_PRE_VOTE_MS;
-		}
-	}
-	return LIMIT_MS;
-}
-
 static void require_progress(const struct candidates *all)
 {
 	unsigned lost = choose_minority(all);
@@ -138,7 +122,7 @@ static void require_progress(const struct candidates *all)
 			node_crash(node, true);
 		node->exists = false;
 	}
-	deadline = began + limit_ms(all);
+	deadline = began + LIMIT_MS;
 	options.fault_ms = deadline; /* the clients write until then */
 	options.verbose = false;
 	course_heal();

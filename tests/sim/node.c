@@ -366,16 +366,9 @@ __attribute__((noreturn)) static void io_fatal(void *ctx, const char *why)
 	violation("node %" PRIu64 ": %s", ((struct node *)ctx)->id, why);
 }
 
-/* A node of an earlier release asks nobody for a pre-vote, which is how the core treats peers of that release. */
-static enum core_link io_link(void *ctx, uint64_t peer)
+static enum core_link io_link(void *ctx __attribute__((unused)), uint64_t peer)
 {
-	const struct node *node = ctx;
-
-	if (node->old)
-		return CORE_LINK_BASIC;
-	if (!nodes[peer].up)
-		return CORE_LINK_DOWN;
-	return nodes[peer].old ? CORE_LINK_BASIC : CORE_LINK_FULL;
+	return nodes[peer].up ? CORE_LINK_UP : CORE_LINK_DOWN;
 }
 
 __attribute__((noreturn)) static void io_diverged(void *ctx, uint64_t leader, uint64_t index, uint64_t commit)

@@ -96,7 +96,6 @@ struct node {
 	bool voting; /* a write of the vote record is under way */
 	uint64_t voting_term, voting_for;
 
-	bool old; /* runs a release without pre-vote */
 	bool rolled_back;
 	struct watermark lost; /* the rollback record on its disk */
 	int64_t disk_hangs_until, disk_slow_until, disk_slow_ms;
@@ -182,7 +181,7 @@ extern struct counters counters;
 /* -- the course of a run
  * -------------------------------------------------------------------------------------------------- */
 
-void course_found(unsigned voters, bool mixed); /* mixed: some nodes run a release without pre-vote */
+void course_found(unsigned voters);
 void course_checkpoints(void);
 void course_report_death(const struct node *node);
 void course_begin(void);

@@ -95,53 +95,6 @@ SLOW_TEST(v6_members_are_waited_for_and_those_that_are_not_are_named)
 	end_trio(&trio);
 }
 
-/* A kind of command waits until every member knows it; those that all know go on. */
-TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
-{
-	Pb__EntryCreate create = PB__ENTRY_CREATE__INIT;
-	const Pb__Command later = { .kind_case = PB__COMMAND__KIND_AUTHORITY_RIPE };
-	const Pb__Command first = { .kind_case = PB__COMMAND__KIND_ENTRY_CREATE, .entry_create = &create };
-	Pb__Command deletion = { .kind_case = PB__COMMAND__KIND_ENTRY_DELETE };
-	struct err err = { 0 };
-	struct trio trio;
-	struct replica *r;
-	const struct member_report *words;
-
-	CHECK_NUM(command_feature(first.kind_case), FEATURE_FIRST);
-	CHECK_NUM(command_feature(PB__COMMAND__KIND_JOIN_REDEEM), FEATURE_FIRST);
-	CHECK_NUM(command_feature(later.kind_case), FEATURE_SECOND);
-	make_trio(&trio);
-	for (int i = 0; i < NODES; i++)
-		replica_set_ports(trio.nodes[i].replica, true);
-	await_census(&trio.nodes[0], NODES);
-	r = trio.nodes[0].replica;
-	admission_enable_features(r, &deletion);
-	CHECK(deletion.unique_versions);
-	CHECK_CODE(admission_check(r, &later, &err), CODE_OK);
-	CHECK_NUM(admission_required_features(r), FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY |
-							  FEATURE_SETTINGS | FEATURE_ROTATION_HISTORY |
-							  FEATURE_REVOCATIONS | FEATURE_HINT_AGE |
-							  FEATURE_EXPECTATIONS | FEATURE_TRUST_RECORDS);
-	stop(&trio.nodes[2]);
-	pthread_mutex_lock(&r->lock);
-	words = member_reports_get(r, 3);
-	CHECK(words != NULL);
-	((struct member_report *)words)->features = 0; /* as a member of the first version says */
-	pthread_mutex_unlock(&r->lock);
-	CHECK_CODE(admission_check(r, &later, &err), CODE_UNAVAILABLE);
-	CHECK(strstr(err.text, "member 'n3' (version " VERSION ") does not support this change") != NULL);
-	CHECK_CODE(admission_check(r, &first, &err), CODE_OK);
-	CHECK_CODE(admission_check(r, &deletion, &err), CODE_UNAVAILABLE);
-	admission_enable_features(r, &deletion);
-	CHECK(!deletion.unique_versions);
-	CHECK_CODE(admission_check(r, &deletion, &err), CODE_OK);
-	start(&trio.nodes[2]);
-	started(&trio.nodes[2]);
-	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; admission_check(r, &later, &err) != CODE_OK; usleep(20000))
-		CHECK(clock_mono_ms() < end_ms);
-	end_trio(&trio);
-}
-
 TEST(v13_nothing_is_pruned_while_time_is_doubtful)
 {
 	struct server node;

@@ -39,7 +39,7 @@ static void watermark_from(uint64_t from, struct watermark mark)
 static void start_current(unsigned voters, uint64_t id)
 {
 	start_founder(voters, id);
-	set_links(CORE_LINK_FULL);
+	set_links(CORE_LINK_UP);
 	for (uint64_t from = 1; from <= voters; from++)
 		if (from != id)
 			watermark_from(from, (struct watermark){ .id = id });
@@ -333,22 +333,6 @@ TEST(r20_a_stale_pre_vote_teaches_the_term)
 	core_free(box.core);
 }
 
-TEST(r20_an_earlier_release_is_not_asked)
-{
-	start_current(3, 1);
-	box.links[3] = CORE_LINK_BASIC;
-	tick(700);
-	answer_pre_vote(2, 1, false, true);
-	tick(50);
-	CHECK_NUM(box.role.term, 1); /* 2 has a leader */
-	for (unsigned i = 0; i < box.n_sent; i++)
-		CHECK(box.to[i] != 3);
-	tick(700);
-	tick(50); /* 2 is silent, so the vote of 3 is assumed */
-	CHECK(last_sent(PEER_VOTE, 3) != NULL);
-	core_free(box.core);
-}
-
 TEST(voters_take_turns_after_the_leader_died)
 {
 	for (uint64_t id = 2; id <= 3; id++) {
@@ -430,7 +414,7 @@ TEST(r24_watermarks_are_committed_shared_and_outlast_the_leadership)
 	acknowledge(2, 4);
 	CHECK_NUM(peer_now(2).acknowledged, 2); /* 3 and 4 may still be replaced */
 	store_all();
-	set_links(CORE_LINK_FULL);
+	set_links(CORE_LINK_UP);
 	tick(100);
 	shared = last_sent(PEER_WATERMARKS, 3);
 	CHECK(shared->watermarks.n == 3 && shared->watermarks.of[0].id == 2 && shared->watermarks.of[0].index == 4);
@@ -480,7 +464,7 @@ TEST(r24_no_second_vote_in_a_lost_term)
 TEST(r24_a_restarted_node_waits_briefly_for_the_watermarks)
 {
 	start_founder(3, 1);
-	box.links[2] = CORE_LINK_FULL;
+	box.links[2] = CORE_LINK_UP;
 	box.links[3] = CORE_LINK_DOWN;
 	watermark_from(2, (struct watermark){ .id = 1 });
 	CHECK(!grants_pre_vote(2, 2, 1, 1));
@@ -493,12 +477,12 @@ TEST(r24_a_restarted_node_waits_briefly_for_the_watermarks)
 TEST(r24_a_restarted_node_waits_longer_for_a_voter_that_runs)
 {
 	start_founder(3, 1);
-	box.links[2] = CORE_LINK_FULL;
+	box.links[2] = CORE_LINK_UP;
 	box.links[3] = CORE_LINK_OPENING;
 	watermark_from(2, (struct watermark){ .id = 1 });
 	tick(2000);
 	CHECK(!grants_pre_vote(2, 2, 1, 1));
-	box.links[3] = CORE_LINK_FULL;
+	box.links[3] = CORE_LINK_UP;
 	tick(200);
 	CHECK(last_sent(PEER_WATERMARKS, 3)->watermarks.wants_reply);
 	CHECK(!grants_pre_vote(2, 2, 1, 1));
@@ -510,7 +494,7 @@ TEST(r24_a_restarted_node_waits_longer_for_a_voter_that_runs)
 TEST(r24_the_watermarks_of_a_leader_suffice_after_its_death)
 {
 	start_founder(3, 1);
-	set_links(CORE_LINK_FULL);
+	set_links(CORE_LINK_UP);
 	watermark_from(2, (struct watermark){ .id = 1 });
 	heartbeat(2, 1);
 	core_leader_died(box.core, 2);
@@ -556,7 +540,7 @@ TEST(r24_a_rejection_is_answered_with_the_watermarks)
 	struct peer_message rejection = { .kind = PEER_APPEND_RESULT, .term = 2, .append_result = { 2, 1 } };
 
 	lead_three();
-	set_links(CORE_LINK_FULL);
+	set_links(CORE_LINK_UP);
 	tick(100);
 	box.n_sent = 0;
 	receive(3, &rejection);

@@ -386,7 +386,7 @@ TEST(r11_a_member_votes_whatever_its_own_log_says)
 	CHECK_CODE(start(&found, 4), CODE_OK);
 	entry_unref(entry);
 	tick(5000);
-	set_links(CORE_LINK_FULL);
+	set_links(CORE_LINK_UP);
 	receive(2, &pre_vote);
 	CHECK(last_sent(PEER_PRE_VOTE_RESULT, 2)->pre_vote_result.granted);
 	receive(2, &vote);

@@ -28,15 +28,15 @@ TEST(a_command_needs_the_features_of_the_fields_that_it_sets)
 	for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
 		entry = (Pb__Entry)PB__ENTRY__INIT;
 		entry.admin = true;
-		CHECK_NUM(command_needs(&commands[i]), FEATURE_FIRST);
+		CHECK_NUM(command_needs(&commands[i]), 0);
 		entry.hint = "h";
-		CHECK_NUM(command_needs(&commands[i]), FEATURE_FIRST | HINT_FEATURE);
+		CHECK_NUM(command_needs(&commands[i]), HINT_FEATURE);
 		entry.dns_names = &entry.hint;
 		entry.n_dns_names = 1;
-		CHECK_NUM(command_needs(&commands[i]), FEATURE_FIRST | HINT_FEATURE | DNS_FEATURE);
+		CHECK_NUM(command_needs(&commands[i]), HINT_FEATURE | DNS_FEATURE);
 	}
 	CHECK_NUM(command_needs(&(Pb__Command){ .kind_case = PB__COMMAND__KIND_RESTORE }),
-		  FEATURE_SECOND | HINT_FEATURE | DNS_FEATURE);
+		  HINT_FEATURE | DNS_FEATURE);
 }
 
 /* Makes the member's last report look like that of a version without the feature. */

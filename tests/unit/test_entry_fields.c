@@ -15,7 +15,7 @@
 #include <stdlib.h>
 
 enum { REVISION = 11, CREATED_AT = 15, SET_BY_SERVER = 1 << REVISION | 1 << CREATED_AT };
-enum { RELEASED_FIELDS = 16, RELEASED_FEATURES = FEATURE_FIRST | FEATURE_SECOND }; /* as of 0.2.0 */
+enum { RELEASED_FIELDS = 16 };
 
 static const ProtobufCFieldDescriptor *named(const ProtobufCMessageDescriptor *type, const char *name)
 {
@@ -77,7 +77,7 @@ TEST(every_new_field_has_a_new_feature)
 	ENTRY_FIELDS_FOR (field) {
 		uint64_t feature = entry_fields[field->id].feature;
 
-		if (field->id > RELEASED_FIELDS && (feature == 0 || (feature & RELEASED_FEATURES) != 0))
+		if (field->id > RELEASED_FIELDS && (feature == 0 || (feature & FEATURES_PREVIOUS) != 0))
 			fail_msg("%s needs a feature bit that no released version announces", field->name);
 	}
 	/* The feature check does not look inside messages, so a new setting must be a field of Entry itself. */

@@ -77,19 +77,16 @@ static const char *refusal(struct state *s, Pb__Expectation *expectation)
 {
 	Pb__Command *command = command_new(s->arena, KIND(ENTRY_CREATE));
 	const char *id = arena_printf(s->arena, REGISTRAR_IDS "%d", (int)store_applied(s->store));
-	enum code before;
 	Pb__Outcome *outcome;
 	Pb__Entry *entry;
 
 	command->entry_create->entry = state_entry(s, id, "/parent", arena_printf(s->arena, "/%s", id), "a:1");
 	command->expects = &expectation;
 	command->n_expects = 1;
-	CHECK(command_needs(command) & FEATURE_EXPECTATIONS);
-	before = view_check_expectations(state_view(s), command, TD, &err);
 	outcome = state_apply(s, command);
-	CHECK_NUM(outcome->code, before);
-	CHECK(before == CODE_OK || before == CODE_ABORTED);
-	CHECK_CODE(view_entry(state_view(s), id, s->arena, &entry, &err), before == CODE_OK ? CODE_OK : CODE_NOT_FOUND);
+	CHECK(outcome->code == CODE_OK || outcome->code == CODE_ABORTED);
+	CHECK_CODE(view_entry(state_view(s), id, s->arena, &entry, &err),
+		   outcome->code == CODE_OK ? CODE_OK : CODE_NOT_FOUND);
 	return outcome->message;
 }
 

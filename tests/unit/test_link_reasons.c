@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The reason of an error on a connection between members, also with the encoding of releases up to 0.3.0. */
+/* The reason of an error on a connection between members. */
 #include "base/reason.h"
 #include "lib/link_nodes.h"
 #include "raft/link/link_inside.h"
@@ -62,31 +62,15 @@ TEST(only_the_reasons_of_the_protocol_cross_a_link)
 	stop_all();
 }
 
-TEST(an_older_member_answers)
+TEST(an_error_without_a_reason)
 {
 	char text[1000];
 
 	two_up(&a, &b);
 	CHECK_NUM(REFUSE_WITH(""), 0);
-	CHECK_NUM(REFUSE_WITH("no\0"), REASON_IN_DOUBT);
-	CHECK_NUM(REFUSE_WITH("outcome unknown: from release 0.1.0"), REASON_IN_DOUBT);
-	CHECK_NUM(REFUSE_WITH("'n3' is unreachable"), 0);
+	CHECK_NUM(REFUSE_WITH("no\0"), 0);
 	memset(text, 'x', sizeof text); /* it fills its buffer, which has to grow for the NUL */
 	CHECK_NUM(refuse_with_bytes(text, sizeof text), 0);
 	CHECK_BYTES(received.data, text, sizeof text);
-	stop_all();
-}
-
-/* Releases 0.2.0 and 0.3.0 read any byte after the text as "in doubt". */
-TEST(an_older_member_asks)
-{
-	two_up(&a, &b);
-	for (int reason = REASON_UNREACHABLE; reason <= 0; reason++) {
-		struct incoming *incoming = request();
-
-		((struct asking *)call.inside)->id = incoming->id &= INT64_MAX;
-		refuse(incoming, &(struct err){ .reason = reason, .text = "no" });
-		CHECK_NUM(received.len, reason == REASON_IN_DOUBT ? 3 : 2);
-	}
 	stop_all();
 }

@@ -156,7 +156,7 @@ TEST(its_batches_cannot_pass_for_another_members)
 {
 	CHECK_CODE(sift_with_origin(signer_origin(3, UINT64_MAX)), CODE_OK);
 	CHECK_CODE(sift_with_origin(signer_origin(1, UINT64_MAX)), CODE_FAILED_PRECONDITION);
-	CHECK_CODE(sift_with_origin(12345), CODE_OK); /* release 0.5.0 */
+	CHECK_CODE(sift_with_origin(12345), CODE_FAILED_PRECONDITION);
 	CHECK(signer_origin(1, UINT64_MAX) <= INT64_MAX);
 }
 

@@ -395,7 +395,6 @@ TEST(a_plan_changes_both_roles_or_neither)
 	struct state s;
 
 	begin_with_spare(&s);
-	CHECK_NUM(command_feature(PB__COMMAND__KIND_MEMBER_PLAN), FEATURE_THIRD);
 	CHECK_NUM(plan_swap(&s, 3, 4, 77), CODE_UNAVAILABLE); /* decided in another term */
 	CHECK_NUM(plan_swap(&s, 3, 5, 0), CODE_FAILED_PRECONDITION);
 	CHECK_NUM(plan_swap(&s, 5, 4, 0), CODE_FAILED_PRECONDITION);

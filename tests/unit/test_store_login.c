@@ -122,7 +122,6 @@ TEST(a_login_is_forgotten_30_days_after_its_end)
 	struct state s;
 
 	state_begin(&s);
-	CHECK_NUM(command_feature(PB__COMMAND__KIND_LOGIN_CREATE), FEATURE_LOGINS);
 	create(&s, "a", "alice", "token");
 	s.now_ms += INT64_C(29) * DAY_S * 1000;
 	create(&s, "b", "bob", "token");

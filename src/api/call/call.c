@@ -92,14 +92,15 @@ static enum code keep_request(struct call *call, Pb__Command *command)
 	return CODE_OK;
 }
 
-/* Requests of two methods can have the same bytes, and a handler cannot use another method's outcome. Released versions
- * hash only the bytes, and a retry may reach such a member. So the method counts only where none can be involved. */
+/* Requests of two methods can have the same bytes, and a handler cannot use another method's outcome. The digest is
+ * stored, and a retry may reach a member of another release. So the oldest commands keep a digest of the bytes alone. */
 static uint8_t *digest_request(struct call *call, const Pb__Command *command)
 {
 	uint8_t *digest = SHA256(call->request.data, call->request.len, arena_alloc(call->arena, SHA256_DIGEST_LENGTH));
 	OWN_BUF both = { 0 };
 
-	if (call->caller->roles == NULL && command_feature(command->kind_case) < FEATURE_HISTORY)
+	if (call->caller->roles == NULL && command->kind_case != PB__COMMAND__KIND_COMPARE_AND_SET &&
+	    command->kind_case < PB__COMMAND__KIND_ROLE_SET)
 		return digest;
 	buf_append(&both, digest, SHA256_DIGEST_LENGTH);
 	buf_append(&both, call->route->path, strlen(call->route->path));

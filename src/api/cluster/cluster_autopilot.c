@@ -113,18 +113,6 @@ static void add_settings(struct call *call, Pb__ClusterStatus *status, const str
 				"The leader's settings apply. Use the same autopilot {} block on every member.") });
 }
 
-static void add_inactive(struct call *call, Pb__ClusterStatus *status, const struct replica_member *member)
-{
-	cluster_add_problem(call->arena, status, &(struct cluster_problem){
-		.code = "autopilot_inactive",
-		.member = member->name,
-		.text = arena_printf(call->arena,
-				     "the autopilot is inactive because %s (version %s) does not support it",
-				     member->name, member->software),
-		.remedy = arena_printf(call->arena, "Upgrade %s. Until then, failed voters are not replaced.",
-				       member->name) });
-}
-
 static void add_paused(struct call *call, Pb__ClusterStatus *status, int64_t until_ms)
 {
 	char until[GO_TIME_MAX];
@@ -146,18 +134,13 @@ void cluster_add_autopilot_problems(struct call *call, const struct replica_clus
 	const struct replica_member *leader = replica_member_named(cluster, cluster->leader_name);
 	const struct replica_member *reference = leader != NULL && leader->autopilot != NULL ? leader : cluster->self;
 	int64_t paused_until_ms = autopilot_paused_until_ms(call->server->replica);
-	bool replaces = paused_until_ms == 0;
 
-	for (size_t i = 0; i < cluster->n; i++)
-		replaces &= !cluster->members[i].lacks_autopilot;
-	status->replace_after_s = replaces ? reference->autopilot->replace_after_ms / 1000 : 0;
+	status->replace_after_s = paused_until_ms == 0 ? reference->autopilot->replace_after_ms / 1000 : 0;
 	for (const struct replica_member *member = cluster->members; member < cluster->members + cluster->n; member++) {
 		if (member->health_index < 0)
 			continue;
 		if (member->role == CLUSTER_LEARNER && leader != NULL)
 			add_waiting_learner(call, cluster, status, member);
-		if (member->lacks_autopilot)
-			add_inactive(call, status, member);
 		if (member->autopilot != NULL)
 			add_settings(call, status, reference, member);
 	}

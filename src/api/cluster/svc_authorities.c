@@ -68,7 +68,7 @@ static Pb__AuthorityNode *report_of(struct call *call, const struct replica_memb
 		node->error = "it is unreachable";
 	else if (answer->code == CODE_DEADLINE_EXCEEDED)
 		node->error = "timed out";
-	else if (answer->code != CODE_UNIMPLEMENTED && answer->code != CODE_PERMISSION_DENIED) /* release 0.2.0 */
+	else if (answer->code != CODE_PERMISSION_DENIED)
 		node->error = answer->error[0] != '\0' ? answer->error : "it did not answer";
 	return node;
 }

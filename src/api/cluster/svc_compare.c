@@ -3,7 +3,6 @@
  * store (store/compare.h), so that it is part of the write. */
 #include "api/auth/auth_role.h"
 #include "api/auth/signer_rights.h"
-#include "api/call/features.h"
 #include "api/handlers/batch.h"
 #include "api/handlers/bundle_audit.h"
 #include "api/handlers/entry_audit.h"
@@ -361,8 +360,7 @@ static enum code check_request(struct call *call, const Pb__CompareAndSetRequest
 		permissions |= req->writes[i]->kind == PB__OBJECT_KIND__ENTRY ? CONFIG_SIGNER_ENTRIES
 									      : CONFIG_SIGNER_FEDERATION;
 	TRY(signer_may(call, permissions & CONFIG_SIGNER_ENTRIES));
-	TRY(signer_may(call, permissions & CONFIG_SIGNER_FEDERATION));
-	return call_require_features(call, FEATURE_HISTORY, "atomic changes");
+	return signer_may(call, permissions & CONFIG_SIGNER_FEDERATION);
 }
 
 enum code cluster_compare_and_set(struct call *call, const void *request, void *reply)

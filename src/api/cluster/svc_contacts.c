@@ -205,11 +205,10 @@ static void add_contact(const struct query *query, const Pb__AgentContact *conta
 	ARENA_PUSH(arena, out->contacts, out->n_contacts, copy);
 }
 
-/* Members of earlier releases ignore the filters. */
+/* Members filter by key, and two IDs can have the same key. */
 static bool is_wanted(const struct query *query, const Pb__AgentContact *contact)
 {
 	return (query->id[0] == '\0' || strcmp(query->id, contact->id) == 0) &&
-	       (!query->only_refusing || contact->n_refusals > 0) &&
 	       roles_see(query->call->caller->roles, PERMIT_AGENTS_READ, contact->id);
 }
 

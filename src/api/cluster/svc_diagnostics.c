@@ -38,11 +38,8 @@ static Pb__MemberDiagnostics *report_of(struct call *call, const struct member_a
 	if (report != NULL && report->facts != NULL)
 		return report;
 	report = pb_new(&pb__member_diagnostics__descriptor, call->arena);
-	report->failure = answer->code == CODE_UNIMPLEMENTED       ? "unsupported"
-			  : answer->code == CODE_PERMISSION_DENIED ? "denied"
-								   : "unreachable";
+	report->failure = answer->code == CODE_PERMISSION_DENIED ? "denied" : "unreachable";
 	report->error = answer->code == CODE_DEADLINE_EXCEEDED ? "it did not answer in time"
-			: answer->code == CODE_UNIMPLEMENTED   ? "it runs an older version"
 			: answer->code == CODE_OK              ? "its answer is empty"
 							       : answer->error;
 	return report;

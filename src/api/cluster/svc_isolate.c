@@ -91,14 +91,6 @@ enum code isolation_answer(struct call *call, const void *request, struct buf *o
 
 /* --- the member that has received the call --- */
 
-static enum code refusal_of(struct call *call, const char *name, const struct member_answer *answer)
-{
-	if (answer->code == CODE_UNIMPLEMENTED)
-		return err_set(call->err, CODE_FAILED_PRECONDITION,
-			       "member '%s' does not support this drill; upgrade it first", name);
-	return err_set(call->err, CODE_FAILED_PRECONDITION, "member '%s' cannot take part: %s", name, answer->error);
-}
-
 /* Adds the members' fail_closed paths to `out`. */
 static enum code ask_all(struct call *call, const Pb__MemberIsolateRequest *message, Pb__Isolation *out)
 {
@@ -120,7 +112,8 @@ static enum code ask_all(struct call *call, const Pb__MemberIsolateRequest *mess
 		const Pb__Isolation *answer = members[i].self ? &own : answers[i].reply;
 
 		if (answer == NULL)
-			return refusal_of(call, members[i].name, &answers[i]);
+			return err_set(call->err, CODE_FAILED_PRECONDITION, "member '%s' cannot take part: %s",
+				       members[i].name, answers[i].error);
 		for (size_t k = 0; k < answer->n_fail_closed; k++)
 			ARENA_PUSH(call->arena, out->fail_closed, out->n_fail_closed, answer->fail_closed[k]);
 	}

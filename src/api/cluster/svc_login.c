@@ -2,7 +2,6 @@
 /* The calls that create, redeem, list and revoke logins (docs/design/logins.md). They work on a single server too. */
 #include "access.pb-c.h"
 #include "api/auth/auth_login.h"
-#include "api/call/features.h"
 #include "api/cluster/api_addresses.h"
 #include "api/handlers/svc.h"
 #include "base/token_text.h"
@@ -85,10 +84,8 @@ enum code login_create(struct call *call, const void *request, void *reply)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the ID or the keys of the login are malformed");
 	TRY(check_time(call, "the lifetime of a login", in->lifetime_s, LIMIT_LOGIN_DAYS));
 	TRY(check_time(call, "the lifetime of a login token", in->token_ttl_s, LIMIT_LOGIN_TOKEN_DAYS));
-	if (in->role[0] != '\0') {
+	if (in->role[0] != '\0')
 		TRY(role_check_name(in->role, call->err));
-		TRY(call_require_features(call, FEATURE_HISTORY, "roles"));
-	}
 	create->id = in->id;
 	create->role = in->role;
 	create->name = in->name;

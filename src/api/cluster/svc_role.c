@@ -2,7 +2,6 @@
 /* The calls that set, delete, list and check roles (docs/design/roles.md). No role may make them. */
 #include "api/auth/auth_login.h"
 #include "api/auth/auth_role.h"
-#include "api/call/features.h"
 #include "api/handlers/role_warning.h"
 #include "api/handlers/svc.h"
 #include "base/fault.h"
@@ -59,7 +58,6 @@ enum code cluster_role_set(struct call *call, const void *request, void *reply)
 		       LIST_FIELD(call, role, permissions), LIST_FIELD(call, role, paths),
 		       LIST_FIELD(call, role, parents), LIST_FIELD(call, role, dns_names),
 		       LIST_FIELD(call, role, federates_with), LIST_FIELD(call, role, agents));
-	TRY(call_require_features(call, FEATURE_HISTORY, "roles"));
 	command->role_set = pb_new(&pb__role_set__descriptor, call->arena);
 	command->role_set->role = role;
 	TRY(call_propose(call, command, &outcome));
@@ -79,7 +77,6 @@ enum code cluster_role_delete(struct call *call, const void *request, void *repl
 
 	TRY(role_check_name(name, call->err));
 	CALL_AUDIT_ADD(call, KV("name", name));
-	TRY(call_require_features(call, FEATURE_HISTORY, "roles"));
 	command->role_delete = pb_new(&pb__role_delete__descriptor, call->arena);
 	command->role_delete->name = name;
 	TRY(call_propose(call, command, &outcome));

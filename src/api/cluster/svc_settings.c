@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.Settings and Cluster.SettingsChange. Nothing is proposed until the running members have checked the new
  * settings. Each member then applies them automatically (daemon/settings_task.h). */
-#include "api/call/features.h"
 #include "api/cluster/ask_members.h"
 #include "api/cluster/cluster_status.h"
 #include "api/cluster/member_calls.h"
@@ -90,8 +89,7 @@ static enum code ask_others(struct call *call, const Pb__SettingsCheckRequest *r
 	};
 
 	for (size_t i = 0; i < round->n; i++)
-		if (i != round->self && settings_member_is_up(&round->members[i]) &&
-		    !(is_quick && settings_member_is_old(&round->members[i], round->reports[i])))
+		if (i != round->self && settings_member_is_up(&round->members[i]))
 			round->answers[i].member = round->members[i].id;
 	return ask_members(call, &question, round->answers, round->n, call->arena);
 }
@@ -239,27 +237,9 @@ static bool needs_only_parsing(const Pb__SettingsSet *set, const Pb__SettingsCha
 			return false;
 	}
 	for (size_t i = 0; i < round->n; i++)
-		if (round->reports[i] != NULL && round->reports[i]->phase != 0 &&
-		    round->reports[i]->started == checksum)
+		if (round->reports[i] != NULL && round->reports[i]->started == checksum)
 			return true;
 	return checksum == settings_restart_checksum(set->expected);
-}
-
-static enum code check_versions(struct call *call, const struct settings *settings, const struct round *round)
-{
-	for (size_t i = 0; i < round->n; i++)
-		for (size_t k = 0; k < settings->n && settings_member_is_old(&round->members[i], round->reports[i]);
-		     k++)
-			if (setting_needs_quotes(settings->items[k].key))
-				return err_set(call->err, CODE_FAILED_PRECONDITION,
-					       "nothing was changed, because the release of %s cannot read the key "
-					       "%.200s; upgrade that member first",
-					       round->members[i].name, settings->items[k].key);
-	/* An older member could load neither this key nor any later change. Release 0.6.0 added the key and the bit. */
-	for (size_t k = 0; k < settings->n; k++)
-		if (fnmatch("*.issuer.*.customer_claim", settings->items[k].key, 0) == 0)
-			return call_require_features(call, FEATURE_EXPECTATIONS, "customer_claim");
-	return CODE_OK;
 }
 
 /* --- the change --- */
@@ -329,14 +309,12 @@ enum code cluster_settings_change(struct call *call, const void *request, void *
 	struct round round;
 
 	CALL_AUDIT_ADD(call, KV_BOOL("dry_run", in->dry_run));
-	TRY(call_require_features(call, FEATURE_SETTINGS, "shared settings"));
 	TRY(call_may_propose(call));
 	TRY(replica_barrier(call->server->replica, cluster_deadline_ms(call), call->err));
 	TRY(read_text(call, &set->expected));
 	settings = settings_split(set->expected, call->arena);
 	TRY(edit(call, in, &settings, out));
 	round = round_new(call);
-	TRY(check_versions(call, &settings, &round));
 	check.text = set->text = settings_text(&settings);
 	list_changes(call, set->expected, set->text, out);
 	check.retry = !in->dry_run && out->n_changes == 0 && may_need_restart(in);

@@ -60,7 +60,7 @@ static bool has_children(struct call *call, struct view *view, const char *id)
 	       children.n > 0;
 }
 
-/* The agent may have lost the entry since its report, and a member of release 0.5.0 does not check reports. */
+/* The agent may have lost the entry since its report. */
 static void add_problem(struct call *call, struct view *view, const Pb__KeySum *sum, Pb__EntryUsage *out)
 {
 	const char *agent = sum->problem_agent;

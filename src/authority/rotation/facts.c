@@ -362,7 +362,6 @@ static struct replica_signing describe(const struct rotation *r, struct slots *s
 
 	if (!words.signs && can_be_activated(r, waits))
 		words.waits_s = waits->issued_at_s;
-	words.rotation_fails = rotation_failures(r) > 2; /* an election can fail both kinds once */
 	words.signs &= !sign_is_stalled(slots->kind);
 	return words;
 }

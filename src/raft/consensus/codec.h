@@ -20,7 +20,6 @@ enum peer_kind {
 	PEER_TIMEOUT_NOW = 6,
 	PEER_PROBE = 7, /* a round of confirmation for reads (consensus.md "Linearizable reads") */
 	PEER_PROBE_ACK = 8,
-	/* Releases up to 0.2.0 close the connection at the kinds from here on. */
 	PEER_PRE_VOTE = 9,         /* `term` is the term in which the sender would campaign */
 	PEER_PRE_VOTE_RESULT = 10, /* `term` is the voter's own term */
 	PEER_WATERMARKS = 11,

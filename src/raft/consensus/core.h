@@ -45,8 +45,7 @@ struct core_role {
 enum core_link {
 	CORE_LINK_DOWN,
 	CORE_LINK_OPENING, /* not usable yet, but the peer's process has completed the TLS handshake */
-	CORE_LINK_BASIC, /* a release up to 0.2.0: it must not get the kinds from PEER_PRE_VOTE on */
-	CORE_LINK_FULL,
+	CORE_LINK_UP,
 };
 
 struct core_io {

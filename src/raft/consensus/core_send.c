@@ -20,7 +20,7 @@ bool core_send(struct core *core, uint64_t to, const struct peer_message *messag
 
 	if (peer != NULL)
 		rollback_share(core, peer);
-	if (to == core->id || (message->kind >= PEER_PRE_VOTE && core->io->link(core->ctx, to) != CORE_LINK_FULL))
+	if (to == core->id)
 		return false;
 	return promise_hold(core, to, message) || core->io->send(core->ctx, to, message);
 }
@@ -354,7 +354,7 @@ void core_send_message(struct core *core, const struct raft_message *message)
 	default:
 		convert(message, &out);
 		if (out.kind == PEER_VOTE)
-			out.vote.disrupt_leader = core->campaign.disrupt;
+			out.vote.disrupt_leader = true; /* a majority has agreed, or the leader has asked for it */
 		if (out.kind != 0)
 			core_send(core, message->server_id, &out);
 	}

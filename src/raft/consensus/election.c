@@ -161,7 +161,7 @@ static void ask(struct core *core)
 	election->ask_ms = core->now + (election->leader_died ? core->heartbeat / 2 : core->heartbeat);
 }
 
-static void prepare(struct core *core, uint64_t last_index, uint64_t last_term, bool ordered, bool disrupt)
+static void prepare(struct core *core, uint64_t last_index, uint64_t last_term, bool ordered)
 {
 	struct election *election = &core->campaign;
 
@@ -171,33 +171,17 @@ static void prepare(struct core *core, uint64_t last_index, uint64_t last_term, 
 	election->last_index = last_index;
 	election->last_term = last_term;
 	election->ordered = ordered;
-	election->disrupt = disrupt;
 }
 
-/* A voter of an earlier release cannot be asked. It counts as a yes, unless a voter that can be asked has a leader. */
 static void tally(struct core *core)
 {
-	unsigned majority = conf_voters(core_newest_conf(core)) / 2 + 1, granted = 1, assumed = 0;
-	bool may_assume = true;
+	unsigned granted = 1;
 
-	for (unsigned i = 0; i < core->n_peers; i++) {
-		const struct core_peer *peer = &core->peers[i];
-		enum core_link link = core->io->link(core->ctx, peer->id);
-
-		if (!is_voter(core, peer->id))
-			continue;
-		if (peer->answer == ELECTION_GRANTED)
-			granted++;
-		else if (link == CORE_LINK_BASIC || !core_rule(core, 20))
-			assumed++;
-		else if (peer->answer == ELECTION_HAS_LEADER)
-			may_assume = false;
-		else if (link == CORE_LINK_FULL && peer->answer == ELECTION_UNANSWERED)
-			may_assume &= core->now >= core->campaign.asked_ms + core->heartbeat;
-	}
-	if (granted + (may_assume ? assumed : 0) >= majority && rollback_may_lead(core))
-		prepare(core, mirror_last(core->mirror), mirror_last_term(core->mirror), false,
-			granted >= majority || core->campaign.leader_died);
+	for (unsigned i = 0; i < core->n_peers; i++)
+		if (is_voter(core, core->peers[i].id))
+			granted += core->peers[i].answer == ELECTION_GRANTED || !core_rule(core, 20);
+	if (granted > conf_voters(core_newest_conf(core)) / 2 && rollback_may_lead(core))
+		prepare(core, mirror_last(core->mirror), mirror_last_term(core->mirror), false);
 }
 
 static void campaign(struct core *core)
@@ -267,7 +251,7 @@ void core_overtake_term(struct core *core, uint64_t term)
 	if (core->now - election->behind_since_ms < OVERTAKE_AFTER_MS || core->member.transfer != NULL)
 		return;
 	core_adopt_term(core, term - own < OVERTAKE_TERMS ? term : own + OVERTAKE_TERMS);
-	prepare(core, mirror_last(core->mirror), mirror_last_term(core->mirror), true, true);
+	prepare(core, mirror_last(core->mirror), mirror_last_term(core->mirror), true);
 	core_settle(core);
 }
 
@@ -363,7 +347,7 @@ static void receive_pre_vote_result(struct core *core, uint64_t from, const stru
 	} else if (message->pre_vote_result.granted) {
 		peer->answer = ELECTION_GRANTED;
 	} else {
-		peer->answer = message->pre_vote_result.has_leader ? ELECTION_HAS_LEADER : ELECTION_REFUSED;
+		peer->answer = ELECTION_REFUSED;
 	}
 }
 
@@ -423,7 +407,7 @@ void election_receive(struct core *core, uint64_t from, const struct peer_messag
 		break;
 	case PEER_TIMEOUT_NOW: /* the order may arrive before the last entries are stored */
 		if (message->term == term_now(core) && from == election_leader(core))
-			prepare(core, message->timeout_now.last_index, message->timeout_now.last_term, true, true);
+			prepare(core, message->timeout_now.last_index, message->timeout_now.last_term, true);
 		break;
 	default:
 		break;

@@ -39,11 +39,10 @@ struct election {
 	int64_t until_ms;
 	uint64_t last_index, last_term; /* the log that this node must have */
 	bool ordered;                   /* by the leader */
-	bool disrupt;                   /* voters are to vote even if they know a leader */
 };
 
 /* A peer's latest answer in the current pre-vote round. */
-enum election_answer { ELECTION_UNANSWERED, ELECTION_GRANTED, ELECTION_REFUSED, ELECTION_HAS_LEADER };
+enum election_answer { ELECTION_UNANSWERED, ELECTION_GRANTED, ELECTION_REFUSED };
 
 void election_start(struct core *core);
 void election_stepped_down(struct core *core);

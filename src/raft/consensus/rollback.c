@@ -78,8 +78,6 @@ static bool waits_for_watermarks(const struct core *core)
 		if (peer->has_shared || !conf_is_voter(core_newest_conf(core), peer->id))
 			continue;
 		link = core->io->link(core->ctx, peer->id);
-		if (link == CORE_LINK_BASIC)
-			continue;
 		if (waited_ms < core->election || (link != CORE_LINK_DOWN && waited_ms < RUNNING_VOTER_MS))
 			return true;
 	}
@@ -149,7 +147,7 @@ void rollback_share(struct core *core, struct core_peer *peer)
 	struct peer_message out;
 
 	if (!peer->share_due || raft_current_term(&core->raft) == 0 ||
-	    core->io->link(core->ctx, peer->id) != CORE_LINK_FULL)
+	    core->io->link(core->ctx, peer->id) != CORE_LINK_UP)
 		return;
 	out = (struct peer_message){ .kind = PEER_WATERMARKS, .term = raft_current_term(&core->raft) };
 	out.watermarks.wants_reply = !peer->has_shared;

@@ -38,6 +38,7 @@ struct link_self {
 	const char *address, *api_address, *software;
 	uint64_t features; /* a bit each; the owner's (V12) */
 	uint64_t required; /* those that a member, or who wants to be one, must have */
+	const char *upgrade_advice; /* for a peer that lacks one of them */
 };
 
 /* A row of the member table. `removed` ones are not dialled; if they come they are told so (R12). This node's own row

@@ -10,7 +10,6 @@
 #include "raft/link/link_inside.h"
 
 #include "base/clock.h"
-#include "base/foreign_text.h"
 #include "base/letter.h"
 #include "base/limits.h"
 #include "base/span_text.h"
@@ -31,7 +30,7 @@ enum {
 	JOIN_REQUEST_MAX = 64 << 10, /* room for a full chain of endorsements */
 };
 
-/* In a request's ID, which all releases echo unread. Without it, only REASON_IN_DOUBT may add to an error's text. */
+/* In a request's ID. Release 0.6.0 sends the reason of an error only if it is set. */
 #define ID_WANTS_REASON (UINT64_C(1) << 63)
 
 /* --- asking --- */
@@ -263,8 +262,7 @@ void link_answer(struct link_request *request, enum code code, struct span body,
 		const uint8_t tail[] = { 0, (uint8_t)-reason_shared(err->reason) };
 
 		buf_puts(&incoming->answer, err->text);
-		buf_append(&incoming->answer, tail,
-			   incoming->id & ID_WANTS_REASON ? 2 : err->reason == REASON_IN_DOUBT);
+		buf_append(&incoming->answer, tail, sizeof tail);
 	} else if (code == CODE_OK && body.len > LINK_BODY_MAX) {
 		incoming->code = CODE_RESOURCE_EXHAUSTED;
 		buf_puts(&incoming->answer, "the response is too large");
@@ -361,9 +359,7 @@ static void take_request(struct wire *wire)
 static int reason_of(const char *text, size_t len)
 {
 	size_t end = strlen(text);
-	int reason = len == end       ? foreign_reason(FOREIGN_OLD_ERROR, text)
-		     : len == end + 1 ? REASON_IN_DOUBT
-				      : reason_shared(-(uint8_t)text[end + 1]);
+	int reason = len > end + 1 ? reason_shared(-(uint8_t)text[end + 1]) : 0;
 
 	return reason == REASON_UNREACHABLE ? 0 : reason;
 }

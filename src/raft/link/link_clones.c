@@ -148,7 +148,6 @@ void clones_witness(struct links *links, struct link_request *request)
 
 /* --- asking --- */
 
-/* Release 0.2.0 answers both methods with UNIMPLEMENTED. That is a good answer to a ping. */
 static void answered(struct link_call *call, const struct link_answer *answer)
 {
 	struct question *question = LIST_ITEM(call, struct question, call);

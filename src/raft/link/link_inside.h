@@ -35,6 +35,7 @@ struct own { /* struct link_self with strings of its own */
 	bool set;
 	char cluster_id[LINK_ID_LEN + 1], node_id[LINK_ID_LEN + 1], name[LINK_NAME_MAX + 1], trust_domain[256];
 	char address[LINK_ADDRESS_MAX + 1], api_address[LINK_ADDRESS_MAX + 1], software[64];
+	char upgrade_advice[320];
 	uint64_t epoch, starts, features, required;
 	uint8_t boot[LINK_BOOT_LEN];
 };

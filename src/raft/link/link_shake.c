@@ -25,6 +25,7 @@ void shake_own(struct own *own, const struct link_self *self)
 	COPY_TEXT(address);
 	COPY_TEXT(api_address);
 	COPY_TEXT(software);
+	COPY_TEXT(upgrade_advice);
 #undef COPY_TEXT
 	own->epoch = self->epoch;
 	own->starts = self->starts;
@@ -246,9 +247,9 @@ static void judge_features(const struct own *own, const Pb__NodeHello *words, st
 {
 	if ((words->features & own->required) != own->required)
 		REFUSE(v, LINK_REFUSED_FEATURES,
-		       "'%s' runs version %s, which does not support all features that the cluster may be using: "
-		       "upgrade it to the version of '%s' (%s) or later",
-		       words->name, words->software[0] != '\0' ? words->software : "?", own->name, own->software);
+		       "'%s' runs version %s, which is too old for '%s' (version %s): %s", words->name,
+		       words->software[0] != '\0' ? words->software : "?", own->name, own->software,
+		       own->upgrade_advice);
 }
 
 static void judge(struct wire *wire, const Pb__NodeHello *words, struct verdict *v)
@@ -380,18 +381,12 @@ static void take_refusal(struct wire *wire, const struct link_frame *frame, stru
 	const Pb__NodeRefusal *refusal = message_unpack(&pb__node_refusal__descriptor, frame->body, arena);
 	const char *text = refusal != NULL && plain(refusal->text, 1, 1024) ? refusal->text : "the peer gave no reason";
 	enum link_refusal reason = refusal != NULL ? (enum link_refusal)refusal->reason : LINK_REFUSED_OTHER;
-	struct err why;
 
 	if (reason == LINK_REFUSED_ROLLED_BACK && refusal->duplicate)
 		reason = LINK_REFUSED_DUPLICATE;
 	/* Only the node at a member's address counts, so that a recovered copy of its data elsewhere stops nobody. */
 	if (reason == LINK_REFUSED_EXCLUDED || (reason == LINK_REFUSED_EPOCH && refusal->excluded))
 		reason = wire->dialled ? LINK_REFUSED_EXCLUDED : LINK_REFUSED_EPOCH;
-	/* The text of release 0.5.0 and earlier suggests emptying this node's data directory. */
-	if (reason == LINK_REFUSED_UNKNOWN_KEY && wire->peer != NULL) {
-		explain_unknown_key(wire->links->self.name, peer_key_pin(wire->links->key), wire->peer->name, &why);
-		text = why.text;
-	}
 	/* These reasons retire this node for good, and a signer may not change the members. The voters will judge. */
 	if (wire->peer != NULL && wire->peer->signer &&
 	    (reason == LINK_REFUSED_REMOVED || reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE ||
