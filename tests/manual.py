@@ -27,13 +27,8 @@ def anchors(path):
         seen[name] += 1
 
 
-def moved_to(path):
-    """The new path of a page that has moved, or None."""
-    return dict(re.findall(r"(?m)^(\S+) +([^#\n]+)", read("deploy/site/moved.txt"))).get(path)
-
-
 def target_fault(path, anchor):
     """What is wrong with a reference to this file and optional anchor, or None."""
     if not os.path.exists(os.path.join(ROOT, path)):
-        return "leads to a page that has moved to " + moved_to(path) if moved_to(path) else "leads to no file"
+        return "leads to no file"
     return "leads to no heading" if anchor and anchor not in anchors(path) else None

@@ -17,10 +17,6 @@ from mkdocs.structure.files import File
 ROOT = Path(__file__).resolve().parents[2]
 LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+(?=[#)])")  # the file in a relative link
 LOGO = "src/cmd/console/page/icon.svg"
-REDIRECT = """<!doctype html><meta charset="utf-8"><meta name="robots" content="noindex"><title>Moved</title>
-<a href="%s">This page has moved.</a>
-<script>location.replace(new URL(location.hash || document.links[0].hash, document.links[0]))</script>
-"""
 headings: collections.Counter[str] = collections.Counter()  # of the current page
 rows: dict[str, dict[str, str]] = {}  # additional search entries, by location
 
@@ -127,12 +123,6 @@ def on_page_content(html: str, page: Any, **_: Any) -> str:
     return html
 
 
-def write_redirects(site: Path) -> None:
-    for line in read("deploy/site/moved.txt").splitlines():
-        old, new = (uri_of(path.partition("#")[0]).removesuffix(".md") + ".html" for path in line.split())
-        (site / old).write_text(REDIRECT % (relpath(new, dirname(old) or ".") + "".join(line.partition("#")[1:])))
-
-
 def trim_search(site: Path) -> None:
     """Pages for contributors would hide the manual's answers. Of those, the search keeps only the design titles."""
     file = site / "search/search_index.json"
@@ -151,5 +141,4 @@ def trim_search(site: Path) -> None:
 def on_post_build(config: Any) -> None:
     site = Path(config.site_dir)
     (site / "logo.svg").write_text(read(LOGO))
-    write_redirects(site)
     trim_search(site)

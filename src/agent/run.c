@@ -274,7 +274,7 @@ static int run_configured(struct run *run)
 		return 0;
 	}
 	systemd_say("", plain_error(run->err.text));
-	log_error("Agent crashed", KV("error", inline_error(run->err.text)));
+	log_error("Agent crashed", KV("error", plain_error(run->err.text)));
 	restart_delay(run->err.text);
 	return 1;
 }

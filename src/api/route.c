@@ -190,8 +190,6 @@ const struct route routes[] = {
 
 	UNARY(CLUSTER, "Status", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_status, cluster_status_request,
 	      cluster_status),
-	UNARY(CLUSTER, "BackupOverview", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_backup_overview,
-	      backup_overview_request, backup_overview),
 	UNARY(CLUSTER, "ApiAddresses", ONLOOKERS | ROLE(ANY_ROLE), TCP, AUDIT_NOT, cluster_api_addresses,
 	      api_addresses_request, api_addresses),
 	UNARY(CLUSTER, "AgentContacts", ONLOOKERS | ROLE(AGENTS_READ), TCP, AUDIT_NOT, cluster_agent_contacts,

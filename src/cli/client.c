@@ -4,7 +4,7 @@
 #include "cli/client.h"
 
 #include "base/clock.h"
-#include "base/foreign_text.h"
+#include "base/reason.h"
 #include "cli/context.h"
 #include "cli/flags.h"
 #include "cli/terminal.h"
@@ -34,6 +34,7 @@ struct client {
 	int64_t timeout_ms;
 	size_t response_max; /* 0, the default, for a server that is not verified */
 	const char *context_name, *login_id; /* NULL without a login */
+	bool calls_cluster_api;              /* in the last call */
 	struct fence fence;
 	unsigned epochs_read; /* epochs_stored, when the fence was last read from the context */
 };
@@ -285,6 +286,19 @@ static enum code recv_task(struct channel *channel __attribute__((unused)), void
 	return channel_stream_recv(step->client->stream, step->type, step->arena, step->out, err);
 }
 
+/* A handler can also answer UNIMPLEMENTED, with a cause of its own. These two texts come from the gRPC layer. */
+static bool is_unknown_rpc(const char *text)
+{
+	return strncmp(text, "unknown service ", 16) == 0 || strncmp(text, "unknown method ", 15) == 0;
+}
+
+enum code client_unsupported(struct err *err)
+{
+	return err_set(err, CODE_UNIMPLEMENTED,
+		       "the server does not support this command: it is SPIRE's server, or is more than one release "
+		       "older than this program (" VERSION ")");
+}
+
 static enum code run_step(client_task_fn *task, struct step step, struct err *err)
 {
 	enum code rc = client_run(step.client, task, &step, err);
@@ -293,9 +307,10 @@ static enum code run_step(client_task_fn *task, struct step step, struct err *er
 	if (rc != CODE_OK)
 		client_stream_end(step.client);
 	/* Not in the channel, because the reason of a plugin or an upstream server is not about this cluster. */
-	if (rc != CODE_OK && err != NULL && err->reason == 0)
-		err->reason = number != NULL ? reason_shared(strtol(number, NULL, 10))
-					     : foreign_reason(FOREIGN_OLD_ERROR, err->text);
+	if (rc != CODE_OK && err != NULL && err->reason == 0 && number != NULL)
+		err->reason = reason_shared(strtol(number, NULL, 10));
+	if (rc == CODE_UNIMPLEMENTED && err != NULL && step.client->calls_cluster_api && is_unknown_rpc(err->text))
+		return client_unsupported(err);
 	return rc;
 }
 
@@ -304,6 +319,7 @@ enum code client_call(struct client *client, const char *method, const void *req
 		      const ProtobufCMessageDescriptor *reply, struct arena *arena, void **out, struct err *err)
 {
 	channel_stream_free(TAKE(client->stream));
+	client->calls_cluster_api = strncmp(method, CLUSTER_API, strlen(CLUSTER_API)) == 0;
 	if (client->context_name != NULL && client->epochs_read != atomic_load(&epochs_stored))
 		read_fence(client);
 	/* The server may have left since the last call: read its last frames, and then the end of the connection. */

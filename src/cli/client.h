@@ -64,6 +64,10 @@ enum code client_recv(struct client *client, const ProtobufCMessageDescriptor *t
 		      struct err *err);
 void client_stream_end(struct client *client); /* resets the call if it is still open */
 
+/* The error of each call to Trefoil's own API that the server does not know. Commands need no text of their own, except
+ * for an RPC that the previous release lacks. Returns UNIMPLEMENTED. */
+enum code client_unsupported(struct err *err);
+
 /* A header or trailer of the last response, valid until the next call; NULL: none. */
 const char *client_trailer(const struct client *client, const char *name);
 

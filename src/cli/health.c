@@ -20,7 +20,7 @@ static enum code check(struct cli *cli, const struct health_options *o, const st
 	if (rc != CODE_OK) {
 		if (o->verbose)
 			show_error("Failed to check health: ", err->text);
-		return err_set(err, rc == CODE_UNIMPLEMENTED ? rc : CODE_UNAVAILABLE, "unable to determine health");
+		return err_set(err, CODE_UNAVAILABLE, "unable to determine health");
 	}
 	name = protobuf_c_enum_descriptor_get_value(&pb__health_check_response__serving_status__descriptor,
 						    (int)reply->status);
@@ -42,10 +42,3 @@ enum code health_report(struct cli *cli, const struct health_options *options, c
 }
 
 const struct health_subject health_server = { "server", "Server", cli_call };
-
-enum code health_check_server(struct cli *cli, struct err *err)
-{
-	static const struct health_options quiet;
-
-	return check(cli, &quiet, &health_server, err);
-}

@@ -25,7 +25,5 @@ extern const struct health_subject health_server;
 
 /* Asks and prints. The error is why it is not healthy. */
 enum code health_report(struct cli *cli, const struct health_options *options, const struct health_subject *subject, struct err *err);
-/* Prints nothing. UNIMPLEMENTED: the connection is over TCP, where a server has no health service. */
-enum code health_check_server(struct cli *cli, struct err *err);
 
 #endif

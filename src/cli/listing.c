@@ -58,7 +58,7 @@ static ProtobufCMessage *current_page(const struct list_reader *list)
 
 /* --- pages --- */
 
-/* SPIRE and earlier releases limit only the number of items, so their pages can be too large. */
+/* SPIRE limits only the number of items, so its pages can be too large. */
 static enum code fetch_page(struct list_reader *list, struct err *err)
 {
 	int32_t none = 0, *size = list->type->page_size > 0 ? value_of(list->rpc.request, "page_size") : &none;

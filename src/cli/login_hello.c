@@ -56,7 +56,8 @@ static enum code explain(const struct context *context, bool with_token, const c
 		return refuse_unknown(context, with_token, address, err);
 	case CODE_UNIMPLEMENTED:
 		return err_set(err, CODE_PERMISSION_DENIED,
-			       "the server at %s does not support logins: it is SPIRE, or a version before 0.3.0",
+			       "the server at %s does not support logins: it is SPIRE's server, or is more than one "
+			       "release older than this program",
 			       address);
 	case CODE_UNAVAILABLE:
 	case CODE_DEADLINE_EXCEEDED:

@@ -58,27 +58,9 @@ const char *plain_error(const char *text)
 	return plain;
 }
 
-static bool adds_original(const char *text)
-{
-	return !flags_are_spires() && foreign_rpc_message(text) != text && !isatty(STDERR_FILENO);
-}
-
 void show_error(const char *prefix, const char *text)
 {
 	fprintf(stderr, "%s%s\n", prefix, plain_error(text));
-	if (adds_original(text))
-		fprintf(stderr, "%s%s\n", prefix, text);
-}
-
-const char *inline_error(const char *text)
-{
-	static _Thread_local struct buf both;
-
-	if (!adds_original(text))
-		return plain_error(text);
-	both.len = 0;
-	buf_printf(&both, "%s (%s)", plain_error(text), text);
-	return buf_text(&both);
 }
 
 void print_json_tokens(FILE *out, const struct json_token *tokens, size_t n)

@@ -15,11 +15,8 @@ const char *printable(const char *text);
  * is valid until the thread's next call. */
 const char *plain_error(const char *text);
 
-/* Scripts search errors for `rpc error: code = NAME`. So unless standard error is a terminal, these two add the
- * original text to the plain one: show_error on a second line, and inline_error in parentheses, for a log field or a
- * part of a line. The result is valid as that of plain_error. JSON output has only the original text. */
+/* Prints the plain error on standard error. JSON output has the original text instead. */
 void show_error(const char *prefix, const char *text);
-const char *inline_error(const char *text);
 
 /* Print one line of JSON: any value, or an object with these members. */
 #define print_document(out, ...) print_json_tokens(out, J_TOKENS(__VA_ARGS__))

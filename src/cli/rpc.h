@@ -130,7 +130,6 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_Check HEALTH_API, HealthCheckRequest, HealthCheckResponse, health_check_response
 
 #define RPC_Status CLUSTER_API, ClusterStatusRequest, ClusterStatus, cluster_status
-#define RPC_BackupOverview CLUSTER_API, BackupOverviewRequest, BackupOverview, backup_overview
 #define RPC_ApiAddresses CLUSTER_API, ApiAddressesRequest, ApiAddresses, api_addresses
 #define RPC_AgentContacts CLUSTER_API, AgentContactsRequest, AgentContacts, agent_contacts
 #define RPC_Diagnostics CLUSTER_API, DiagnosticsRequest, Diagnostics, diagnostics

@@ -22,7 +22,7 @@ struct text_table {
 	struct arena *arena;
 	struct text_cell *cells; /* row by row, beginning with the headers */
 	size_t n_cells, capacity, n_columns;
-	int widths[COLUMNS_MAX], gaps[COLUMNS_MAX];
+	int widths[COLUMNS_MAX];
 	bool to_right[COLUMNS_MAX];
 };
 
@@ -35,7 +35,6 @@ struct text_table *table_new(const char *const *headers)
 		table->n_columns++;
 	assert(table->n_columns > 0 && table->n_columns <= COLUMNS_MAX);
 	for (size_t i = 0; i < table->n_columns; i++) {
-		table->gaps[i] = GAP;
 		table->to_right[i] = headers[i][0] == '>';
 		table_cell(table, headers[i] + table->to_right[i]);
 	}
@@ -49,15 +48,6 @@ void table_free(struct text_table *table)
 	arena_free(table->arena);
 	free(table->cells);
 	free(table);
-}
-
-void table_keep_layout(struct text_table *table, const struct table_column *columns)
-{
-	for (size_t i = 0; i + 1 < table->n_columns; i++) {
-		if (columns[i].width > table->widths[i])
-			table->widths[i] = columns[i].width;
-		table->gaps[i] = columns[i].gap;
-	}
 }
 
 static int count_characters(const char *text)
@@ -105,7 +95,7 @@ int table_width(const struct text_table *table)
 	int width = -GAP;
 
 	for (size_t i = 0; i < table->n_columns; i++)
-		width += table->widths[i] + table->gaps[i];
+		width += table->widths[i] + GAP;
 	return width;
 }
 
@@ -123,6 +113,6 @@ void table_print(const struct text_table *table, FILE *out)
 		if (column + 1 == table->n_columns)
 			fputc('\n', out);
 		else
-			fprintf(out, "%*s", padding - before + table->gaps[column], "");
+			fprintf(out, "%*s", padding - before + GAP, "");
 	}
 }

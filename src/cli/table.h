@@ -23,13 +23,6 @@ struct text_table *table_new(const char *const *headers);
 void table_free(struct text_table *table); /* NULL is fine */
 OWNABLE_STRUCT(text_table, table_free)
 
-/* For a table that a release printed with fixed widths, on which scripts may rely. Each column gets at least its width,
- * and then its gap. `columns` has an element for each column but the last. */
-struct table_column {
-	int width, gap;
-};
-void table_keep_layout(struct text_table *table, const struct table_column *columns);
-
 /* Adds the next cell. After a row's last cell, the next row begins. */
 void table_cell(struct text_table *table, const char *text);
 void table_cellf(struct text_table *table, const char *fmt, ...) __attribute__((format(printf, 2, 3)));

@@ -6,7 +6,7 @@
 #include "contacts.pb-c.h"
 
 /* Cluster.AgentContacts for commands (proto/contacts.proto). Errors are those of cli_call: UNIMPLEMENTED means that the
- * server is SPIRE or an earlier release. Results are in cli->replies if that is set, and else in cli->arena.
+ * server is SPIRE. Results are in cli->replies if that is set, and else in cli->arena.
  *
  * An agent without a contact has not called any answering member since that member started. A contact can outlive the
  * eviction of its agent, so take the list of agents from ListAgents. If `silent` is not empty, contacts can be missing

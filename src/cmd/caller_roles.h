@@ -8,7 +8,7 @@
 /* The roles of the command's own credentials. The server filters its answers by them, so a command needs the roles to
  * tell a hidden object from a missing one. NULL stands for a caller without restrictions. */
 
-/* *out is in cli->arena. It is NULL also at SPIRE and at earlier releases, which have no roles. */
+/* *out is in cli->arena. It is NULL also at SPIRE, which has no roles. */
 enum code caller_roles_fetch(struct cli *cli, const struct roles **out, struct err *err);
 
 static inline bool caller_may(const struct roles *roles, unsigned permissions)

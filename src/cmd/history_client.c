@@ -12,10 +12,6 @@ static enum code call(struct list_reader *list, struct arena *arena, struct err 
 {
 	enum code rc = cli_call_in(list->cli, arena, list->rpc, err);
 
-	if (rc == CODE_UNIMPLEMENTED)
-		return err_set(err, rc,
-			       "the server has no history, because it is SPIRE or an earlier release of Trefoil; "
-			       "restore deleted entries from a snapshot or a database backup");
 	return rc == CODE_OK ? rc : err_set(err, rc, "cannot read the history: %s", cli_reason(err));
 }
 

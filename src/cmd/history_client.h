@@ -5,8 +5,8 @@
 #include "cli/cli.h"
 #include "history.pb-c.h"
 
-/* Reads the history for commands (proto/history.proto), through cli_call. UNIMPLEMENTED means that the server is SPIRE
- * or an earlier release. Error texts are fit for the user. Results are in cli->replies if that is set, and else in
+/* Reads the history for commands (proto/history.proto), through cli_call. UNIMPLEMENTED means that the server is SPIRE.
+ * Error texts are fit for the user. Results are in cli->replies if that is set, and else in
  * cli->arena. Their `status` is never NULL. */
 
 /* Follows the pages until it has request->limit changes, or with 0 all. Newest first. `next` is 0 if none is left. */

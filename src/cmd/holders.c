@@ -48,7 +48,7 @@ const char *holders_gaps(const Pb__Coverage *coverage, const Pb__Holders *holder
 		buf_puts(&text,
 			 " A member's table, or one holder's share of it, has been full, so holders are missing.");
 	if (holders != NULL && holders->n_absent_agents > 0)
-		buf_printf(&text, " Agents that report no workloads, because they are offline, SPIRE's or older: %s.",
+		buf_printf(&text, " Agents that report no workloads, because they are offline or SPIRE's: %s.",
 			   strings_join(arena, holders->absent_agents, holders->n_absent_agents, ", "));
 	return arena_strdup(arena, buf_text(&text) + (text.len > 0));
 }

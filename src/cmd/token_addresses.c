@@ -61,11 +61,8 @@ enum code token_addresses(struct cli *cli, enum token_kind kind, const char *giv
 {
 	const Pb__ApiAddressesRequest request = PB__API_ADDRESSES_REQUEST__INIT;
 	const Pb__ApiAddresses *reply;
-	enum code rc = cli_call(cli, RPC(ApiAddresses, &request, &reply), err);
 
-	if (rc == CODE_UNIMPLEMENTED)
-		return err_set(err, rc, "the server does not support this command; upgrade it to version " VERSION);
-	TRY(rc);
+	TRY(cli_call(cli, RPC(ApiAddresses, &request, &reply), err));
 	*out = (struct token_addresses){ reply->trust_domain };
 	if (given[0] != '\0')
 		return split(cli->arena, given, (int)reply->port, out, err);

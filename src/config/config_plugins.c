@@ -138,15 +138,13 @@ static bool is_safe(const char *path)
 }
 
 /* A plugin of SPIRE's that is not built in here may be there as a program, by SPIRE's name (deploy/plugins): it is started as if
- * plugin_cmd named it. Releases up to 0.3.0 also started a program named oidc, so that program precedes the built-in
- * attestor. A shared setting never starts a program. */
-static void look_for_program(struct check *c, struct config_plugin *plugin, bool is_in_file)
+ * plugin_cmd named it. */
+static void look_for_program(struct check *c, struct config_plugin *plugin)
 {
 	const char *named = c->raw->server.plugin_dir, *dir = named != NULL ? named : default_dir(c->arena), *of_type, *cmd;
 	const struct plugin *here = find(plugin), *external;
-	bool prefers_program = is_in_file && strcmp(plugin->name, "oidc") == 0;
 
-	if ((here != NULL && here->check != NULL && !prefers_program) || strchr(plugin->name, '/') != NULL)
+	if ((here != NULL && here->check != NULL) || strchr(plugin->name, '/') != NULL)
 		return;
 	of_type = arena_printf(c->arena, "%s/%s%s", dir, c->out->agent != NULL ? "Agent" : "", plugin->type);
 	cmd = arena_printf(c->arena, "%s/%s", of_type, plugin->name);
@@ -201,7 +199,7 @@ static enum code add_plugin(struct list *list, const char *type, const struct hc
 	plugin->type = type;
 	TRY(fill_plugin(c, &raw, name, plugin, err));
 	if (raw.plugin_cmd == NULL)
-		look_for_program(c, plugin, item->value->body.data != NULL); /* shared blocks have no source text */
+		look_for_program(c, plugin);
 	if (raw.plugin_cmd != NULL || plugin->cmd != NULL)
 		TRY(fill_external(c, &raw, items, plugin, err));
 	if (!plugin->enabled || plugin->cmd == NULL)
@@ -315,18 +313,6 @@ bool plugin_has_unknown_key(const struct check *c, const char *type, const char 
 	return false;
 }
 
-/* A node without state may be about to join a cluster whose members run with the same file. */
-static void tolerate_keys(struct check *c)
-{
-	for (struct finding *f = c->decoder.findings; f != NULL; f = f->next) {
-		const struct unsupported_key *key = f->kind == FINDING_REFUSED ? unsupported_key_find(f->key) : NULL;
-
-		if (key != NULL && key->verdict == VERDICT_REFUSE_IF_NEW &&
-		    (c->out->cluster.enabled || holds_state(c->arena, c->out->data_dir)))
-			f->kind = FINDING_IGNORED;
-	}
-}
-
 static enum code check_data(struct check *c, const struct config_plugin *declared, const struct plugin *plugin,
 			    struct err *err)
 {
@@ -343,7 +329,6 @@ static enum code check_data(struct check *c, const struct config_plugin *declare
 	if (decode_items(&c->decoder, &plugin->keys, path, items, data, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT,
 				"rpc error: code = InvalidArgument desc = unable to decode configuration");
-	tolerate_keys(c);
 	TRY(check_refusals(c, err));
 	apply_initial(&plugin->keys, data);
 	return plugin->check(c, data, err) == CODE_OK ? CODE_OK : name_unknown_keys(c, path, err);

@@ -93,15 +93,13 @@ const struct unsupported_key unsupported_keys[] = {
 	       "to limit callers (docs/operate/roles.md)"),
 	SERVER(WARN, BOOL, "experimental.allow_nonconforming_agent_ids", "Allow agent IDs outside `/spire/agent/TYPE`",
 	       "the server always accepts such an ID from an external attestor, and logs a warning"),
-	/* Release 0.3.0 starts with these two keys. */
 	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRING, "group_template",
 		      "Template of an agent's group (SPIRE 1.16)", NO_GROUPS),
 	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRINGS, "allowed_groups",
 		      "Groups that become selectors (SPIRE 1.16)", NO_GROUPS),
-	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRING, "group_path_template",
-		      "Draft name of `group_template`", NO_GROUPS),
-	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRINGS, "groups", "Draft name of `allowed_groups`",
+	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRING, "group_path_template", "Draft name of `group_template`",
 		      NO_GROUPS),
+	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRINGS, "groups", "Draft name of `allowed_groups`", NO_GROUPS),
 	AGENT(REFUSE, NODE, "trust_bundle_configmap", "ConfigMap with the bootstrap bundle (proposed for SPIRE)",
 	      "the agent could not verify the server; mount the ConfigMap and set trust_bundle_path, or set "
 	      "trust_bundle_url"),

@@ -12,8 +12,6 @@ enum { FOR_SERVER = 1, FOR_AGENT = 2 };
 enum verdict {
 	VERDICT_WARN,   /* the program still does what the user relies on */
 	VERDICT_REFUSE, /* ignoring the key would weaken security or break attestation */
-	/* The same for a new single server. Other servers only warn, because version 0.2.0 starts with the key. */
-	VERDICT_REFUSE_IF_NEW,
 };
 
 struct unsupported_key {

@@ -456,7 +456,7 @@ static enum code serve_until_stopped(struct run *run)
 	run->conditions = (struct conditions){ server, run->keys, run->reloader };
 	conditions_start(&run->conditions);
 	run->control = control_open(handle_control, run, run->arena);
-	restart_lock_serve(&run->restart_lock, server, run->control != NULL);
+	restart_lock_serve(&run->restart_lock, server);
 	supervisor_run(server, run->loop);
 	blocking_forbid(true);
 	task_wait(&run->stop, INT64_MAX);
@@ -552,8 +552,8 @@ static int finish(struct run *run, enum code rc)
 		return 0;
 	}
 	systemd_say("", plain_error(run->err.text));
-	log_error("Fatal run error", KV("error", inline_error(run->err.text)));
-	log_error("Server crashed", KV("error", inline_error(run->err.text)));
+	log_error("Fatal run error", KV("error", plain_error(run->err.text)));
+	log_error("Server crashed", KV("error", plain_error(run->err.text)));
 	return 1;
 }
 

@@ -15,17 +15,13 @@ static void answer_member(void *ctx, struct link_request *request)
 {
 	const struct restart_lock *lock = ctx;
 	uint8_t restarting = departure_now(lock->server->replica) != DEPARTURE_NONE;
-	struct err err = { 0 };
 
-	if (!lock->available)
-		err_set(&err, CODE_UNIMPLEMENTED, "this node has no control socket");
-	link_answer(request, err.code, (struct span){ &restarting, 1 }, &err);
+	link_answer(request, CODE_OK, (struct span){ &restarting, 1 }, &(struct err){ 0 });
 }
 
-void restart_lock_serve(struct restart_lock *lock, struct server *server, bool available)
+void restart_lock_serve(struct restart_lock *lock, struct server *server)
 {
 	lock->server = server;
-	lock->available = available;
 	replica_serve(server->replica, REPLICA_RESTART, answer_member, lock);
 }
 
@@ -36,7 +32,7 @@ static enum code ask_member(struct replica *replica, const struct replica_member
 	enum code rc = replica_ask(replica, member->id, REPLICA_RESTART, (struct span){ 0 }, clock_mono_ms() + ASK_MS,
 				   arena, &answer, err);
 
-	if (rc == CODE_UNIMPLEMENTED)
+	if (rc == CODE_UNIMPLEMENTED) /* release 0.6.0 without a control socket */
 		return err_set(err, rc, "%s does not support the restart lock", member->name);
 	if (rc != CODE_OK)
 		return err_wrap(err, CODE_UNAVAILABLE, "%s does not answer", member->name);

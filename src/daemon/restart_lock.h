@@ -8,11 +8,10 @@
  * it covers the time until the other members see this node as down. */
 struct restart_lock {
 	struct server *server;
-	bool available; /* this node's `restart` can take the lock */
 };
 
 /* From now on the node answers the other members. `lock` must outlive the replica. */
-void restart_lock_serve(struct restart_lock *lock, struct server *server, bool available);
+void restart_lock_serve(struct restart_lock *lock, struct server *server);
 
 /* In a task. Takes the lock for a minute, or until departure_cancel; a node that is stopping keeps it. Members that are
  * down are not asked. UNAVAILABLE: try again. UNIMPLEMENTED: a member restarts without the lock. */

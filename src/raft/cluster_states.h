@@ -20,7 +20,4 @@ enum cluster_health { CLUSTER_HEALTHY = 1, CLUSTER_DEGRADED, CLUSTER_NO_QUORUM }
 /* Indexed by the enums. Each ends with NULL. */
 extern const char *const cluster_role_names[], *const cluster_state_names[], *const cluster_health_names[];
 
-/* A reply has a state as `number` and `name`. Releases up to 0.3.0 send only the name. */
-unsigned cluster_decode_state(unsigned number, const char *name, const char *const *names);
-
 #endif

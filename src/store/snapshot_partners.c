@@ -46,7 +46,6 @@ enum code partners_read(struct partners *partners, enum partner_side side, const
 		if (message == NULL || head == NULL)
 			return err_set(err, CODE_DATA_LOSS, "snapshot '%s' is damaged", path);
 		if (kind == SNAPSHOT_HEAD) {
-			partners->reverts_all |= side == PARTNER_NOW && !head->keeps_fetched_bundles;
 			for (size_t i = 0; i < head->n_federates_with; i++)
 				partners_get(partners, head->federates_with[i])->configured[side] = true;
 		} else if (kind == SNAPSHOT_RELATIONSHIP) {
@@ -79,7 +78,7 @@ bool partners_keep_bundle(const struct partners *partners, const char *trust_dom
 {
 	const struct partner *p = find(partners, trust_domain);
 
-	if (partners->reverts_all || p == NULL || p->bundle[PARTNER_NOW].len == 0)
+	if (p == NULL || p->bundle[PARTNER_NOW].len == 0)
 		return false;
 	if (is_withdrawn(p, PARTNER_NOW) && p->bundle[PARTNER_IN_FILE].len > 0)
 		return false;

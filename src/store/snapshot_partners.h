@@ -21,7 +21,6 @@ struct partners {
 	struct arena *arena;
 	struct partner *items;
 	size_t n;
-	bool reverts_all; /* the server is 0.3.0 or older, and keeps no bundle */
 };
 
 /* Adds the partner if it is new. The pointer is valid until the next addition. */

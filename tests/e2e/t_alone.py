@@ -157,8 +157,6 @@ def figures(w):
     w.attest(n, "renews")
     status = n.status()
     same("status", (status["signing_budget_s"], status["reattestable_agents"], status["reattestable_agents_end"]), (1200, 0, ""))
-    has("for people", n.cli("cluster", "status"),
-        "Need a leader    : 0 agents (those that renew by re-attesting)\n")
     names = "signing_budget_seconds", "reattestable_agents", "reattestable_agents_end_seconds"
     same("the gauges", [n.gauges("trefoil_" + name) for name in names], [[1200], [0], [0]])
 

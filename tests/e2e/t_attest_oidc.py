@@ -239,17 +239,15 @@ def config(w):
 
 @test("attest-oidc-settings", slow=True)
 def settings(w):
-    """A program named oidc in plugin_dir serves a block in the file, but never a shared block."""
+    """A program named oidc in plugin_dir does not replace the built-in attestor."""
     issuer, csr = Issuer(w, "cloud"), w.csr("agent")[0]
     os.makedirs(w.dir + "/plugins/NodeAttestor")
     program = w.write("plugins/NodeAttestor/oidc", "#!/bin/sh\nexec %s NodeAttestor %s\n" % (PLUGIN, w.dir))
     os.chmod(program, 0o755)
     directory, block = 'plugin_dir = "%s/plugins"' % w.dir, attestor(issuer.block(INSTANCE))
-    external = w.server("external", server=directory, plugins=block)
-    has("validate", run([SERVER, "validate", "-config", external.conf])[1], "external=true")
+    builtin = w.server("builtin", server=directory, plugins=block)
+    check("external=true" not in run([SERVER, "validate", "-config", builtin.conf])[1], "the program was started")
     node, = Cluster(w, 1, server=directory).nodes
-    node.cli("settings", "import", "-config", external.conf)
-    check("oidc" not in node.cli("settings", "show"), "the external plugin's data is shared")
-    node.cli("settings", "import", "-config", w.server("builtin", plugins=block).conf)
+    node.cli("settings", "import", "-config", builtin.conf)
     await_keys(node, issuer, csr)
     same("the attestation", attest(node, issuer.token(instance="a"), csr)[0], OK)

@@ -10,7 +10,7 @@ from logins import Laptop
 EVERYBODY = "socket login admin operator workload anonymous"
 ALLOWED = {
     EVERYBODY: "Led LoginHello LoginRedeem",
-    "socket login admin operator": "Status BackupOverview ApiAddresses AgentContacts ChangeCounts ListAuthorities Wait "
+    "socket login admin operator": "Status ApiAddresses AgentContacts ChangeCounts ListAuthorities Wait "
                                    "Federation Pods CallerRoles",
     "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords RoleSet "
                           "RoleDelete RoleList RoleCheck ExplainToken FindClashes Usage Holders CheckParent "

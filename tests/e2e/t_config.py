@@ -313,7 +313,7 @@ def no_jwt(w):
         for words in ["jwt", "mint", "-spiffeID", "spiffe://example.org/a", "-audience", "x"], ["localauthority", "jwt", "show"], ["localauthority", "jwt", "prepare"]:
             status, _, err = s.cli(*words, code=None)
             same("exit status", status, 1)
-            has("why", err, "code = Unimplemented desc = JWT functionality is disabled")
+            has("why", err, "JWT functionality is disabled")
         s.cli("x509", "mint", "-spiffeID", "spiffe://example.org/a")
         s.stop()
 

@@ -208,8 +208,7 @@ CASES = [
           says=["Ignoring an invalid spiffe_endpoint_socket"]),
     valid(agent(node=plugin("NodeAttestor", "x509pop", POP_FILES + 'spiffe_endpoint_socket = "unix:///run/a.sock"')),
           says=["Ignoring the certificate and key files"]),
-    valid(server(plugins=GROUPS, data="used"), *GROUP_KEYS, says=["x509pop:group"]),
-    valid(server(plugins=GROUPS.replace('group_path_template = "/a" groups = ["/a"]', "")), *GROUP_KEYS[2:]),
+    valid(server(plugins=GROUPS), *GROUP_KEYS, says=["x509pop:group"]),
 
     refused(agent('trust_bundle_configmap { name = "b" }'), "agent.trust_bundle_configmap", "mount the ConfigMap"),
     refused(agent('trust_bundle_file = "b"'), 'the key "trust_bundle_file" (line 2) is unknown'),
@@ -222,7 +221,6 @@ CASES = [
     refused(agent(node=plugin("NodeAttestor", "x509pop", 'tpm_key_handle = "1"')),
             'the key "tpm_key_handle" (line 3) is unknown'),
     refused(attestor("docker", "sigstore {} docker_socket_path = 1"), DOCKER + "sigstore", "image signatures"),
-    refused(server(plugins=GROUPS), *GROUP_KEYS[:2], "x509pop:group"),
 ]
 
 

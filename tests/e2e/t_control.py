@@ -2,12 +2,13 @@
 """The control socket of the service, and the restart lock behind it. The tests stand in for systemd."""
 import os
 import pathlib
+import runpy
 import shutil
 import signal
 import socket
 
 from cluster import Cluster
-from lib import PATIENCE, SERVER, accepts, check, has, run, same, test, until
+from lib import PATIENCE, ROOT, SERVER, Process, accepts, check, has, peer_tool, run, same, test, tool, until
 
 OK, UNIMPLEMENTED, UNAVAILABLE = 0, 12, 14
 RELOAD, LOCK, UNLOCK = b"r", b"l", b"u"
@@ -108,4 +109,41 @@ def restart_lock(w):
     n3.kill()
     n3.env = {}
     n3.start()
-    until("n1 falls back to name order", lambda: ask(n1, LOCK)[0] == UNIMPLEMENTED, 20)
+    until("n3 is up", lambda: n1.member("n3")["state"] == "up", 20)
+    takes_lock(n1)  # a member without a control socket also answers
+
+
+SYSTEMCTL = """#!/bin/sh
+[ "$1" = show ] || { echo "the mock does not $1"; exit 1; }
+printf '%%s\\n' LoadState=loaded ActiveState=active MainPID=%d 'ExecStart={ path=%s ; }'
+"""
+WITH_SYSTEMD = 'mount -t tmpfs none /run && mkdir -p /run/systemd/system && PATH=$0:$PATH exec "$@"'
+
+
+@test("restart-beside-old-member", needs="root 0.6.0")
+def old_member(w):
+    """Two members of a 0.3.0 cluster run 0.6.0. `restart` refuses the next upgrade until the third one does, too."""
+    data = runpy.run_path(ROOT + "/tests/released/data")
+    tool("tar", "xzf", ROOT + "/tests/released/90cc74f9.tar.gz", "--no-same-owner", "-C", w.dir)
+    nodes = [data["Node"](peer_tool("0.6.0"), "%s/%s" % (w.dir, name), name, True) for name in ("n1", "n2", "n3")]
+    for node in nodes:
+        node.configure(nodes)
+    n1, n2, n3 = (Process(w, node.name, [node.binary, "run", "-config", node.dir + "/server.conf"]) for node in nodes)
+
+    def restart():
+        return run(["unshare", "-m", "sh", "-c", WITH_SYSTEMD, w.dir + "/bin",
+                    SERVER, "restart", "-config", nodes[0].dir + "/server.conf"])
+
+    def health():
+        return run([SERVER, "status", "-socketPath", nodes[0].sock])[1].partition("\n")[0]
+    n1.spawn()
+    n2.spawn()
+    os.chmod(w.write("bin/systemctl", SYSTEMCTL % (n1.child.pid, SERVER)), 0o755)
+    until("a quorum", lambda: "degraded" in health(), 30)
+    status, _, err = restart()
+    same("the exit status", status, 1)
+    has("the refusal", err, "n3 (0.3.0)", "upgrade all members to 0.6.0", "stop all members and upgrade them together",
+        "the service was not restarted")
+    n3.spawn()
+    # These nodes have no control socket, so this also covers the restart without the lock.
+    until("the restart is allowed", lambda: "the mock does not restart" in restart()[2], 60)

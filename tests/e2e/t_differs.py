@@ -119,7 +119,7 @@ def split(w):
         n.wait_log(SPLIT, 20)
         status, _, err = n.cli("entry", "create", "-parentID", "spiffe://example.org/node", "-spiffeID", "spiffe://example.org/x", "-selector", "a:b", code=None)
         same("a change on %s" % n.name, status, 1)
-        has("its words", err, "code = Unavailable", "differ at revision", "writes are blocked until")
+        has("its words", err, "differ at revision", "writes are blocked until")
         has("the status of " + n.name, n.cli("cluster", "status"), "Warning: the states of ", "no majority agrees")
         check("differ at revision" in n.status()["differs"], "in JSON")
         same("reads go on", n.cli("entry", "count"), "4 registration entries\n")

@@ -56,7 +56,7 @@ def members(room, membership, replace, autopilot):
 
     # One of the first members leaves too, and the spare takes its vote.
     n2.type("trefoil cluster leave; systemctl disable --now trefoil", "Removed n2")
-    n1.type("trefoil status", "Voters : 3 (survives 1) Spares : 0")
+    n1.type("trefoil status", "Voters : 3 (survives 1)")
     is_served(agent, n4, "later")
 
 

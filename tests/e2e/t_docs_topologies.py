@@ -56,6 +56,7 @@ def new_cluster(room, page, workstation):
 def move_key(page, nodes):
     """It begins with the paths of release 0.4.0."""
     for host in nodes:
+        host.type("install -d -g trefoil -m 2750 /etc/trefoil/upstream")
         host.type("cp /var/lib/trefoil-upstream/* /etc/trefoil/upstream/")
     nodes[0].type("trefoil upstreamauthority use /etc/trefoil/upstream")
     has("doctor", nodes[0].run("trefoil doctor"), "/etc/trefoil/upstream/ca.key")

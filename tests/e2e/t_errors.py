@@ -9,9 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Cluster
 from history import entry_flags
-from lib import OUR_AGENT, SERVER, TD, check, has, peer_tool, run, same, test, until
+from lib import OUR_AGENT, SERVER, STOCK_SERVER, TD, check, has, run, same, test, until
 from logins import Laptop
-from released import for_each_release
 
 
 def as_spire(w, binary):
@@ -53,8 +52,7 @@ def plain(w):
         has(words, plain_failure(binary, *argv), phrase)
         status, _, err = run([as_spire(w, binary), *argv])
         same(words + " as SPIRE", (status, "rpc error: code = " in err, refusals in err), (1, True, False))
-        first, second = run([binary, *argv])[2].splitlines()[:2]
-        same(words + " in a script", ("rpc error" in first, second), (False, err.splitlines()[0]))
+        check("rpc error" not in run([binary, *argv])[2], words + " prints a gRPC status in a pipe")
     for words in "status", "doctor", "history", "whoami", "ca rotate", "drill failover", "snapshot save %s/s" % w.dir:
         has(words, plain_failure(SERVER, *words.split(), "-socketPath", nowhere), "no such file")
     until("files names the next step", lambda: refusals in plain_failure(
@@ -62,34 +60,25 @@ def plain(w):
     broken = w.server("broken", plugins='UpstreamAuthority "disk" { plugin_data { cert_file_path = [] } }')
     for command in "validate", "run":
         plain_failure(SERVER, command, *broken.argv[2:])
-        has(command, "".join(run([SERVER, command, *broken.argv[2:]])[1:]), ": rpc error: code = InvalidArgument")
     has("JSON", run([SERVER, "validate", "-config", broken.conf, "-output", "json"])[1], "code = InvalidArgument")
 
 
-FAILING = """agent ban -spiffeID ID, agent count, agent evict -spiffeID ID, agent list, agent purge,
-agent show -spiffeID ID, agent token, bundle count, bundle delete -id spiffe://b.org, bundle list, bundle show, ca list,
-cluster demote x, cluster promote x, cluster remove x, cluster status, cluster token, cluster transfer x, debug tasks,
-entry count, entry create -parentID ID -spiffeID ID -selector a:b, entry delete -entryID x, entry show,
-entry show -entryID x, explain -spiffeID ID, federation list, federation refresh -id b.org,
-federation show -trustDomain b.org, healthcheck -verbose, history, history undo 999, jwt mint -spiffeID ID -audience a,
-localauthority x509 show, localauthority jwt taint -authorityID x, logger get, login list, role delete x, role show,
-snapshot backup, snapshot save FILE, status, token generate, upstreamauthority taint -subjectKeyID x,
-x509 mint -spiffeID ID"""
+TREFOIL_ONLY = """agent refusals, agent token, ca list, ca rotate -yes, cluster demote x, cluster promote x,
+cluster remove x -yes, cluster status, cluster token, cluster transfer x, cluster wait -leader, console, debug tasks,
+doctor, drill failover -yes, federation status, history, holders, login list, login token, role delete x, role show,
+settings set server.ca_ttl=48h, settings show, snapshot backup, snapshot save FILE, status, whoami"""
 
 
-@for_each_release(test, "errors-as-in", releases=["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
-def as_in_release(w, release):
-    """A script finds each line of the release's errors, with or without a gRPC code, in this version's errors."""
-    s, compared = w.server().start(), 0
-    values = {"ID": "spiffe://%s/spire/agent/x" % TD, "FILE": w.dir + "/state.snap"}
-    for socket in w.dir + "/none", s.sock:
-        for command in FAILING.split(","):
-            argv = [*(values.get(word, word) for word in command.split()), "-socketPath", socket]
-            old, new = (run([binary, *argv])[2].splitlines() for binary in (peer_tool(release), SERVER))
-            if any("rpc error" in line for line in old + new):
-                compared += 1
-                check(old[0] in new, "%s: %r is not in %r" % (command, old[0], new))
-    check(compared >= 40, "only %d errors have a gRPC code" % compared)
+@test("errors-at-spire", cli=True)
+def at_spire(w):
+    """Each command that needs Trefoil's own API gives the same message."""
+    s, wrong = w.server(binary=STOCK_SERVER).start(60), []
+    for command in TREFOIL_ONLY.split(","):
+        words = command.replace("FILE", w.dir + "/state.snap").split()
+        status, _, err = run([SERVER, *words, "-socketPath", s.sock])
+        if status == 0 or err.count("it is SPIRE's server, or is more than one release older") != 1:
+            wrong.append((command, status, err))
+    same("other results", wrong, [])
 
 
 @test("errors-frozen-majority", slow=True)

@@ -96,7 +96,7 @@ def half_done(w):
     s.kill()
     out, err = child.communicate()
     same("exit status", child.returncode, 1)
-    has("standard error", err.decode(), "Error: failed at entries 5001 ", " of 6000: rpc error: code = ",
+    has("standard error", err.decode(), "Error: failed at entries 5001 ", " of 6000: ",
         "run the command again")
     same("results of the first part", len(json.loads(begun + out)["results"]), 5000)
 

@@ -54,7 +54,7 @@ def load(path):
 def configuration(w, rendered, program="server"):
     """Writes the files of a program's ConfigMap. Returns the arguments and the environment that its pod would have."""
     for name, text in rendered["ConfigMap", "trefoil-config" if program == "server" else "spire-agent"]["data"].items():
-        text = text.replace("/var/lib/trefoil-upstream/", "/run/spire/upstream/")
+        text = text.replace("/var/lib/trefoil-upstream/", w.dir + "/pod/upstream/")
         w.write("pod/config/" + name, text.replace("/run/spire/", w.dir + "/pod/"))
     env = {**rendered["ConfigMap", "trefoil-settings"]["data"], "POD_NAME": "trefoil-0", "POD_NAMESPACE": "identity"}
     return ["-expandEnv", "-config", "%s/pod/config/%s.conf" % (w.dir, program)], env
@@ -257,7 +257,7 @@ def image_plugins(w):
 def agent_handover(w):
     """Only agents that support a handover run side by side, and those declare no port."""
     helm = Helm(w)
-    for value, expected in (("agent.handover=auto", True), ("agent.handover=null", True), ("image.tag=0.3.0", False),
+    for value, expected in (("agent.handover=auto", True), ("agent.handover=null", True),
                             ("agent.image=spire-agent:1.13.3", False), ("agent.handover=false", False)):
         rendered = objects(helm.template(*MONITORING, "agent.metricsPort=9989", value))
         spec = rendered["DaemonSet", "spire-agent"]["spec"]

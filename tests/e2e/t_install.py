@@ -187,23 +187,6 @@ def one_program(w):
     has("the unit", (destination / "usr/lib/systemd/system/trefoil.service").read_text(), "=/usr/bin/trefoil run")
 
 
-@test("install-over-0.2.0", slow=True)
-def over_unrecorded(w):
-    """`make install` of that release kept no record, and its pages had other names."""
-    archive = Archive(w, "2.0.0")
-    for remove in False, True:
-        for name in PROGRAMS:
-            write(archive.prefix / "bin" / name, PROGRAM % "0.2.0")
-        write(archive.prefix / "share/doc/trefoil/docs" / Path("moving").with_suffix(".md"), "old")
-        (archive.prefix / "bin/spire-server").symlink_to("trefoil")
-        if not remove:
-            out = archive.install()
-            check(os.getuid() != 0 or "trefoil restart" in out, out)
-            same("pages", os.listdir(archive.prefix / "share/doc/trefoil/docs"), ["only-2.0.0"])
-        archive.install("--uninstall")
-        same("what is left", files(archive.prefix), [])
-
-
 def elf_header(machine):
     return b"\x7fELF\x02\x01\x01".ljust(16, b"\0") + bytes([3, 0, machine, 0])
 

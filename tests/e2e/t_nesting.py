@@ -209,8 +209,7 @@ def late(w):
     child.server.wait_log("Failed to watch the Workload API", 20, mark)
     entry = create_entry(root.server, "child", root.agent_id, OWN_UID)  # not downstream: refused
     same("exit status after a refusal", child.server.exit_code(60), 1)
-    has("the log", child.server.log(), "unable to request a new Downstream X509CA: authorization denied",
-        "unable to request a new Downstream X509CA: rpc error: code = PermissionDenied")
+    has("the log", child.server.log(), "unable to request a new Downstream X509CA: authorization denied")
     root.server.cli("entry", "update", "-entryID", entry, "-parentID", root.agent_id, "-spiffeID", "spiffe://example.org/child",
                     "-selector", OWN_UID, "-downstream")
     child.server.start(40)

@@ -126,7 +126,7 @@ def deb(w):
 
         m.run("dpkg -r trefoil")
         same("removed", m.run("systemctl is-active trefoil; ls /etc/trefoil; ls /var/lib/trefoil/state.db /usr/bin/spire-server 2> /dev/null", code=None),
-             "inactive\nserver.conf\nupstream\n/var/lib/trefoil/state.db\n")
+             "inactive\nserver.conf\n/var/lib/trefoil/state.db\n")
         m.run("dpkg -P trefoil")
         same("purged", m.run("ls -d /etc/trefoil /var/lib/trefoil /var/lib/private/trefoil 2> /dev/null", code=None), "")
         m.run("test -s " + backup)
@@ -230,8 +230,7 @@ def cluster_updated(w):
             until("%d members" % n, lambda: "Error" not in machines[0].run("trefoil cluster wait -members %d -leader -timeout 5s -socketPath %s" % (n, SOCK), code=None), 40)
         one_at_a_time(w, net, machines, "later", "dpkg", "-i", later)
         reload_all(machines)
-        said = one_at_a_time(w, net, machines, "restart", "trefoil", "restart")
-        check("pausing" not in "".join(said), "the nodes did not use the restart lock: %s" % said)
+        one_at_a_time(w, net, machines, "restart", "trefoil", "restart")
         machines[2].off()
         has("a restart beside a dead node", machines[0].run("/usr/share/trefoil/restart -t 4", code=1),
             "not all cluster members are up: n3; the service was not restarted")

@@ -242,27 +242,12 @@ def check_variables(n1):
     n1.run("cd /etc/trefoil; rm server.env; mv server.conf.plain server.conf")
 
 
-def check_foreign_binaries(n1):
-    """If the installed version lacks the command, the script uses the running binary, but only a trusted one."""
-    script, refusal = "/usr/share/trefoil/restart", "not a trefoil binary that only root can change"
-    n1.run("mkdir /opt/copy; cp /usr/bin/trefoil /opt/copy; install /bin/true /usr/bin/trefoil")
-    drop_in(n1, "ExecStart=", "ExecStart=/opt/copy/trefoil run -config %d/server.conf")
-    n1.run("systemctl restart trefoil")
-    before = main_pid(n1)
-    for change in "chown trefoil trefoil", "chown root trefoil; chmod g+w trefoil", "chmod g-w trefoil; mv trefoil sh":
-        has(change, n1.run("cd /opt/copy; %s; %s" % (change, script), code=1), refusal, "was not restarted")
-    same("the process", main_pid(n1), before)
-    has("a trusted binary", n1.run("cd /opt/copy; mv sh trefoil; " + script), " is running")
-    check(main_pid(n1) != before, "the script has not restarted the service")
-
-
 @test("restart-systemd", limit=300, needs=NEEDS)
 def restart(w):
-    """Packages respect policy-rc.d, the control socket has a fixed path, and the script runs no foreign binary."""
+    """Packages respect policy-rc.d, and the control socket has a fixed path."""
     with machines(w, 1) as (n1,):
         drop_in(n1, "RuntimeDirectory=spire")
         n1.run("systemctl start trefoil")
         check_runtime_directories(n1)
         check_policy(n1, w.dir + "/first.deb", w.dir + "/later.deb")
         check_variables(n1)
-        check_foreign_binaries(n1)

@@ -65,9 +65,6 @@ def check_copy_buttons(browser, origin):
 
 
 def check_in_browser(browser, origin):
-    browser.open(origin + "cluster.html#1-open-the-ports")
-    until("the redirect", lambda: browser.call("Target.getTargetInfo")["targetInfo"]["url"]
-          == origin + "deploy/cluster.html#1-open-the-ports", 30)
     browser.open(origin + "operate/upgrade.html")
     browser.shows("Upgrade", within=".md-nav--primary")
     same("split lists", browser.text("article ol[start]"), "")

@@ -98,7 +98,7 @@ def cluster(w):
     until("the X.509 and JWT authorities of n2 and n3", lambda: len(status(n1).get("waiting_authorities", [])) == 4, 30)
     until("healthy", lambda: status(n1)["health"] == "healthy", 30)
     same("CAs", [ca["state"] for ca in status(n1)["cas"]], ["active", "pending", "pending"])
-    has("a pipe", n1.cli("status"), "n3: does not sign yet", "Need a leader    : 0")
+    has("a pipe", n1.cli("status"), "n3: does not sign yet")
     screen = terminal(n1, "status").visible_text()
     check(max(map(len, screen.splitlines())) <= 80 and "Need a leader" not in screen, screen)
 
@@ -107,7 +107,7 @@ def cluster(w):
     n3.kill()
     n1.remove_unrevoked("n3")
     text = n1.cli("status")
-    check(re.search(r"(?m)^n3 +- +removed ", text) and text.count("orphaned") == 1, text)
+    check("Removed members not shown: 1" in text and text.count("orphaned") == 1, text)
     same("orphaned authorities with -all", n1.cli("status", "-all").count("with its orphaned"), 2)
     os.rename(w.dir + "/n3", w.dir + "/n3.old")
     new = Node(w, "n3", spread="1h").start("-join", n1.token())

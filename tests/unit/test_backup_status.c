@@ -58,6 +58,7 @@ static Pb__ClusterStatus *status_of(struct arena *arena, Pb__BackupOverview *ove
 		status->members[i] = pb_new(&pb__cluster_member__descriptor, arena);
 		status->members[i]->name = arena_printf(arena, "n%d", i + 1);
 		status->members[i]->state = "up";
+		status->members[i]->state_number = STATE_UP;
 	}
 	status->backups = overview;
 	cluster_add_backup_problems(arena, status);
@@ -122,7 +123,7 @@ TEST(status_without_backups_has_one_line_and_no_warning)
 	assert_null(strstr(printed(print_text, arena, overview), "BACKUP"));
 	assert_null(strstr(printed(print_json, arena, overview), "backup"));
 	CHECK_STR(codes(arena, overview), "");
-	shows(arena, NULL, "Backup           : unknown: this node's version does not report backups\n");
+	shows(arena, NULL, "Backup           : unknown\n");
 	overview->unreported = (const char *[]){ "n2", "n3" };
 	overview->n_unreported = 2;
 	shows(arena, overview, "Backup           : unknown: no report from n2, n3\n");
@@ -139,10 +140,10 @@ TEST(status_shows_the_newest_backup_and_each_member)
 	newest = add_block(arena, overview, "offsite", "n1", 750);
 	shows(arena, overview, "Backup           : 12m30s ago by n1, usable until 2001-09-09T02:46:40Z\n");
 	shows(arena, overview,
-	      "\n\nBACKUP           NODE                 AGE  USABLE UNTIL          STATUS\n"
-	      "offsite          n1                12m30s  2001-09-09T02:46:40Z  ok\n"
-	      "offsite          n2                  2h5m  2001-09-09T02:46:40Z  failing\n"
-	      "-                n3                     -  -                     unconfigured\n"
+	      "\n\nBACKUP   NODE     AGE  USABLE UNTIL          STATUS\n"
+	      "offsite  n1    12m30s  2001-09-09T02:46:40Z  ok\n"
+	      "offsite  n2      2h5m  2001-09-09T02:46:40Z  failing\n"
+	      "-        n3         -  -                     unconfigured\n"
 	      "Warning: backup \"offsite\" on n2 is failing: status 500\n"
 	      "  Remedy: Fix the cause, then run `trefoil snapshot backup -name offsite` on n2.\n");
 	assert_non_null(strstr(
@@ -194,7 +195,7 @@ TEST(a_first_backup_has_ten_minutes)
 	block->started_at = NOW - 600;
 	CHECK_STR(codes(arena, overview), "");
 	shows(arena, overview, "Backup           : no backup has succeeded yet\n");
-	shows(arena, overview, "n1                 never  -                     pending\n");
+	shows(arena, overview, "n1    never  -             pending\n");
 	block->started_at--;
 	shows(arena, overview, "Warning: backup \"b\" has not succeeded on any node yet\n");
 }
@@ -248,7 +249,7 @@ TEST(a_backup_from_the_future_hides_nothing)
 	block->taken_at++;
 	CHECK_STR(codes(arena, overview), "backup_old");
 	shows(arena, overview, "Backup           : 4h ago by n2");
-	shows(arena, overview, "n1                future  ");
+	shows(arena, overview, "n1    future  ");
 }
 
 TEST(a_backup_report_is_small_and_bounded)
@@ -296,7 +297,7 @@ TEST(a_backup_report_is_not_trusted)
 	assert_false(backup_report_decode((struct span){ 0 }, "n2", arena, received));
 	assert_true(backup_report_decode(buf_span(&report), "n2", arena, received));
 	CHECK_NUM(received->n_blocks, 1);
-	shows(arena, received, "b                n2                 never  9999-12-31T23:59:59Z  failing\n");
+	shows(arena, received, "b       n2    never  9999-12-31T23:59:59Z  failing\n");
 	shows(arena, received, "on n2 is failing: a?[2J?b??\n");
 }
 

@@ -9,15 +9,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-static Pb__ClusterMember member(uint64_t id, const char *name, const char *state)
+static Pb__ClusterMember member(uint64_t id, const char *name, enum cluster_state state)
 {
 	Pb__ClusterMember m = PB__CLUSTER_MEMBER__INIT;
 
 	m.id = id;
 	m.name = name;
-	m.role = id == 1 ? "leader" : "follower";
+	m.role_number = id == 1 ? CLUSTER_LEADER : CLUSTER_FOLLOWER;
+	m.role = cluster_role_names[m.role_number];
 	m.voter = true;
-	m.state = state;
+	m.state_number = state;
+	m.state = cluster_state_names[state];
 	m.peer_address = "h:1";
 	m.api_address = "h:2";
 	m.applied = 7;
@@ -58,7 +60,7 @@ static char *printed(void (*print)(FILE *, const struct status_report *), const 
 TEST(status_as_json)
 {
 	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
-	Pb__ClusterMember one = member(1, "n\"1", "up"), *members[1] = { &one };
+	Pb__ClusterMember one = member(1, "n\"1", STATE_UP), *members[1] = { &one };
 	char *text;
 
 	one.x509_ca_expires_at = 1000000000;
@@ -100,7 +102,7 @@ TEST(status_as_json)
 TEST(status_warns)
 {
 	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
-	Pb__ClusterMember one = member(1, "n1", "up"), two = member(2, "n2", "up"), gone = member(3, "n3", "removed");
+	Pb__ClusterMember one = member(1, "n1", STATE_UP), two = member(2, "n2", STATE_UP), gone = member(3, "n3", STATE_REMOVED);
 	Pb__ClusterMember *members[] = { &one, &two, &gone };
 	int64_t now_s = clock_wall_s();
 	char *text;
@@ -116,7 +118,7 @@ TEST(status_warns)
 	text = printed(print_text, &status);
 	assert_null(strstr(text, "Warning"));
 	assert_ptr_equal(strstr(text, "Health           : healthy\n"), text);
-	assert_non_null(strstr(text, "Need a leader    : 0 agents (those that renew by re-attesting)\n"));
+	assert_null(strstr(text, "Need a leader"));
 	free(text);
 
 	status.quorum = false;
@@ -126,11 +128,11 @@ TEST(status_warns)
 	one.former_peer_key = "4e";
 	one.clock_ahead_ms = -1500;
 	one.lag = 1001;
-	one.state = "lagging";
+	one.state_number = STATE_LAGGING;
 	one.holds_back = true;
 	one.api_unreachable = "connection refused";
 	status.differs = "the states of 'n1' and 'n2' differ";
-	two.state = "unreachable";
+	two.state_number = STATE_UNREACHABLE;
 	two.asked = "it has contact with a leader";
 	status.reattestable_agents = 3;
 	status.reattestable_agents_end = now_s - 5; /* it has just ended */
@@ -214,7 +216,7 @@ TEST(a_ca_is_reported_once_its_successor_is_late)
 TEST(status_blames_the_clock_that_differs_from_the_others)
 {
 	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
-	Pb__ClusterMember one = member(1, "n1", "up"), two = member(2, "n2", "up"), three = member(3, "n3", "up");
+	Pb__ClusterMember one = member(1, "n1", STATE_UP), two = member(2, "n2", STATE_UP), three = member(3, "n3", STATE_UP);
 	Pb__ClusterMember *members[] = { &one, &two, &three };
 	char *text;
 

@@ -28,7 +28,7 @@ static const struct {
 	{ "federation:write", "BatchCreateFederatedBundle BatchUpdateFederatedBundle BatchSetFederatedBundle "
 			      "BatchDeleteFederatedBundle BatchCreateFederationRelationship RefreshBundle "
 			      "BatchUpdateFederationRelationship BatchDeleteFederationRelationship CheckEndpoint" },
-	{ "read cluster:read", "GetJWTAuthorityState GetX509AuthorityState Status BackupOverview ListAuthorities Wait "
+	{ "read cluster:read", "GetJWTAuthorityState GetX509AuthorityState Status ListAuthorities Wait "
 			       "Pods" },
 	{ FEDERATION_READERS " cluster:read", "Federation" },
 	{ ENTRY_READERS " " FEDERATION_READERS, "CompareAndSet" }, /* a dry run; the handler refuses the rest */

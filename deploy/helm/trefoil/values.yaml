@@ -110,8 +110,8 @@ agent:
   # Complete name of another image for the agents, such as ghcr.io/spiffe/spire-agent:1.13.3.
   # SPIRE's agent needs a memory request of 64Mi and a limit of 1Gi.
   image: ""
-  # In an upgrade, starts each new agent beside the old one, so that no call fails. Needs Trefoil's agent 0.4.0 or later.
-  # auto is true, unless you set agent.image or an older image.tag.
+  # In an upgrade, starts each new agent beside the old one, so that no call fails. Needs Trefoil's agent.
+  # auto is true, unless you set agent.image.
   handover: auto
   externalServer: # Only with server.enabled: false.
     address: "" # DNS name or IP address of the servers.

@@ -97,7 +97,7 @@ static void print_details(const Pb__AgentReportDetails *d, struct arena *arena)
 		   arena_printf(arena, "%" PRIu32 " X.509, %" PRIu32 " JWT", d->x509_svids, d->jwt_svids));
 	print_line("Started", moment(d->started_at, arena));
 	print_line("Version", d->version);
-	print_line("Last error", d->last_error_at == 0 ? "none" : inline_error(d->last_error));
+	print_line("Last error", d->last_error_at == 0 ? "none" : plain_error(d->last_error));
 	if (d->last_error_at != 0)
 		print_line("Last error at", moment(d->last_error_at, arena));
 }
@@ -171,8 +171,8 @@ static enum code show_status(struct cli *cli, const void *options __attribute__(
 
 	if (rc == CODE_UNIMPLEMENTED)
 		return err_set(err, rc,
-			       "the agent does not support `status`: it is spire-agent, or " NAME "-agent before "
-			       "version 0.3.0; use `healthcheck` instead");
+			       "the agent does not support `status`: it is SPIRE's agent, or is more than one release "
+			       "older than this program; use `healthcheck` instead");
 	TRY(rc);
 	if (strcmp(status->health, "healthy") != 0)
 		cli->exit_code = strcmp(status->health, "degraded") == 0 ? EXIT_DEGRADED : EXIT_UNHEALTHY;

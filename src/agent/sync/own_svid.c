@@ -251,30 +251,14 @@ static bool credentials_may_follow(const struct attesting *a, const struct err *
 	return credentials_change_soon(agent, a->payload_sum);
 }
 
-/* During an upgrade, the older members refuse a repeat. So a refusal is final only after each server was asked. */
-static enum code run_attestor(struct attesting *a, struct err *err)
-{
-	struct agent *agent = a->agent;
-	struct channel *channel = uplink_channel(agent->stranger);
-
-	a->attestation.is_repeat = !agent->own.can_reattest && svid_key_pending(agent) != NULL;
-	for (size_t asked = 1;; asked++) {
-		enum code rc = agent->attestor.attest(&agent->attestor, &a->attestation, err);
-
-		if (!a->attestation.is_repeat || !is_final(rc) || a->stream == NULL || a->result != NULL ||
-		    asked >= channel_n_endpoints(channel))
-			return rc;
-		uplink_close(TAKE(a->stream));
-		channel_disconnect(channel, CHANNEL_FAILOVER);
-	}
-}
-
 enum code own_svid_attest(struct agent *agent, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct attesting a = { .attestation = { say, arena }, .agent = agent };
-	enum code rc = run_attestor(&a, err);
+	enum code rc;
 
+	a.attestation.is_repeat = !agent->own.can_reattest && svid_key_pending(agent) != NULL;
+	rc = agent->attestor.attest(&agent->attestor, &a.attestation, err);
 	if (a.result != NULL) {
 		agent->has_cached_bundle = true;
 		rc = take_svid(agent, a.result->svid, a.result->reattestable, ATTESTED, 0, arena, err);

@@ -48,7 +48,7 @@ enum call_kind {
 	CALL_REPEATABLE, /* when its server is silent, or answers no calls */
 	CALL_URGENT,     /* the same, and as early in a large fleet as in a small one: a workload waits */
 	CALL_RENEWAL,    /* only when its server is silent: a late duplicate would replace the agent's new SVID */
-	CALL_ONCE,       /* never: an attestation, which SPIRE and older servers accept only once */
+	CALL_ONCE,       /* never: an attestation, which SPIRE accepts only once */
 	CALL_LONG_POLL,  /* when a PING is not answered, or together with other calls: its own silence is normal */
 };
 

@@ -6,21 +6,21 @@
 #include "raft/cluster_states.h"
 #include <stdbool.h>
 
-/* The states in a ClusterStatus from a server of any release. Its strings are only for printing. */
+/* The states in a ClusterStatus. Its strings are only for printing. */
 
 static inline enum cluster_state member_state_of(const Pb__ClusterMember *member)
 {
-	return (enum cluster_state)cluster_decode_state(member->state_number, member->state, cluster_state_names);
+	return (enum cluster_state)member->state_number;
 }
 
 static inline enum cluster_role member_role_of(const Pb__ClusterMember *member)
 {
-	return (enum cluster_role)cluster_decode_state(member->role_number, member->role, cluster_role_names);
+	return (enum cluster_role)member->role_number;
 }
 
 static inline enum cluster_health cluster_health_of(const Pb__ClusterStatus *status)
 {
-	return (enum cluster_health)cluster_decode_state(status->health_number, status->health, cluster_health_names);
+	return (enum cluster_health)status->health_number;
 }
 
 static inline bool member_is_present(const Pb__ClusterMember *member)

@@ -375,18 +375,6 @@ enum code cluster_known_status(struct call *call, Pb__ClusterStatus *out)
 	return CODE_OK;
 }
 
-/* Unlike Cluster.Status, this also works on a single server. */
-enum code cluster_backup_overview(struct call *call, const void *request __attribute__((unused)), void *reply)
-{
-	bool is_member = call->server->config->cluster.enabled;
-	struct replica_cluster cluster;
-
-	if (is_member)
-		TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
-	*(Pb__BackupOverview *)reply = *backup_overview_collect(call->server, is_member ? &cluster : NULL, call->arena);
-	return CODE_OK;
-}
-
 enum code cluster_led(struct call *call, const void *request __attribute__((unused)), void *reply)
 {
 	Pb__ClusterLed *out = reply;

@@ -96,8 +96,6 @@ static void add_confinement(void *arg)
 	probe->out->confined = gaps.n == 0;
 	probe->out->confinement_gaps = gaps.items;
 	probe->out->n_confinement_gaps = gaps.n;
-	if (gaps.n > 0)
-		probe->out->confinement_gap = arena_strndup(probe->arena, gaps.items[0], strcspn(gaps.items[0], " "));
 }
 
 static void add_agents(struct call *call, Pb__NodeFacts *out)

@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.Tasks: what the loops of this server do now, and how its external plugins are, for who wonders why it does not answer. A loop's tasks are its own: each is
  * asked by a message, all at once; one that does not answer in time is what is looked for. */
-#include "api/cluster/cluster_upstream.h"
 #include "api/handlers/svc.h"
 #include "base/clock.h"
 #include "base/letter.h"
 #include "base/list.h"
-#include "base/log_output.h"
-#include "base/log_queue.h"
 #include "cluster.pb-c.h"
 #include "plugin_host/external.h"
 #include "server/server.h"
@@ -121,30 +118,14 @@ static void add_plugin(const struct external_state *state, void *ctx)
 	to->out->plugins = more;
 }
 
-/* The tasks are reported even if the state cannot be read. */
-static void add_problems(struct call *call, Pb__ClusterTasks *out)
-{
-	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
-
-	cluster_add_upstream_problems(call, &status);
-	out->problems = status.problems;
-	out->n_problems = status.n_problems;
-}
-
 enum code cluster_tasks(struct call *call, const void *request __attribute__((unused)), void *reply)
 {
 	int64_t until_ms = clock_mono_ms() + ANSWER_MS;
 	Pb__ClusterTasks *out = reply;
 	struct looks looks = { .n = 0 };
-	char log_failure[LOG_FAILURE_MAX];
 
-	out->log_stalled = log_is_stalled();
-	if (log_is_failing(log_failure))
-		out->log_failure = arena_strdup(call->arena, log_failure);
 	if (call->server->config->cluster.enabled)
 		out->node = call->server->config->cluster.name;
-	else if (call->server->config->upstream != NULL)
-		add_problems(call, out);
 	loops_each(ask, &looks);
 	external_each(add_plugin, &(struct plugins){ call, out });
 	out->loops = arena_alloc(call->arena, (looks.n + 1) * sizeof *out->loops);

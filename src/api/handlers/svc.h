@@ -45,8 +45,7 @@ unary_handler health_check;
 
 /* svc_cluster.c */
 unary_handler cluster_status, cluster_led, cluster_token, cluster_remove, cluster_leave, cluster_transfer, cluster_wait,
-	cluster_rotate_key, cluster_promote, cluster_demote, cluster_replace, cluster_pause_autopilot,
-	cluster_backup_overview, cluster_isolate;
+	cluster_rotate_key, cluster_promote, cluster_demote, cluster_replace, cluster_pause_autopilot, cluster_isolate;
 
 /* api_addresses.c */
 unary_handler cluster_api_addresses;

@@ -95,7 +95,7 @@ static void show_some(const char *title, const struct expired *agents, size_t n,
 		any = true;
 		printf("SPIFFE ID         : %s\n", agents[i].id);
 		if (agents[i].error != NULL)
-			printf("Error             : %s\n", printable(inline_error(agents[i].error)));
+			printf("Error             : %s\n", printable(plain_error(agents[i].error)));
 	}
 }
 

@@ -102,7 +102,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	if (refusals.n < refusals.total)
 		terminal_say("These are the newest %zu. To see others, pass -name or a higher -limit.", refusals.n);
 	if (refusals.total == 0)
-		terminal_say("A stopped agent, SPIRE's agent and releases up to 0.3.0 report none. To check an entry "
+		terminal_say("A stopped agent and SPIRE's agent report none. To check an entry "
 			     "and its agent, run `" NAME " explain /PATH`.");
 	return CODE_OK;
 }

@@ -34,7 +34,7 @@ static const Pb__AgentContacts *fetch_contacts(struct cli *cli)
 
 	if (rc != CODE_OK) {
 		terminal_say("Warning: the agents' addresses and last contacts are unknown: %s",
-			     rc == CODE_UNIMPLEMENTED ? "the server's version does not record them" : cli_reason(&why));
+			     rc == CODE_UNIMPLEMENTED ? "SPIRE's server does not record them" : cli_reason(&why));
 		return NULL;
 	}
 	for (size_t i = 0; i < contacts->n_silent; i++)

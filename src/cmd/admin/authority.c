@@ -270,7 +270,7 @@ static enum code print_told(struct cli *cli, const struct action *action, const 
 {
 	printf("Node %s:\n", told->node);
 	if (told->error != NULL)
-		printf("  %s\n", inline_error(told->error));
+		printf("  %s\n", plain_error(told->error));
 	else if (told->reply == NULL)
 		printf("  Nothing to %s\n", action->verb);
 	else
@@ -350,7 +350,7 @@ static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 		if (told.reply != NULL)
 			show_slots(cli, &slots, x509);
 		else
-			printf("  %s\n", inline_error(told.error));
+			printf("  %s\n", plain_error(told.error));
 	}
 	if (cli_json(cli))
 		print_object(stdout, J_ARRAY("nodes", J_FROM(&json)));

@@ -99,7 +99,7 @@ static enum code read_authorities(struct cli *cli, struct trust *out, struct err
 
 	request.linearizable = request.list_revoked = true;
 	rc = cli_call(cli, RPC(ListAuthorities, &request, &out->authorities), err);
-	if (rc == CODE_UNIMPLEMENTED) /* SPIRE, or release 0.2.0 */
+	if (rc == CODE_UNIMPLEMENTED) /* SPIRE */
 		out->authorities = pb_new(&pb__authorities__descriptor, cli->arena);
 	else if (rc != CODE_OK)
 		return rc;

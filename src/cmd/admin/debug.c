@@ -24,7 +24,6 @@ static void print_plugins(const Pb__ClusterTasks *tasks)
 
 	if (tasks->n_plugins == 0)
 		return;
-	table_keep_layout(table, (const struct table_column[]){ { 18, 2 }, { 20, 2 }, { 8, 2 }, { 8, 2 }, { 5, 2 } });
 	for (size_t i = 0; i < tasks->n_plugins; i++) {
 		const Pb__ClusterPlugin *plugin = tasks->plugins[i];
 
@@ -79,7 +78,6 @@ static void print_pretty(const Pb__ClusterTasks *tasks)
 {
 	OWN_STRUCT(text_table) table = TABLE_NEW("LOOP", "TASK", "WAITS");
 
-	table_keep_layout(table, (const struct table_column[]){ { 15, 2 }, { 20, 2 } });
 	for (size_t i = 0; i < tasks->n_loops; i++) {
 		const Pb__ClusterLoop *loop = tasks->loops[i];
 

@@ -201,8 +201,6 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	OWN_BUF json = { 0 };
 	enum code rc = (has_filter ? show_holders : show_usage)(cli, o, &json, err);
 
-	if (rc == CODE_UNIMPLEMENTED)
-		return err_set(err, rc, "this server does not track holders; it needs Trefoil 0.5.0");
 	if (rc == CODE_OK && cli_json(cli))
 		print_object(stdout, J_FROM(&json));
 	return rc;

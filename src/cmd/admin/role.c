@@ -17,8 +17,6 @@ enum { EXIT_OUTCOME_UNKNOWN = 2 };
 
 static enum code explain_error(enum code rc, struct err *err)
 {
-	if (rc == CODE_UNIMPLEMENTED)
-		return err_set(err, rc, "the server does not support roles; upgrade it to version " VERSION);
 	return rc == CODE_OK ? rc : err_set(err, rc, "%s", cli_reason(err));
 }
 
@@ -360,13 +358,8 @@ static enum code run_whoami(struct cli *cli, const void *options __attribute__((
 {
 	const Pb__CallerRolesRequest request = PB__CALLER_ROLES_REQUEST__INIT;
 	const Pb__CallerRoles *reply;
-	enum code rc = cli_call(cli, RPC(CallerRoles, &request, &reply), err);
 
-	if (rc == CODE_UNIMPLEMENTED || (rc == CODE_OK && reply->caller[0] == '\0'))
-		return err_set(err, CODE_UNIMPLEMENTED,
-			       "the server does not report who calls it; upgrade it to version " VERSION
-			       ", or see your logins with `" NAME " context list`");
-	TRY(rc);
+	TRY(cli_call(cli, RPC(CallerRoles, &request, &reply), err));
 	role_print_caller(cli, reply);
 	return CODE_OK;
 }

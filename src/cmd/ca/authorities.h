@@ -8,9 +8,8 @@
 /* The authorities of all members, or of a single server (proto/authorities.proto).
  *
  * authorities_collect makes one call, which needs no quorum. The list includes the authorities of members that are
- * down, and `nodes` has an error for each such member. A server of release 0.2.0 takes a few calls for each member,
- * and gives a `partial` list. The function uses only cli_call, and prints nothing. The list lives in cli->replies if
- * that is set, and otherwise in cli->arena. */
+ * down, and `nodes` has an error for each such member. The function uses only cli_call, and prints nothing. The list
+ * lives in cli->replies if that is set, and otherwise in cli->arena. */
 enum code authorities_collect(struct cli *cli, const Pb__Authorities **out, struct err *err);
 
 /* What `status` reports about unhealthy members and a lost quorum: a line for each problem, with its remedy. Only the

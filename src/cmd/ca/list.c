@@ -29,7 +29,7 @@ void authorities_put_json(struct buf *out, const Pb__Authorities *all)
 			json_write_object(out, J_STR("node", all->nodes[i]->name),
 					  J_STR("error", all->nodes[i]->error));
 	json_write(out, J_END_ARRAY, J_NUM("rotation_began_at", all->rotation_began_at),
-		   J_BOOL("partial", all->partial), J_BOOL("truncated", all->truncated), J_END_OBJECT);
+		   J_BOOL("truncated", all->truncated), J_END_OBJECT);
 }
 
 static void add_note(struct buf *notes, const char *text, const char *detail)
@@ -72,14 +72,10 @@ static void print_notes(const Pb__Authorities *all, const char *only_node)
 		const Pb__AuthorityNode *node = all->nodes[i];
 
 		if (node->error[0] != '\0' && (only_node == NULL || strcmp(node->name, only_node) == 0))
-			terminal_say("Warning: %s did not answer (%s), so its rows %s",
+			terminal_say("Warning: %s did not answer (%s), so its rows show its last known state",
 				     node->name[0] != '\0' ? printable(node->name) : "the server",
-				     printable(node->error),
-				     all->partial ? "are missing" : "show its last known state");
+				     printable(node->error));
 	}
-	if (all->partial)
-		terminal_say("Note: the server runs an earlier version, which reports neither taints nor older "
-			     "authorities");
 	if (all->truncated)
 		terminal_say("Note: the trust bundle has more authorities than this list shows. To see all of them, "
 			     "run `" NAME " bundle show -format spiffe`");

@@ -116,12 +116,8 @@ static void add_bundle_wait(struct lines *steps, const struct rotation_plan *pla
 {
 	struct rotation_timer timer = rotation_bundle_timer(plan->policy, steps->arena);
 	int64_t agents_s = plan->agents.n > 0 ? fleet_seconds(plan, SYNCS_PER_S) + plan->policy->bundle_wait_s : 0;
-	int64_t timer_s;
+	int64_t timer_s = timer.seconds == 0 ? 0 : issued_s + timer.seconds - plan->all->now;
 
-	if (timer.seconds == 0 && plan->agents.n > 0 && rotation_has_older_members(plan->all) &&
-	    !plan->policy->emergency)
-		timer = (struct rotation_timer){ plan->policy->spread_s, "the agents of older members" };
-	timer_s = timer.seconds == 0 ? 0 : issued_s + timer.seconds - plan->all->now;
 	add_wait(steps, MAX(agents_s, timer_s),
 		 arena_printf(steps->arena, "%s to receive the trust bundle",
 			      timer_s > agents_s ? timer.who : agents_text(plan, steps->arena)));
@@ -232,7 +228,7 @@ static void warn_of_delays(struct lines *warnings, const struct rotation_plan *p
 	for (size_t i = 0; i < plan->all->n_nodes; i++)
 		if (plan->all->nodes[i]->error[0] != '\0')
 			name_list_add(&down, plan->all->nodes[i]->name, warnings->arena);
-	for (size_t i = 0; i < plan->agents.n && !rotation_has_older_members(plan->all); i++) {
+	for (size_t i = 0; i < plan->agents.n; i++) {
 		if (plan->agents.items[i].connected)
 			continue;
 		name_list_add(&offline, plan->agents.items[i].name ?: plan->agents.items[i].id, warnings->arena);

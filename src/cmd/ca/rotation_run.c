@@ -108,22 +108,13 @@ static void add_status(struct round *round, bool jwt, const struct rotation_wait
 
 /* --- calls --- */
 
-static enum code explain_unimplemented(enum code rc, struct err *err)
-{
-	if (rc != CODE_UNIMPLEMENTED)
-		return rc;
-	return err_set(err, rc,
-		       "the server that answered does not support `ca rotate`; run the command on a node with "
-		       "version " VERSION " or later, or use the `localauthority` commands");
-}
-
 enum code rotation_list(struct cli *cli, bool find_downstream, Pb__Authorities **out, struct err *err)
 {
 	Pb__ListAuthoritiesRequest request = PB__LIST_AUTHORITIES_REQUEST__INIT;
 
 	request.linearizable = true;
 	request.find_downstream = find_downstream;
-	return explain_unimplemented(cli_call(cli, RPC(ListAuthorities, &request, out), err), err);
+	return cli_call(cli, RPC(ListAuthorities, &request, out), err);
 }
 
 static enum code call_begin(struct cli *cli, const Pb__BeginRotationRequest *request, struct err *err)

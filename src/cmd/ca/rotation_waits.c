@@ -26,14 +26,6 @@ const char *name_list_text(const struct name_list *list, struct arena *arena)
 
 /* --- timers --- */
 
-bool rotation_has_older_members(const Pb__Authorities *all)
-{
-	for (size_t i = 0; i < all->n_nodes; i++)
-		if (all->nodes[i]->error[0] == '\0' && !all->nodes[i]->reports)
-			return true;
-	return false;
-}
-
 void rotation_policy_update(struct rotation_policy *policy, const Pb__Authorities *all, struct arena *arena)
 {
 	struct name_list *readers = &policy->bundle_readers;
@@ -206,22 +198,19 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 {
 	bool renews = step->action == ACTION_REVOKE && !step->targets[0]->jwt;
 	int64_t limit_s = policy->agent_wait_s != 0 ? progress->began_at_s + policy->agent_wait_s : INT64_MAX;
-	int64_t assume_at_s = INT64_MAX, until_s = 0;
+	int64_t until_s = 0;
 	struct name_list late = { 0 };
 
-	/* Without evidence, the rules of the manual procedure apply. */
-	if (rotation_has_older_members(all))
-		assume_at_s = activates(step) ? newest_issue_s(step) + policy->spread_s : 0;
 	for (size_t i = 0; i < agents->n; i++) {
 		const struct rotation_agent *agent = &agents->items[i];
 		const char *name = agent->name ?: agent->id;
-		bool lacks_bundle = agent->bundle_sequence < progress->bundle_sequence && all->now < assume_at_s;
+		bool lacks_bundle = agent->bundle_sequence < progress->bundle_sequence;
 		bool lacks_svid = renews && !has_untainted_svid(agent, all);
 
 		if (!lacks_bundle && !lacks_svid)
 			continue;
 		name_list_add(&late, agent->connected ? name : arena_printf(arena, "%s (not connected)", name), arena);
-		until_s = MAX(until_s, lacks_svid ? agent->expires_at_s : MIN(agent->expires_at_s, assume_at_s));
+		until_s = MAX(until_s, agent->expires_at_s);
 	}
 	progress->has_agents = agents->n > 0;
 	if (late.n == 0 || all->now >= limit_s) {

@@ -95,6 +95,5 @@ struct rotation_timer rotation_certificate_timer(const struct rotation_policy *p
 /* By when all JWT-SVIDs of the key have expired, if it signs no more from now on. */
 int64_t rotation_tokens_expire_at(const struct rotation_policy *policy, const Pb__Authorities *all,
 				  const Pb__Authority *key);
-bool rotation_has_older_members(const Pb__Authorities *all); /* they cannot tell which bundle their agents have */
 
 #endif

@@ -14,7 +14,6 @@
 #include "store/role.h"
 
 #include "caller.pb-c.h"
-#include "cluster.pb-c.h"
 
 enum {
 	EXIT_DIFFERS = 3,
@@ -78,28 +77,19 @@ static enum code read_files(struct job *job, struct err *err)
 	return CODE_OK;
 }
 
-static enum code refuse_adopt(const struct job *job, const char *why, struct err *err)
-{
-	if (!job->o->rules.adopt)
-		return CODE_OK;
-	return err_set(
-		err, CODE_FAILED_PRECONDITION,
-		"-adopt needs atomic changes, but %s. Upgrade to Trefoil 0.3.0 on all nodes, or delete the similar "
-		"entries yourself; nothing was changed",
-		why);
-}
-
 static enum code probe_server(struct job *job, struct apply_rules *rules, struct err *err)
 {
-	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	enum code rc = plan_begin(job->cli, &job->plan, err);
-	Pb__ClusterStatus *status;
 
 	if (rc != CODE_UNIMPLEMENTED)
 		return rc;
 	job->server = SERVER_BATCHES;
-	rules->is_spire = cli_call(job->cli, RPC(Status, &request, &status), err) == CODE_UNIMPLEMENTED;
-	return refuse_adopt(job, "the server does not support them", err);
+	rules->is_spire = true;
+	if (!rules->adopt)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "-adopt needs atomic changes, but the server does not support them. Delete the similar entries "
+		       "yourself; nothing was changed");
 }
 
 static void add_remedies(struct job *job)
@@ -269,34 +259,23 @@ static enum code confirm(const struct job *job, struct err *err)
 	return CODE_OK;
 }
 
-static enum code write_in_batches(struct job *job, const char *why, struct err *err)
+static enum code write_in_batches(struct job *job, struct err *err)
 {
-	job->server = SERVER_BATCHES;
 	job->plan.parts = 0;
-	terminal_say("Warning: this apply is not atomic, because %s. A failure can leave a part of the plan written, "
-		     "and concurrent changes are overwritten",
-		     why);
+	terminal_say("Warning: this apply is not atomic, because the server does not support atomic changes. A failure "
+		     "can leave a part of the plan written, and concurrent changes are overwritten");
 	TRY(confirm(job, err));
 	return batch_write(job->cli, &job->plan, err);
 }
 
 static enum code write_plan(struct job *job, struct err *err)
 {
-	static const char older_member[] = "a member runs an older version (see `" NAME " status`)";
-	enum code rc;
-
 	if (plan_count(&job->plan, STEP_PENDING) == 0)
 		return CODE_OK;
 	if (job->server == SERVER_BATCHES)
-		return write_in_batches(job, "the server does not support atomic changes", err);
+		return write_in_batches(job, err);
 	TRY(confirm(job, err));
-	rc = plan_write(job->cli, &job->plan, err);
-	/* Only a real write shows that a member is too old. After a failover, that member may answer itself. */
-	if ((rc != CODE_FAILED_PRECONDITION && rc != CODE_UNIMPLEMENTED) || job->cli->exit_code != 0 ||
-	    plan_count(&job->plan, STEP_WRITTEN) > 0)
-		return rc;
-	TRY(refuse_adopt(job, older_member, err));
-	return write_in_batches(job, older_member, err);
+	return plan_write(job->cli, &job->plan, err);
 }
 
 static enum code run_apply(struct cli *cli, const void *options, struct err *err)

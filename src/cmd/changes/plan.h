@@ -120,7 +120,7 @@ void plan_print_skipped(const struct plan *plan);
 
 /* Writes the pending steps: in one request if they fit, else in parts. After a failure, the error says how much was
  * written, and cli->exit_code is 2 if the outcome of a request is unknown. Ctrl-C stops it after that request.
- * ABORTED: an object or the set has changed since the plan was made. FAILED_PRECONDITION: a member needs an upgrade. */
+ * ABORTED: an object or the set has changed since the plan was made. */
 enum code plan_write(struct cli *cli, struct plan *plan, struct err *err);
 
 #endif

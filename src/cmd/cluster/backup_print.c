@@ -40,7 +40,7 @@ const char *backup_describe(const Pb__BackupOverview *overview, struct arena *ar
 	OWN_BUF names = { 0 };
 
 	if (overview == NULL)
-		return "unknown: this node's version does not report backups";
+		return "unknown";
 	newest = backup_newest(overview, NULL);
 	if (newest != NULL)
 		return describe_newest(overview, newest, arena);
@@ -117,7 +117,6 @@ void backup_print_table(FILE *out, const Pb__ClusterStatus *status)
 	if (status->backups == NULL || status->backups->n_blocks == 0)
 		return;
 	fputc('\n', out);
-	table_keep_layout(table, (const struct table_column[]){ { 16, 1 }, { 16, 1 }, { 7, 2 }, { 20, 2 } });
 	if (status->n_members == 0)
 		add_node(table, status->backups, status->node);
 	for (size_t i = 0; i < status->n_members; i++)

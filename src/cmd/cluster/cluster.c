@@ -71,8 +71,6 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 	request.signer = o->signer;
 	request.spare = o->spare;
 	TRY(cli_call(cli, RPC(Token, &request, &answer), err));
-	if (o->spare && !answer->spare)
-		return err_set(err, CODE_FAILED_PRECONDITION, "the server does not support spares; upgrade it first");
 	if (cli_json(cli)) {
 		print_object(stdout, J_STR("token", answer->token), J_NUM("expires_at", answer->expires_at));
 		return CODE_OK;
@@ -158,10 +156,8 @@ static enum code end_authority(struct cli *cli, const Pb__StrayAuthority *stray,
 	if (rc == CODE_OK ||
 	    (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED && is_step_done(cli, stray->authority_id, revoke)))
 		return CODE_OK;
-	/* Release 0.3.0 refuses to taint any CA if it has an upstream CA. */
-	return err_wrap(err, rc, "could not %s %s authority %s (run the same command %s to finish)",
-			revoke ? "revoke" : "taint", x509 ? "X.509" : "JWT", stray->authority_id,
-			rc == CODE_FAILED_PRECONDITION ? "on an upgraded member" : "again");
+	return err_wrap(err, rc, "could not %s %s authority %s (run the same command again to finish)",
+			revoke ? "revoke" : "taint", x509 ? "X.509" : "JWT", stray->authority_id);
 }
 
 /* Takes the step for each authority, whatever becomes of the others. Drops those that fail from the list, and sets
@@ -506,7 +502,6 @@ struct wait_options {
 static enum code wait_until(struct cli *cli, const Pb__ClusterWaitRequest *request, int64_t end_ms, struct err *err)
 {
 	bool one_call = request->all && request->revision == 0; /* each call would wait for a later revision */
-	Pb__ClusterWaited *reached;
 	struct reach *reach;
 
 	TRY(cli_reach(cli, &reach, err));
@@ -519,11 +514,7 @@ static enum code wait_until(struct cli *cli, const Pb__ClusterWaitRequest *reque
 		enum code rc;
 
 		reach_set_timeout(reach, one_call || left_ms < 2 * ask_ms ? left_ms : ask_ms);
-		rc = cli_call(cli, RPC(Wait, request, &reached), err);
-		if (rc == CODE_OK && request->may_stop && !reached->may_stop)
-			return err_set(err, CODE_UNIMPLEMENTED,
-				       "the server is too old for -may-stop; use `" NAME " restart`, or `" NAME
-				       " status -check`");
+		rc = cli_call(cli, RPC(Wait, request, NULL), err);
 		if ((rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED) ||
 		    clock_mono_ms() + WAIT_LAST_MS >= end_ms)
 			return rc;

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The status as text. Scripts read it from a pipe, so a pipe gets every released key, on one line each, and nothing but
- * messages and backups below the table of members. A terminal gets colors, wrapped lines, and no lines that say 0. */
+/* The status as text. A terminal gets colors and wrapped lines. Scripts should read the JSON instead. */
 #include "cmd/cluster/cluster_print.h"
 
 #include "api/cluster/cluster_decode.h"
@@ -90,13 +89,11 @@ static void print_reattestable(const struct page *page)
 {
 	uint64_t n = page->status->reattestable_agents;
 	int64_t left_s = page->status->reattestable_agents_end - page->report->now_s;
-	const char *expiry = n == 0 ? ""
-				    : arena_printf(page->arena, "; the earliest SVID expires in %" PRId64 " s",
-						   left_s > 0 ? left_s : 0);
 
-	if (n > 0 || !page->is_terminal)
+	if (n > 0)
 		field(page, "Need a leader", page->status->quorum ? STYLE_PLAIN : STYLE_WARNING,
-		      "%" PRIu64 " %s (those that renew by re-attesting)%s", n, n == 1 ? "agent" : "agents", expiry);
+		      "%" PRIu64 " %s (those that renew by re-attesting); the earliest SVID expires in %" PRId64 " s",
+		      n, n == 1 ? "agent" : "agents", left_s > 0 ? left_s : 0);
 }
 
 static void print_voters(const struct page *page)
@@ -133,7 +130,7 @@ static void print_cluster(const struct page *page)
 		field(page, "Quorum", quorum_style, "%s", status->quorum ? "yes" : "no");
 	}
 	print_voters(page);
-	if (spares > 0 || !page->is_terminal)
+	if (spares > 0)
 		field(page, "Spares", STYLE_PLAIN, "%zu", spares);
 	if (is_full) {
 		field(page, "Revision", STYLE_PLAIN, "%" PRIu64, status->revision);
@@ -229,24 +226,6 @@ static void print_cas(const struct page *page)
 
 /* --- the members --- */
 
-static bool is_name_reused(const Pb__ClusterStatus *status, const Pb__ClusterMember *member)
-{
-	for (size_t i = 0; i < status->n_members; i++) {
-		const Pb__ClusterMember *other = status->members[i];
-
-		if (strcmp(other->name, member->name) == 0 && (member_is_present(other) || other->id > member->id))
-			return true;
-	}
-	return false;
-}
-
-/* A released script may wait for a member's row to say "removed". So a pipe keeps the row until the name is reused. */
-static bool is_listed(const struct page *page, const Pb__ClusterMember *member)
-{
-	return member_is_present(member) || page->detail == STATUS_ALL ||
-	       (!page->is_terminal && !is_name_reused(page->status, member));
-}
-
 static void print_members(const struct page *page)
 {
 	const Pb__ClusterStatus *status = page->status;
@@ -254,11 +233,11 @@ static void print_members(const struct page *page)
 	size_t n = 0;
 
 	for (size_t i = 0; i < status->n_members; i++)
-		if (is_listed(page, status->members[i]))
+		if (member_is_present(status->members[i]) || page->detail == STATUS_ALL)
 			listed[n++] = status->members[i];
 	fputc('\n', page->out);
 	member_rows_print(page->out, listed, n);
-	if (n < status->n_members && page->is_terminal && page->detail != STATUS_BRIEF)
+	if (n < status->n_members && page->detail != STATUS_BRIEF)
 		fprintf(page->out, "Removed members not shown: %zu (use -all to list them)\n", status->n_members - n);
 }
 
@@ -324,7 +303,7 @@ static void print_problems(const struct page *page)
 		if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
 			continue;
 		print_labeled(page->out, "Warning: ", problem->degrades || is_critical ? STYLE_BAD : STYLE_WARNING,
-			      inline_error(problem->text), STYLE_PLAIN);
+			      plain_error(problem->text), STYLE_PLAIN);
 		print_remedy(page->out, problem->remedy, page->arena);
 	}
 	cluster_print_strays_note(page->out, status->stray_authorities, status->n_stray_authorities);

@@ -73,25 +73,15 @@ static struct text_table *make_table(const struct row *rows, size_t n, const boo
 	return table;
 }
 
-static void print_for_pipe(FILE *out, const struct row *rows, size_t n, bool with_zones)
-{
-	static const struct table_column layout[] = { { 16, 1 }, { 10, 1 }, { 12, 1 }, { 22, 1 }, { 22, 1 },
-						      { 10, 1 }, { 6, 1 },  { 10, 2 }, { 8, 1 } };
-	const bool hidden[COLUMNS] = { [ZONE] = !with_zones };
-	OWN_STRUCT(text_table) table = make_table(rows, n, hidden);
-
-	table_keep_layout(table, layout);
-	table_print(table, out);
-}
-
-static void print_for_terminal(FILE *out, const struct row *rows, size_t n, bool with_zones)
+static void print_rows(FILE *out, const struct row *rows, size_t n, bool with_zones)
 {
 	bool hidden[COLUMNS] = { [ZONE] = !with_zones };
+	int width = terminal_width(out); /* 0: a pipe, which gets all columns */
 
 	for (size_t dropped = 0;; hidden[optional[dropped++]] = true) {
 		OWN_STRUCT(text_table) table = make_table(rows, n, hidden);
 
-		if (table_width(table) <= terminal_width(out) || dropped == sizeof optional / sizeof *optional) {
+		if (width == 0 || table_width(table) <= width || dropped == sizeof optional / sizeof *optional) {
 			table_print(table, out);
 			return;
 		}
@@ -108,8 +98,5 @@ void member_rows_print(FILE *out, const Pb__ClusterMember *const *members, size_
 		rows[i] = row_of(members[i], arena);
 		with_zones |= members[i]->zone[0] != '\0' && member_state_of(members[i]) != STATE_REMOVED;
 	}
-	if (terminal_width(out) > 0)
-		print_for_terminal(out, rows, n, with_zones);
-	else
-		print_for_pipe(out, rows, n, with_zones);
+	print_rows(out, rows, n, with_zones);
 }

@@ -91,7 +91,7 @@ static enum code attempt_upload(struct client *client, struct reach_call *call, 
 	return rc;
 }
 
-/* `c` is NULL while a member of the cluster is older than 0.3.0. */
+/* `c` is NULL if the server has not counted the changes. */
 static const char *changes_json(const Pb__SnapshotChanges *c, struct arena *arena)
 {
 	return c == NULL ? "null"

@@ -101,7 +101,6 @@ static void put_health(struct buf *out, const Pb__ClusterStatus *status)
 	json_write(out, J_STR("health", status->health), J_ARRAY("problems", J_FROM(&problems)));
 }
 
-/* The `restart` script of release 0.2.0 expects "node" before the first nested object. */
 static void put_cluster(struct buf *out, const Pb__ClusterStatus *status)
 {
 	OWN_BUF members = { 0 }, waiting = { 0 }, orphans = { 0 };

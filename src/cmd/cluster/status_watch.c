@@ -35,7 +35,7 @@ static void print_frame(FILE *out, const void *ctx)
 	fputs("Health           : ", out);
 	terminal_print(out, STYLE_BAD, "unknown");
 	fprintf(out, "\nLast answer      : %s\n", frame->last_answer[0] != '\0' ? frame->last_answer : "never");
-	fprintf(out, "Error: %s\n", printable(inline_error(frame->error)));
+	fprintf(out, "Error: %s\n", printable(plain_error(frame->error)));
 	if (frame->advice != NULL)
 		fprintf(out, "%s\n", frame->advice);
 }

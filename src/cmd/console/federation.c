@@ -78,20 +78,8 @@ static int by_name(const void *a, const void *b)
 	return strcmp(((const struct federated_domain *)a)->name, ((const struct federated_domain *)b)->name);
 }
 
-static enum code put_domain(struct buf *out, struct session *session, const struct federated_domain *domain,
-			    const Pb__ClusterFederation *refresh, struct err *err)
+static void put_domain(struct buf *out, const struct federated_domain *domain, const Pb__ClusterFederation *refresh)
 {
-	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
-	struct err denial = { 0 };
-	bool allowed = servers_check_permission(session->servers, PERMIT_CLUSTER_READ, &denial) == CODE_OK;
-	enum code rc;
-
-	request.trust_domain = domain->name;
-	rc = refresh == NULL && domain->url != NULL && allowed
-		     ? cli_call(&session->cli, RPC(Federation, &request, &refresh), err)
-		     : CODE_OK;
-	if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED)
-		return rc;
 	json_write(out, J_BEGIN_OBJECT(NULL), J_STR("trust_domain", domain->name), J_OPT("url", domain->url),
 		   J_BOOL("has_bundle", domain->has_bundle), J_NUM("x509_authorities", domain->n_x509),
 		   J_NUM("jwt_authorities", domain->n_jwt));
@@ -100,7 +88,6 @@ static enum code put_domain(struct buf *out, struct session *session, const stru
 			   J_STR("problem", refresh->problem), J_STR("remedy", refresh->remedy),
 			   J_IF(refresh->failed_at != 0, J_STR("error", refresh->error)));
 	json_write(out, J_END_OBJECT);
-	return CODE_OK;
 }
 
 static enum code fetch_federation(struct session *session, const struct feed_copy *last, struct feed_copy *next,
@@ -121,15 +108,15 @@ static enum code fetch_federation(struct session *session, const struct feed_cop
 	}
 	request.all = true;
 	if (cli_call(&session->cli, RPC(Federation, &request, &states), err) != CODE_OK)
-		states = NULL; /* an older server is asked about each trust domain */
+		states = NULL; /* a role can lack the permission */
 	for (size_t i = 0; states != NULL && i < states->n_domains; i++)
 		if (states->domains[i]->configured)
 			find_or_add(all, states->domains[i]->trust_domain, next->arena);
 	if (all->n > 0)
 		qsort(all->domains, all->n, sizeof *all->domains, by_name);
 	for (size_t i = 0; i < all->n; i++)
-		TRY(put_domain(&domains, session, &all->domains[i],
-			       states != NULL ? federation_find(states, all->domains[i].name) : NULL, err));
+		put_domain(&domains, &all->domains[i],
+			   states != NULL ? federation_find(states, all->domains[i].name) : NULL);
 	all->json = json_text(next->arena, J_ARRAY(NULL, J_FROM(&domains)));
 	next->data = all;
 	return CODE_OK;

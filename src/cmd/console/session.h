@@ -32,7 +32,7 @@ void servers_doubt_access(struct servers *servers); /* after a server has refuse
 /* Notices a logout or another login under the same name, which an open connection would outlast. */
 void servers_check_login(struct servers *servers, struct arena *arena);
 
-enum { DECLINED_MAX = 3 };
+enum { DECLINED_MAX = 2 };
 
 struct session {
 	struct cli cli; /* for cli_call; the owner sets its arena */

@@ -36,18 +36,12 @@ enum code source_check_changes(struct session *session, enum source_part part, c
 {
 	const Pb__ChangeCountsRequest request = PB__CHANGE_COUNTS_REQUEST__INIT;
 	const Pb__ChangeCounts *counts;
-	enum code rc = cli_call(&session->cli, RPC(ChangeCounts, &request, &counts), err);
 
-	if (rc == CODE_UNIMPLEMENTED) { /* SPIRE, or release 0.2.0 */
-		*changed = last == NULL || clock_mono_ms() - last->listed_ms >= RELIST_MS;
-	} else {
-		TRY(rc);
-		next->change_count = part == SOURCE_ENTRIES  ? counts->entries
-				     : part == SOURCE_AGENTS ? counts->agents
-							     : counts->trust;
-		*changed = last == NULL || last->change_count != next->change_count;
-		*changed = *changed || !may_still_list(session);
-	}
+	TRY(cli_call(&session->cli, RPC(ChangeCounts, &request, &counts), err));
+	next->change_count = part == SOURCE_ENTRIES  ? counts->entries
+			     : part == SOURCE_AGENTS ? counts->agents
+						     : counts->trust;
+	*changed = last == NULL || last->change_count != next->change_count || !may_still_list(session);
 	next->listed_ms = *changed ? clock_mono_ms() : last->listed_ms;
 	return CODE_OK;
 }
@@ -100,9 +94,8 @@ static enum code ask_server(struct session *session, struct overview *out, struc
 	TRY(caller_roles_fetch(&session->cli, &out->roles, err));
 	servers_set_roles(session->servers, out->roles);
 	identify_user(session, out);
-	/* The first call waits for a hung member, so it has its own feed. No role allows the second. */
+	/* This call waits for a hung member, so it has its own feed. */
 	session->declined[0] = "AgentContacts";
-	session->declined[1] = out->roles != NULL ? "Tasks" : NULL;
 	if (servers_check_permission(session->servers, PERMIT_CLUSTER_READ, &out->denial) != CODE_OK)
 		return CODE_OK;
 	return status_report_collect(&session->cli, &out->report, err);
@@ -248,8 +241,7 @@ static enum code fetch_doctor(struct session *session, const struct feed_copy *l
 	OWN_BUF members = { 0 };
 
 	session->declined[0] = "AgentContacts";
-	session->declined[1] = has_roles ? "Tasks" : NULL;
-	session->declined[2] = has_roles ? "Diagnostics" : NULL;
+	session->declined[1] = has_roles ? "Diagnostics" : NULL;
 	TRY(doctor_collect(&session->cli, &evidence, err));
 	doctor_put_json(&members, checklist_assess(&evidence, (struct strings){ 0 }, next->arena));
 	next->data = json_object_text(next->arena, J_FROM(&members));

@@ -55,21 +55,12 @@ static const Pb__NodeDiskFacts *disk_facts(struct assessment *a, const Pb__NodeF
 
 static void check_reports(struct assessment *a)
 {
-	static const char *const remedies[][2] = {
-		{ "unsupported", "Upgrade it, because its version cannot report its settings." },
-		{ "asked_old", "Run the command on a member that has been upgraded." },
-		{ "denied", "Run the command on a voter, or with a login that has no role." },
-	};
-
 	for (size_t i = 0; i < a->evidence->n_members; i++) {
 		const Pb__MemberDiagnostics *member = a->evidence->members[i];
 		const char *remedy = "Check that it runs and responds, and run the command again.";
 
-		for (size_t k = 0; k < sizeof remedies / sizeof *remedies; k++)
-			if (strcmp(member->failure, remedies[k][0]) == 0)
-				remedy = remedies[k][1];
-		if (a->evidence->is_older && a->evidence->status->n_members == 0)
-			remedy = "Upgrade the server.";
+		if (strcmp(member->failure, "denied") == 0)
+			remedy = "Run the command on a voter, or with a login that has no role.";
 		a->member = member->name;
 		if (member->facts == NULL)
 			UNKNOWN(a, remedy, "the node was not checked: %s", member->error);
@@ -232,13 +223,6 @@ static void check_upstream(struct assessment *a, const Pb__NodeFacts *facts)
 		     duration(a, facts->ca_ttl_s));
 }
 
-static void check_ca_expiry(struct assessment *a)
-{
-	if (a->evidence->is_older)
-		UNKNOWN(a, "Check the expiry times with `" NAME " bundle show` and OpenSSL, or upgrade the server.",
-			"the server that was asked is too old to report the expiry of all CAs");
-}
-
 static void check_key_manager(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (strcmp(facts->key_manager, "memory") == 0)
@@ -356,11 +340,9 @@ static void report_gap(struct assessment *a, const char *gap)
 /* With an HSM, the gap has no remedy, and exposes a key only if an upstream key is on the disk. */
 static void check_confinement(struct assessment *a, const Pb__NodeFacts *facts)
 {
-	const char *const *gaps = facts->n_confinement_gaps > 0 ? facts->confinement_gaps : &facts->confinement_gap;
+	const char *const *gaps = facts->confinement_gaps;
 
-	if (gaps[0][0] == '\0' && !facts->confined)
-		WARN(a, "Upgrade the node.", "this version does not confine itself");
-	for (size_t i = 0; i < (facts->n_confinement_gaps ?: gaps[0][0] != '\0'); i++)
+	for (size_t i = 0; i < facts->n_confinement_gaps; i++)
 		if (strcmp(gaps[i], "hsm") != 0 || strcmp(facts->upstream_authority, "disk") == 0)
 			report_gap(a, gaps[i]);
 }
@@ -434,7 +416,7 @@ const struct checklist_item checklist[] = {
 	{ "failure-domains", "No machine or zone has too many voters", "operate/autopilot.md",
 	  "zone_majority shared_node", check_failure_domains },
 	{ "versions", "All members run the same version", "operate/upgrade.md",
-	  "mixed_versions old_version autopilot_inactive" },
+	  "mixed_versions old_version" },
 	{ "settings", "Shared settings are equal on all members", "operate/settings.md",
 	  "autopilot_settings_differ settings_overridden settings_pending upstream_root_differs key_manager_differs",
 	  .check_member = check_settings },
@@ -453,7 +435,7 @@ const struct checklist_item checklist[] = {
 	{ "upstream-ca", "The nodes use an upstream CA", "deploy/upstream-ca.md", "upstream_missing",
 	  .check_member = check_upstream },
 	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md",
-	  "ca_expires upstream_ca_expires upstream_files_unusable rotation_failing", check_ca_expiry },
+	  "ca_expires upstream_ca_expires upstream_files_unusable rotation_failing" },
 	{ "key-manager", "The keys survive a restart", "deploy/key-storage.md", .check_member = check_key_manager },
 	{ "lifetimes", "The default SVID lifetimes fit the CA's lifetime", "reference/server-config.md#server",
 	  "approval_missing",

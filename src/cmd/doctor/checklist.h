@@ -15,7 +15,6 @@ struct evidence {
 	const Pb__ClusterStatus *status; /* without members for a single server */
 	Pb__MemberDiagnostics **members; /* each has its facts, or the reason why not */
 	size_t n_members;
-	bool is_older; /* the server that was asked lacks Cluster.Diagnostics */
 };
 
 struct doctor_finding {

@@ -79,10 +79,8 @@ static void add_silent_member(struct evidence *evidence, const char *name, enum 
 	Pb__MemberDiagnostics *member = pb_new(&pb__member_diagnostics__descriptor, arena);
 
 	member->name = name;
-	member->failure = rc == CODE_UNIMPLEMENTED       ? "asked_old"
-			  : rc == CODE_PERMISSION_DENIED ? "denied"
-							 : "unreachable";
-	member->error = rc == CODE_UNIMPLEMENTED ? "the server that was asked runs an older version" : why;
+	member->failure = rc == CODE_PERMISSION_DENIED ? "denied" : "unreachable";
+	member->error = why;
 	ARENA_PUSH(arena, evidence->members, evidence->n_members, member);
 }
 
@@ -105,7 +103,6 @@ enum code doctor_collect(struct cli *cli, struct evidence *out, struct err *err)
 		out->n_members = reply->n_members;
 		return CODE_OK;
 	}
-	out->is_older = rc == CODE_UNIMPLEMENTED;
 	reason = arena_strdup(cli->arena, cli_reason(&why));
 	for (size_t i = 0; i < out->status->n_members; i++)
 		if (member_state_of(out->status->members[i]) != STATE_REMOVED)

@@ -27,15 +27,11 @@ static enum code call_isolate(struct drill *drill, Pb__IsolateRequest__Action ac
 			      struct err *err)
 {
 	Pb__IsolateRequest request = PB__ISOLATE_REQUEST__INIT;
-	enum code rc;
 
 	request.action = action;
 	request.all = drill->report.kind == DRILL_NO_QUORUM;
 	request.seconds = (uint32_t)drill->report.isolation.seconds;
-	rc = drill_call_any(drill, RPC(Isolate, &request, out), err);
-	if (rc == CODE_UNIMPLEMENTED)
-		return err_set(err, CODE_FAILED_PRECONDITION, "this kind needs Trefoil 0.6.0 on all members");
-	return rc;
+	return drill_call_any(drill, RPC(Isolate, &request, out), err);
 }
 
 /* --- before the drill --- */

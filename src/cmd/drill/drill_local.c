@@ -129,7 +129,6 @@ enum code drill_find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterSt
 	return CODE_OK;
 }
 
-/* A server of release 0.3.0 or older ignores may_stop, and drill_find_cluster has checked its `survives`. */
 enum code drill_await_permission(struct drill *drill, struct err *err)
 {
 	Pb__ClusterWaitRequest request = PB__CLUSTER_WAIT_REQUEST__INIT;

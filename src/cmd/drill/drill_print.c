@@ -110,7 +110,7 @@ static void print_verdict(FILE *out, const struct drill_report *report)
 	fputs("Result           : ", out);
 	terminal_print(out, passed ? STYLE_GOOD : STYLE_BAD, passed ? "passed" : "failed");
 	fputc('\n', out);
-	print_line(out, "Ended early", inline_error(report->ended));
+	print_line(out, "Ended early", plain_error(report->ended));
 	print_line(out, "Last refusal", report->load.refusal);
 	print_line(out, "Not checked", report->unchecked);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The steps about what reaches the workload: clashes with other entries, lifetimes, and the entry's use. SPIRE and
- * older releases lack these calls, so a failure only leaves the steps out. */
+/* The steps about what reaches the workload: clashes with other entries, lifetimes, and the entry's use. SPIRE
+ * lacks these calls, so a failure only leaves the steps out. */
 #include "authorities.pb-c.h"
 #include "authority/slots.h"
 #include "base/clock.h"

@@ -103,7 +103,7 @@ static void fetch_uses(struct search *s, struct strings ids)
 
 		request.entry_ids = ids.items + from;
 		request.n_entry_ids = MIN(ids.n - from, BATCH);
-		/* SPIRE and releases up to 0.4.0 lack the call. */
+		/* SPIRE lacks the call. */
 		if (holders_fetch(s->chain.cli, &request, HOLDERS_MAX, &found, &(struct err){ 0 }) != CODE_OK) {
 			s->check->is_unavailable = true;
 			return;

@@ -29,7 +29,7 @@
 
 enum { PROGRESS_STEP = 200 };
 
-/* SPIRE and earlier releases lack some calls, and a role can lack the permission. */
+/* SPIRE lacks some calls, and a role can lack the permission. */
 static bool is_unavailable(enum code rc)
 {
 	return rc == CODE_UNIMPLEMENTED || rc == CODE_PERMISSION_DENIED;
@@ -317,7 +317,7 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 
 /* --- the question --- */
 
-/* SPIRE lacks the call, and earlier releases name no pods of entries. */
+/* SPIRE lacks the call. */
 static void add_pods(const struct chain *chain, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse *found,
 		     struct explanation *result)
 {

@@ -281,7 +281,7 @@ enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const 
 
 enum token_state { TOKEN_NOT_SECRET, TOKEN_WITHOUT_AGENT, TOKEN_UNKNOWN };
 
-/* GetAgent would put an unused token into the audit log. SPIRE and releases up to 0.3.0 do not report the record. */
+/* GetAgent would put an unused token into the audit log. SPIRE does not report the record. */
 static enum token_state token_state_of(struct lookups *lookups, const Pb__SPIFFEID *id)
 {
 	const char *text = spiffe_id_text(id, lookups->cli->arena);
@@ -443,7 +443,7 @@ const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *ag
 	if (lookups->lacks_contacts)
 		return NULL;
 	lookups->silent = (struct strings){ found->silent, found->n_silent };
-	if (request.id[0] == '\0' || found->n_contacts > 1) /* release 0.3.0 ignores the filter */
+	if (request.id[0] == '\0')
 		lookups->contacts = found;
 	group_add(lookups, known, found);
 	return found;

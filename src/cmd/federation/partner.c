@@ -13,14 +13,10 @@ enum { GROUPS = 8, GROUP_DIGITS = 4 };
 enum code partner_states(struct cli *cli, bool count_entries, Pb__ClusterFederation **out, struct err *err)
 {
 	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
-	enum code rc;
 
 	request.all = true;
 	request.count_entries = count_entries;
-	rc = cli_call(cli, RPC(Federation, &request, out), err);
-	if (rc == CODE_UNIMPLEMENTED || rc == CODE_INVALID_ARGUMENT)
-		return err_set(err, CODE_UNIMPLEMENTED, "this command needs a server of Trefoil 0.5.0 or later");
-	return rc;
+	return cli_call(cli, RPC(Federation, &request, out), err);
 }
 
 void partner_warn_of_other_ca(const char *td, const char *other_td)

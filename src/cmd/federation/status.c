@@ -89,8 +89,7 @@ static enum code run_status(struct cli *cli, const void *options, struct err *er
 	else
 		print_table(all, cli->arena);
 	if (all->n_silent > 0)
-		terminal_say("Note: the refreshes of these members are missing, because they are "
-			     "down or run an older version: %s",
+		terminal_say("Note: the refreshes of these members are missing, because they did not answer: %s",
 			     printable(strings_join(cli->arena, all->silent, all->n_silent, ", ")));
 	for (size_t i = 0; i < all->n_domains; i++)
 		problems += all->domains[i]->problem[0] != '\0';

@@ -21,8 +21,6 @@ static enum code call(struct cli *cli, struct rpc rpc, struct err *err)
 {
 	enum code rc = cli_call(cli, rpc, err);
 
-	if (rc == CODE_UNIMPLEMENTED)
-		return err_set(err, rc, "the server does not support logins; upgrade it to version " VERSION);
 	return rc == CODE_OK ? rc : err_set(err, rc, "%s", cli_reason(err));
 }
 

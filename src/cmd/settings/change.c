@@ -28,8 +28,6 @@ static enum code call(struct cli *cli, struct rpc rpc, struct err *err)
 {
 	enum code rc = cli_call(cli, rpc, err);
 
-	if (rc == CODE_UNIMPLEMENTED)
-		return err_set(err, rc, "the server is too old for shared settings; upgrade all members first");
 	return rc == CODE_OK ? rc : err_set(err, rc, "%s", arena_strdup(cli->arena, cli_reason(err)));
 }
 

@@ -44,11 +44,11 @@ void change_warn_of_members(const Pb__Settings *settings, struct arena *arena)
 /* --- waiting --- */
 
 /* Live keys do not wait for the restart of an earlier change. */
-static bool is_done(const struct question *question, const Pb__Settings *settings, const Pb__MemberSettings *member)
+static bool is_done(const struct question *question, const Pb__MemberSettings *member)
 {
 	if (member->absent)
 		return question->is_live || !member->failed;
-	if (member->old || !settings->compares)
+	if (question->keys.n == 0) /* nothing to compare */
 		return member->applied;
 	for (size_t i = 0; i < member->n_differences && !member->applied; i++)
 		if (member->differences[i]->line == 0)
@@ -66,7 +66,7 @@ static const Pb__MemberSettings *find_pending(const struct question *question, c
 		const Pb__MemberSettings *member = settings->members[i];
 
 		*has_absent |= member->absent;
-		if (!is_done(question, settings, member) &&
+		if (!is_done(question, member) &&
 		    (found == NULL || 2 * member->failed + member->blocked > 2 * found->failed + found->blocked))
 			found = member;
 	}
@@ -124,9 +124,6 @@ static void add_member(const Pb__Settings *settings, const Pb__MemberSettings *m
 		terminal_say("Warning: %s is not connected, and applies the settings when it returns. If it "
 			     "is only cut off, it keeps the previous ones until then. Repeat this command "
 			     "afterwards to check its file",
-			     name);
-	else if (member->old)
-		terminal_say("Warning: %s runs an older release, which cannot say whether its file keeps a setting",
 			     name);
 	for (size_t i = 0; i < member->n_differences; i++) {
 		const Pb__SettingDifference *found = member->differences[i];
@@ -195,9 +192,6 @@ static enum code report(struct cli *cli, const Pb__SettingsChangeRequest *reques
 	TRY(check_still_stored(changed, settings, err));
 	for (size_t i = 0; i < settings->n_members; i++)
 		add_member(settings, settings->members[i], cli->arena, &summary);
-	if (question.keys.n > 0 && !settings->compares)
-		terminal_say(
-			"Warning: the server runs an older release, which cannot say whether a file keeps a setting");
 	remedy = arena_printf(cli->arena,
 			      "Delete the setting or its block from those files, and run `" NAME " %s` on those nodes",
 			      summary.needs_restart ? "restart" : "reload");

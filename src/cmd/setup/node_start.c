@@ -403,13 +403,10 @@ void node_print_outcome(const struct node_plan *plan, const Pb__ClusterStatus *s
 	} else if (status == NULL) {
 		print_how_to_start(plan);
 	} else {
-		if (status->health[0] != '\0') { /* a server of release 0.2.0 has no verdict */
-			printf("Health       : ");
-			terminal_print(stdout,
-				       cluster_health_of(status) == CLUSTER_HEALTHY ? STYLE_GOOD : STYLE_WARNING,
-				       printable(status->health));
-			printf("\n");
-		}
+		printf("Health       : ");
+		terminal_print(stdout, cluster_health_of(status) == CLUSTER_HEALTHY ? STYLE_GOOD : STYLE_WARNING,
+			       printable(status->health));
+		printf("\n");
 		printf("Voters       : %u (survives %u)\n", (unsigned)status->voters, (unsigned)status->survives);
 		for (size_t i = 0; i < status->n_problems; i++)
 			if (strcmp(status->problems[i]->code, "two_voters") != 0 && /* the next step covers it */

@@ -5,6 +5,7 @@
 #include "base/file.h"
 #include "base/path.h"
 #include "ca/key_manager.h"
+#include "cli/client.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/backup_source.h"
 #include "cmd/commands.h"
@@ -60,7 +61,7 @@ static enum code ask_server(const struct node_plan *node, struct contents *found
 	request.allow_single = true;
 	TRY(node_call(node, RPC(Status, &request, &status), err));
 	if (status->totals == NULL)
-		return err_set(err, CODE_UNIMPLEMENTED, "the running server is an older release");
+		return client_unsupported(err);
 	found->is_member = status->n_members == 0;
 	for (size_t i = 0; i < status->n_members; i++)
 		if (member_state_of(status->members[i]) != STATE_REMOVED)

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `restart`: restarts the service on this machine when the cluster can tolerate it.
  *
- * The package runs this command during an upgrade, so the running server can be of any release, and after a downgrade
- * the installed binary can be older, too. */
+ * The package runs this command during an upgrade, so the running server can be of any release. */
 #include "base/gotext.h"
 #include "cli/terminal.h"
 #include "cmd/commands.h"

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Nodes take turns through the restart lock (daemon/restart_lock.h). If a member lacks the lock, they restart in name
- * order instead, with the same pauses as the script of release 0.2.0. */
+/* Nodes take turns through the restart lock (daemon/restart_lock.h). */
 #include "cmd/setup/restart_turn.h"
 
 #include "api/cluster/cluster_decode.h"
@@ -12,15 +11,16 @@
 #include "daemon/control.h"
 #include "setup/waiter.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 enum {
-	PAUSE_MS = 15 * 1000,  /* a stopping node drains for 5 s, and the others see it as up until then */
 	DEAD_MS = 60 * 1000,   /* a member that is down for so long is not merely restarting */
 	SILENT_MS = 30 * 1000, /* for the local server, which may have just lost its leader */
 	CALL_MS = 10 * 1000,
-	JITTER_MS = 200, /* keeps two nodes from asking for the lock in step */
+	OLDEST_MINOR = 6, /* 0.6.0 is the oldest release that can run beside this one */
+	JITTER_MS = 200,  /* keeps two nodes from asking for the lock in step */
 };
 
 /* What the local server says about the cluster. */
@@ -52,15 +52,14 @@ static enum code connect_to_service(const struct restart_turn *turn, pid_t pid, 
 	return err_set(err, CODE_UNAVAILABLE, "the server has not opened its socket");
 }
 
-static enum code fetch_status(const struct restart_turn *turn, pid_t pid, struct arena *arena, Pb__ClusterStatus **out,
+static enum code call_service(const struct restart_turn *turn, pid_t pid, struct rpc rpc, struct arena *arena,
 			      struct err *err)
 {
-	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	OWN_STRUCT(client) client = NULL;
 
 	TRY(connect_to_service(turn, pid, arena, &client, err));
 	client_timeout(client, CALL_MS);
-	return client_rpc(client, RPC(Status, &request, out), arena, err);
+	return client_rpc(client, rpc, arena, err);
 }
 
 static bool is_up(const Pb__ClusterMember *member)
@@ -86,10 +85,11 @@ static void summarize(struct snapshot *now, struct arena *arena)
 
 static struct snapshot take_snapshot(const struct restart_turn *turn, pid_t pid, struct arena *arena)
 {
+	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	struct snapshot now = { .summary = "", .error = "this node is not a member" };
 	struct err err = { 0 };
 	Pb__ClusterStatus *status;
-	enum code rc = fetch_status(turn, pid, arena, &status, &err);
+	enum code rc = call_service(turn, pid, RPC(Status, &request, &status), arena, &err);
 
 	if (rc != CODE_OK) {
 		now.single = rc == CODE_FAILED_PRECONDITION;
@@ -117,39 +117,24 @@ void restart_give_up_turn(struct arena *arena)
 	send_control(CONTROL_UNLOCK, arena, &ignored);
 }
 
-/* Without the lock: one pause for each earlier member that may be about to restart. In an upgrade, that is a member
- * with the old version. Returns why this node must wait, or NULL. */
-static const char *wait_by_name(const struct restart_turn *turn, const struct snapshot *now, int64_t stable_ms,
-				struct arena *arena)
+/* The reservation behind the lock. It protects the quorum, but may let several members restart at once. */
+static enum code reserve_stop(const struct restart_turn *turn, pid_t pid, struct arena *arena, struct err *err)
 {
-	bool is_upgrade = strcmp(now->self->version, turn->version) != 0;
-	OWN_BUF earlier = { 0 };
-	int64_t pause_ms = 0;
+	Pb__ClusterWaitRequest request = PB__CLUSTER_WAIT_REQUEST__INIT;
 
-	for (size_t i = 0; i < now->status->n_members; i++) {
-		const Pb__ClusterMember *member = now->status->members[i];
-
-		if (!is_up(member) || strcmp(member->name, now->self->name) >= 0 ||
-		    (is_upgrade && strcmp(member->version, turn->version) == 0))
-			continue;
-		buf_printf(&earlier, "%s%s", earlier.len > 0 ? ", " : "", printable(member->name));
-		pause_ms += PAUSE_MS;
-	}
-	if (stable_ms >= pause_ms)
-		return NULL;
-	return arena_printf(arena, "pausing for %d s in case %s will restart first", (int)(pause_ms / 1000),
-			    buf_text(&earlier));
+	request.may_stop = true;
+	return call_service(turn, pid, RPC(Wait, &request, NULL), arena, err);
 }
 
 /* Returns why this node must wait, or NULL. */
-static const char *take_turn(const struct restart_turn *turn, const struct snapshot *now, pid_t pid, int64_t stable_ms,
+static const char *take_turn(const struct restart_turn *turn, const struct snapshot *now, pid_t pid,
 			     struct arena *arena)
 {
 	struct err err = { 0 };
 	enum code rc = send_control(CONTROL_LOCK, arena, &err);
 
-	if (rc == CODE_UNIMPLEMENTED)
-		return wait_by_name(turn, now, stable_ms, arena);
+	if (rc == CODE_UNIMPLEMENTED) /* this node, or a member of release 0.6.0, has no control socket */
+		rc = reserve_stop(turn, pid, arena, &err);
 	if (rc != CODE_OK) {
 		interrupt_sleep((int64_t)(rand_unit() * JITTER_MS));
 		return arena_strdup(arena, err.text);
@@ -159,6 +144,37 @@ static const char *take_turn(const struct restart_turn *turn, const struct snaps
 		return NULL;
 	restart_give_up_turn(arena);
 	return "the state of a member has changed";
+}
+
+static bool is_too_old(const char *version)
+{
+	return strncmp(version, "0.", 2) == 0 && strtol(version + 2, NULL, 10) < OLDEST_MINOR;
+}
+
+enum code restart_check_versions(const Pb__ClusterStatus *status, const char *installed, struct err *err)
+{
+	OWN_BUF old = { 0 };
+
+	for (size_t i = 0; i < status->n_members; i++) {
+		const Pb__ClusterMember *member = status->members[i];
+
+		/* By its name, because the oldest servers send no number. */
+		if (strcmp(member->state, cluster_state_names[STATE_REMOVED]) == 0)
+			continue;
+		if (strcmp(member->name, status->node) == 0 && strcmp(member->version, installed) == 0)
+			return CODE_OK;
+		if (is_too_old(member->version))
+			buf_printf(&old, "%s%s (%s)", old.len > 0 ? ", " : "", printable(member->name),
+				   printable(member->version));
+	}
+	if (old.len == 0)
+		return CODE_OK;
+	return err_set(
+		err, CODE_FAILED_PRECONDITION,
+		"version %s cannot run beside a member older than 0.%d.0: %s. First upgrade all members to 0.%d.0, "
+		"or stop all members and upgrade them together. If such a member will not return, remove it "
+		"(docs/operate/upgrade.md)",
+		installed, OLDEST_MINOR, buf_text(&old), OLDEST_MINOR);
 }
 
 enum code restart_check_members(const Pb__ClusterStatus *status, int64_t unchanged_ms, struct arena *arena,
@@ -194,7 +210,6 @@ enum code restart_check_members(const Pb__ClusterStatus *status, int64_t unchang
 struct progress {
 	const char *summary; /* of the last snapshot */
 	int64_t changed_ms;  /* when it last differed from the one before */
-	int64_t clear_ms;    /* since when no member has been expected back; 0: one is */
 	int64_t began_ms;
 };
 
@@ -217,7 +232,7 @@ static enum code decide(const struct restart_turn *turn, struct progress *progre
 		if (now.status->members[i]->last_contact_ms < 0)
 			now.status->members[i]->last_contact_ms = now_ms - progress->began_ms;
 	if (strcmp(now.summary, progress->summary) != 0)
-		*progress = (struct progress){ arena_strdup(turn->unit->setup->arena, now.summary), now_ms, 0,
+		*progress = (struct progress){ arena_strdup(turn->unit->setup->arena, now.summary), now_ms,
 					       progress->began_ms };
 	if (now.self == NULL) {
 		*wait = arena_printf(arena, "cannot get the cluster status: %s", now.error);
@@ -225,12 +240,10 @@ static enum code decide(const struct restart_turn *turn, struct progress *progre
 			return CODE_OK;
 		return err_set(err, CODE_UNAVAILABLE, "%s (`systemctl restart " NAME "` makes no checks)", *wait);
 	}
+	TRY(restart_check_versions(now.status, turn->version, err));
 	TRY(restart_check_members(now.status, now_ms - progress->changed_ms, arena, wait, err));
-	if (*wait != NULL)
-		return CODE_OK;
-	if (progress->clear_ms == 0)
-		progress->clear_ms = now_ms;
-	*wait = take_turn(turn, &now, state.pid, now_ms - progress->clear_ms, arena);
+	if (*wait == NULL)
+		*wait = take_turn(turn, &now, state.pid, arena);
 	return CODE_OK;
 }
 

@@ -19,6 +19,10 @@ struct restart_turn {
 enum code restart_await_turn(const struct restart_turn *turn, struct err *err);
 void restart_give_up_turn(struct arena *arena);
 
+/* FAILED_PRECONDITION if the restart would change this node to version `installed` while a member, up or down, is too
+ * old to run beside it. The other members would then refuse this node. */
+enum code restart_check_versions(const Pb__ClusterStatus *status, const char *installed, struct err *err);
+
 /* The rule for members that are not up. No member's state has changed for `unchanged_ms`. *wait is the reason to wait,
  * or NULL. FAILED_PRECONDITION: the restart is unsafe, and waiting is useless. */
 enum code restart_check_members(const Pb__ClusterStatus *status, int64_t unchanged_ms, struct arena *arena,

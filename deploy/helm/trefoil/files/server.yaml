@@ -57,9 +57,9 @@ plugins:
   UpstreamAuthority:
     disk:
       plugin_data:
-        cert_file_path: {{ include "trefoil.upstreamDirectory" . }}/ca.crt
-        key_file_path: {{ include "trefoil.upstreamDirectory" . }}/ca.key
-        bundle_file_path: {{ include "trefoil.upstreamDirectory" . }}/root.crt
+        cert_file_path: /var/lib/trefoil-upstream/ca.crt
+        key_file_path: /var/lib/trefoil-upstream/ca.key
+        bundle_file_path: /var/lib/trefoil-upstream/root.crt
   {{- end }}
 
 {{- if .Values.server.registrar }}

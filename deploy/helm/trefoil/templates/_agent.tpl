@@ -1,10 +1,9 @@
 {{/*
-Not empty if a new agent pod starts beside the old one and takes over its socket. SPIRE's agent and Trefoil's before
-0.4.0 cannot do that. --reuse-values can leave the value unset.
+Not empty if a new agent pod starts beside the old one and takes over its socket. SPIRE's agent cannot do that.
+--reuse-values can leave the value unset.
 */}}
 {{- define "trefoil.handover" -}}
-{{- include "trefoil.switch" (list (dig "handover" "auto" .Values.agent)
-      (not (or .Values.agent.image (regexMatch `^v?0\.[1-3]\.` (toString .Values.image.tag))))) -}}
+{{- include "trefoil.switch" (list (dig "handover" "auto" .Values.agent) (not .Values.agent.image)) -}}
 {{- end }}
 
 {{/* The name of the chart's own PriorityClass, if the agents use it. */}}

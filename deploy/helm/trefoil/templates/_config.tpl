@@ -6,12 +6,6 @@ The programs run with -expandEnv, but a "$" from the user must stay text. The me
 user. The output has the escape sequence \u0024 for each pair, which the expansion does not see.
 */}}
 
-{{/* The server process cannot read this directory. Values that name the directory of chart 0.4.0 keep that one. */}}
-{{- define "trefoil.upstreamDirectory" -}}
-{{- $old := "/run/spire/upstream" -}}
-{{- toJson .Values.server | contains (print $old "/") | not | ternary "/var/lib/trefoil-upstream" $old -}}
-{{- end }}
-
 {{- define "trefoil.serverConfig" -}}
 {{- $config := dict -}}
 {{- with .Values.backup -}}

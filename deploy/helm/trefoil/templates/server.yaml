@@ -108,7 +108,7 @@ spec:
             - { name: backups, mountPath: /var/backups/trefoil }
             {{- end }}
             {{- if .Values.upstreamAuthority.existingSecret }}
-            - { name: upstream, mountPath: {{ include "trefoil.upstreamDirectory" . }}, readOnly: true }
+            - { name: upstream, mountPath: /var/lib/trefoil-upstream, readOnly: true }
             {{- end }}
             {{- with $server.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:

@@ -81,7 +81,6 @@ function sections(all) {
     all.rotation_began_at > 0 && h("p.note", "A rotation began ", relative(all.rotation_began_at),
       prose(". If `trefoil ca rotate` is no longer running, run it again to finish the rotation.")),
     all.unanswered.map(({node, error}) => h("p.note", `${node} did not answer: ${error}`)),
-    all.partial && h("p.note", "The server runs an earlier release, which reports no issue times."),
     card("X.509 CAs", "times in UTC", timeline(all, ofKind("x509"))),
     card("JWT keys", "times in UTC", timeline(all, ofKind("jwt"))),
     h("p.legend", states.map(name => h("span", state(TONES[name], name), quiet(` ${MEANINGS[name]}`)))),

@@ -110,14 +110,9 @@ function connectedAgents({connected, silent}) {
   return connected > 0 ? `at least ${number(connected)} connected` : "connections unknown";
 }
 
-// Release 0.2.0 lacks the call for connections. It also does not report the backups of newer members.
-const isOlder = connected => connected?.code === "Unimplemented";
+const activeCas = status => status.cas?.filter(ca => Date.parse(ca.expires_at) > Date.now());
 
-// SPIRE and a single server of an earlier release report their CAs only as authorities.
-const activeCas = (status, authorities) => status.cas?.filter(ca => Date.parse(ca.expires_at) > Date.now()) ??
-  authorities?.data?.authorities.filter(({kind, state}) => kind === "x509" && state === "active");
-
-function tiles(status, {connected, authorities}) {
+function tiles(status, {connected}) {
   const known = n => n === undefined ? "–" : number(n);
   const contacts = connected?.error ? null : connected?.data;
   const backup = status.newest_backup;
@@ -125,8 +120,8 @@ function tiles(status, {connected, authorities}) {
     status.members && tile("Leader", clipped(status.leader || "None"), `term ${number(status.term)}`),
     status.members && tile("Revision", number(status.revision), "of the replicated state"),
     tile("Agents", known(status.agents), contacts && connectedAgents(contacts), "agents"),
-    tile("Active CAs", known(activeCas(status, authorities)?.length), "renewed automatically", "authorities"),
-    !isOlder(connected) && tile("Newest backup", backup ? relative(backup.taken_at) : "None",
+    tile("Active CAs", known(activeCas(status)?.length), "renewed automatically", "authorities"),
+    tile("Newest backup", backup ? relative(backup.taken_at) : "None",
       backup?.status === "unusable" ? state("bad", "without the CA keys") : backup ? `verified, ${bytes(backup.size_bytes)}`
         : state("warn", status.backups ? "none is verified yet" : "not configured")));
 }
@@ -177,8 +172,7 @@ function members(status) {
 
 // --- backups and federation ---
 
-function backups(status, connected) {
-  if (isOlder(connected)) return card("Backups", "", empty("This server's release does not report backups."));
+function backups(status) {
   const unreported = status.backups_unreported &&
     h("p.note", `The backups of ${status.backups_unreported.join(", ")} are unknown.`);
   if (!status.backups) {
@@ -234,7 +228,7 @@ export function clusterView(context) {
     tiles(status, readings),
     status.members && members(status),
     cas(readings.authorities),
-    h("div.columns", backups(status, readings.connected), federation(readings.federation)),
+    h("div.columns", backups(status), federation(readings.federation)),
     doctorCard(status, readings.doctor),
   ];
   return {title: "Cluster", render};

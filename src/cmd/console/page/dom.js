@@ -155,7 +155,6 @@ export function finding(tone, label, subject, text, remedy) {
 }
 
 export function failure({code, error}) {
-  if (code === "Unimplemented") return empty("This server's release does not report this data.");
   return empty(code === "PermissionDenied" ? `Not shown: ${error}.` : `Cannot load this data: ${error}`);
 }
 

@@ -41,9 +41,6 @@ function follow(name, parameters, signal, redraw) {
 
 function whenFollowed({status, page}, render) {
   const problem = status?.error ? status : page?.error && page;
-  if (problem?.code === "Unimplemented") {
-    return empty("This server has no history, because it is SPIRE or an earlier release of Trefoil.");
-  }
   if (!problem) return page ? render(page.data, status.data) : empty("Loading…");
   if (problem.code === "NotFound") {
     return [notRecording(status.data),

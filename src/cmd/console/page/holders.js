@@ -44,7 +44,7 @@ export function entryHolders(id, {signal, redraw}) {
     reading = received;
     redraw();
   }, REFRESH_MS);
-  return () => reading?.code !== "Unimplemented" && card("Holders", "", whenLoaded(reading, list => [
+  return () => card("Holders", "", whenLoaded(reading, list => [
     list.holders.filter(({problem}) => problem).map(({name, problem}) => finding("bad", "failing", name, problem, "")),
     list.holders.length > 0 ? h("div.stacked", table(COLUMNS, list.holders)) : empty("No valid SVID is known."),
     h("p.note", "The servers began to watch ", relative(list.watching_since), ". ", list.gaps,

@@ -43,7 +43,7 @@ const offlineRow = agent => finding("warn", agent.state, [link("agent", {id: age
 
 // Has no card if all is well, or if the server or the roles do not provide the data.
 function attention(title, reading, rowsOf, all) {
-  const failed = reading?.error && !["PermissionDenied", "Unimplemented"].includes(reading.code);
+  const failed = reading?.error && reading.code !== "PermissionDenied";
   return (failed || reading?.data && rowsOf(reading.data).length > 0) && card(title, all, whenLoaded(reading, rowsOf));
 }
 

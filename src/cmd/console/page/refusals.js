@@ -19,7 +19,7 @@ const refusalCard = reading => card("Refused workloads", "", whenLoaded(reading,
   total === 0 ? empty("No refused workload is reported.") : refusals.map(refusal => refusalRow(refusal)),
   h("p.note", total > refusals.length && `These are the newest of ${number(total)}. Each agent's page has its own. `,
     silent.length > 0 && `Reports may be missing, because ${silent.join(", ")} did not answer. `,
-    "Reports need Trefoil agents and servers newer than 0.3.0."),
+    "SPIRE's agents send no reports."),
 ]));
 
 export function refusalsView(context) {
