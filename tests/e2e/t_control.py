@@ -138,6 +138,7 @@ def old_member(w):
         return run([SERVER, "status", "-socketPath", nodes[0].sock])[1].partition("\n")[0]
     n1.spawn()
     n2.spawn()
+    os.mkdir(w.dir + "/bin")
     os.chmod(w.write("bin/systemctl", SYSTEMCTL % (n1.child.pid, SERVER)), 0o755)
     until("a quorum", lambda: "degraded" in health(), 30)
     status, _, err = restart()
