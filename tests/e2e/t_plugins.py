@@ -290,7 +290,7 @@ def refused(w):
         (Plugin(w, more='plugin_checksum = "abcd"'), "expected checksum of length 64; got 4"),
         (Plugin(w, "UpstreamAuthority", data="refuse = true"),
          'failed to configure plugin "own": plugin_data says so'),
-        (Plugin(w, data="refuse = true"), '"own": plugin_data says so'),
+        (Plugin(w, data="refuse = true"), '"own": rpc error: code = InvalidArgument desc = plugin_data says so'),
         (Plugin(w, name="join_token"), "the built-in join_token node attestor cannot be overridden by an external plugin"),
     ]
     absent = Plugin(w)
