@@ -4,11 +4,43 @@
 
 #include "base/buf.h"
 #include "base/gotext.h"
-#include "base/idna.h"
 #include "base/string_list.h"
 
 #include <stdlib.h>
 #include <string.h>
+
+enum { LABEL_MAX = 63, DOMAIN_MAX = 253 };
+
+static enum code invalid_label(const char *text, size_t len, struct err *err)
+{
+	OWN_BUF quoted = { 0 };
+
+	go_quote_bytes(&quoted, text, len);
+	return err_set(err, CODE_INVALID_ARGUMENT, "idna error\nidna: invalid label %s", buf_text(&quoted));
+}
+
+static bool hyphens_valid(const char *label, size_t len)
+{
+	if (len > 4 && label[2] == '-' && label[3] == '-' && strncmp(label, "xn", 2) != 0)
+		return false;
+	return label[0] != '-' && label[len - 1] != '-';
+}
+
+/* The rules of UTS 46 for lengths and hyphens, with Go's messages. Unlike Go, this does not decode "xn--" labels. */
+static enum code check_labels(const char *domain, struct err *err)
+{
+	const char *end = domain + strlen(domain);
+
+	for (const char *label = domain; label < end; label += strcspn(label, ".") + 1) {
+		size_t len = strcspn(label, ".");
+
+		if (len == 0)
+			return invalid_label(domain, strlen(domain), err);
+		if (len > LABEL_MAX || !hyphens_valid(label, len))
+			return invalid_label(label, len, err);
+	}
+	return end - domain > DOMAIN_MAX ? invalid_label(domain, strlen(domain), err) : CODE_OK;
+}
 
 /* Without the blanks around it, which only the check overlooks. */
 static enum code check_plain(const char *name, struct err *err)
@@ -27,7 +59,7 @@ static enum code check_plain(const char *name, struct err *err)
 		return err_set(err, CODE_INVALID_ARGUMENT, "domain ends with dot");
 	trimmed = xmemdup(name, len + 1);
 	trimmed[len] = '\0';
-	rc = idna_check(trimmed, err);
+	rc = check_labels(trimmed, err);
 	free(trimmed);
 	return rc;
 }

@@ -8,6 +8,7 @@
 
 #include <string.h>
 #include <unictype.h>
+#include <unistr.h>
 
 static const struct {
 	const char *name;
@@ -294,24 +295,12 @@ size_t go_decode_rune(const char *data, size_t len, uint32_t *rune)
 
 void go_put_rune(struct buf *out, uint32_t rune)
 {
-	if (rune > 0x10FFFF || (rune >= 0xD800 && rune < 0xE000))
-		rune = RUNE_ERROR;
-	if (rune < 0x80) {
-		buf_put(out, (uint8_t)rune);
-		return;
-	}
-	if (rune < 0x800) {
-		buf_put(out, (uint8_t)(0xC0 | rune >> 6));
-	} else {
-		if (rune < 0x10000) {
-			buf_put(out, (uint8_t)(0xE0 | rune >> 12));
-		} else {
-			buf_put(out, (uint8_t)(0xF0 | rune >> 18));
-			buf_put(out, (uint8_t)(0x80 | (rune >> 12 & 0x3F)));
-		}
-		buf_put(out, (uint8_t)(0x80 | (rune >> 6 & 0x3F)));
-	}
-	buf_put(out, (uint8_t)(0x80 | (rune & 0x3F)));
+	uint8_t bytes[4];
+	int len = u8_uctomb(bytes, rune, sizeof bytes);
+
+	if (len < 0)
+		len = u8_uctomb(bytes, RUNE_ERROR, sizeof bytes);
+	buf_append(out, bytes, (size_t)len);
 }
 
 /* Go shows letters, marks, numbers, punctuation, symbols and the blank. */

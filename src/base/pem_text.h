@@ -11,8 +11,8 @@
 /* The blocks of a PEM text (RFC 7468), in linear time. Files go through ca/pem_file.h, which knows more formats.
  *
  * A block may be indented, quoted as in a mail, joined to another block, or on one line with spaces or a literal \n for
- * its line endings. Its dashes may be typographic. Text between blocks is ignored. A block that is damaged, commented
- * out, or has a word before its BEGIN marker is skipped and counted. So is the rest of a block without a BEGIN line. */
+ * its line endings. Text between blocks is ignored. A block that is damaged, commented out with #, or has other text
+ * before its BEGIN marker is skipped and counted. So is encoded or binary data between blocks. */
 
 enum { PEM_CAUSE_MAX = 192 };
 
@@ -25,10 +25,8 @@ struct pem_skipped {
 
 struct pem_text {
 	const char *at, *end;
-	size_t line;     /* of `at`, from 1 */
-	char previous;   /* the last byte of the line's text before `at`; 0: there is only indentation */
-	bool in_comment; /* that text begins with a comment sign */
-	bool escaped;    /* the line follows a literal \n */
+	size_t line; /* of `at`, from 1 */
+	char prefix; /* the first character of the line that is neither indentation nor in a block, or 0 */
 	struct pem_skipped skipped;
 };
 

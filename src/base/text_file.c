@@ -3,7 +3,6 @@
 
 #include "base/crc.h"
 #include "base/file_access.h"
-#include "base/gojson.h"
 #include "base/io_source.h"
 #include "base/limits.h"
 #include "base/log.h"
@@ -180,19 +179,6 @@ static enum code check_token(struct span token, const char *name, size_t line, s
 	return CODE_OK;
 }
 
-/* The token in what `cluster token` and `token generate` print with -output json, or else `text`. */
-static struct span from_json(struct span text, struct arena *arena)
-{
-	const struct json *doc;
-	const char *token;
-
-	if (text.len == 0 || text.data[0] != '{' ||
-	    json_parse((const char *)text.data, text.len, arena, &doc, NULL) != CODE_OK)
-		return text;
-	token = json_text_of(doc, json_get(doc, "token") != NULL ? "token" : "value");
-	return token[0] == '\0' ? text : (struct span){ (const uint8_t *)token, strlen(token) };
-}
-
 static enum code text_token(struct span text, const char *name, struct arena *arena, const char **out, struct err *err)
 {
 	const char *format = text_foreign_format(text);
@@ -202,7 +188,9 @@ static enum code text_token(struct span text, const char *name, struct arena *ar
 
 	if (format != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s is %s", name, format);
-	text = from_json(text, arena);
+	if (trim(text).len > 0 && trim(text).data[0] == '{')
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "%s is JSON; save only the token, or the command's output without -output json", name);
 	for (size_t number = 1; text.len > 0; number++) {
 		const uint8_t *newline = memchr(text.data, '\n', text.len);
 		size_t len = newline != NULL ? (size_t)(newline - text.data) + 1 : text.len;

@@ -27,9 +27,8 @@ enum code text_decode(struct span bytes, const char *name, size_t max, struct ar
 		      struct err *err);
 
 /* Reads a file that holds one token or name. Blanks and quotes around it, blank lines and # comments do not count. In
- * the output of a command that prints "Token: VALUE", the token is VALUE, and likewise in its JSON
- * output. An empty file and an invisible character in
- * the token are errors. Further lines draw a warning. */
+ * the output of a command that prints "Token: VALUE", the token is VALUE. An empty file, JSON and an invisible
+ * character in the token are errors. Further lines draw a warning. */
 enum code text_file_read_token(const char *path, struct arena *arena, const char **out, struct err *err);
 
 #endif

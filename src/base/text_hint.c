@@ -6,13 +6,14 @@
 #include <string.h>
 #include <strings.h>
 
-enum kind { INVISIBLE, SPACE, DASH, QUOTE, OTHER };
+enum kind { INVISIBLE, SPACE, DASH, QUOTE, ENCODING, OTHER };
 
 static const char *const fixes[] = {
 	[INVISIBLE] = "delete it",
 	[SPACE] = "replace it with an ordinary space",
 	[DASH] = "replace it with a hyphen (-)",
 	[QUOTE] = "replace it with a straight quote (\")",
+	[ENCODING] = "save the file as UTF-8",
 	[OTHER] = "type the text again with ASCII characters",
 };
 
@@ -22,7 +23,7 @@ static const struct character {
 	enum kind kind;
 	const char *name;
 } characters[] = {
-	{ 0x00, 0x00, OTHER, "a NUL byte, as in UTF-16 text that was appended to the file" },
+	{ 0x00, 0x00, ENCODING, "a NUL byte, as in UTF-16 without a byte-order mark" },
 	{ 0x01, 0x08, INVISIBLE, "a control character" },
 	{ 0x0b, 0x0c, SPACE, "a control character" },
 	{ 0x1b, 0x1b, OTHER, "the start of a terminal's escape sequence" },
@@ -99,15 +100,6 @@ size_t text_blank_len(struct span text)
 	if (found != NULL)
 		return found->kind == INVISIBLE || found->kind == SPACE ? len : 0;
 	return len == 1 && (rune == ' ' || rune == '\t' || rune == '\n' || rune == '\r');
-}
-
-size_t text_dash_len(struct span text)
-{
-	uint32_t rune = 0;
-	size_t len;
-	const struct character *found = find_character(text, &rune, &len);
-
-	return (found != NULL && found->kind == DASH) || (len == 1 && rune == '-') ? len : 0;
 }
 
 struct format {

@@ -18,9 +18,6 @@ bool text_explain_first(const char *text, struct buf *out);
 /* The length of the invisible character or the space that `text` begins with, or 0. */
 size_t text_blank_len(struct span text);
 
-/* The length of the hyphen or the typographic dash that `text` begins with, or 0. */
-size_t text_dash_len(struct span text);
-
 /* What a file that begins with `head` is, for the sentence "the file is ...", or NULL if the format is not known. The
  * first function knows archives and compression formats other than gzip. The second also knows documents that a
  * download or an editor leaves in place of the expected file, such as an HTML page. */

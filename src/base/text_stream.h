@@ -8,18 +8,17 @@
 /* The reader for text that people and their tools produce. It turns ordinary variations into clean text:
  *
  *   - gzip is decompressed;
- *   - UTF-16, with or without a byte-order mark, and UTF-32 with one become UTF-8;
- *   - a byte-order mark is removed, also at the start of a later line, where `cat` leaves it;
- *   - CRLF and CR become LF, so line numbers match those of an editor;
- *   - NUL and Ctrl-Z at the end are removed.
+ *   - UTF-16 with a byte-order mark becomes UTF-8;
+ *   - the byte-order mark at the start is removed;
+ *   - CRLF and CR become LF, so line numbers match those of an editor.
  *
- * Other bytes are not changed or validated. Binary data, such as DER, is only decompressed, so that the parser can read
- * it or name its format. The stream needs constant memory. For whole files, see base/text_file.h. */
+ * Other bytes are not changed or validated; the parser reports them. DER is only decompressed. The stream needs
+ * constant memory. For whole files, see base/text_file.h. */
 struct text_stream;
 
 enum text_mode {
 	TEXT_LINES,
-	TEXT_EXACT, /* keeps CR and later byte-order marks, for formats whose strings may contain them */
+	TEXT_EXACT, /* keeps CR, for formats whose strings may contain it */
 };
 
 /* `name` appears in errors, and must outlive the stream. base/io_source.h has sources for files and memory. */
@@ -30,5 +29,8 @@ OWNABLE_STRUCT(text_stream, text_stream_free)
 /* The `read` of a struct io_reader. INVALID_ARGUMENT, as "read NAME: cause", for damaged gzip or UTF-16 and for other
  * compressed formats and archives. */
 enum code text_stream_read(void *stream, void *out, size_t room, size_t *got, struct err *err);
+
+/* Whether `head` begins like a certificate or a key in DER. Text never does. */
+bool text_is_der(struct span head);
 
 #endif

@@ -12,7 +12,7 @@
  * age protects a file against reading and changing, but does not prove who wrote it: anyone who knows a recipient can
  * write a file for that recipient. */
 
-/* Whether data that begins with `head` is in the age format, binary or armored. */
+/* Whether data that begins with `head` is in the age format, binary or armored. The reader refuses armor. */
 bool age_applies(struct span head);
 
 struct age_writer;

@@ -4,7 +4,6 @@
 #include "ca/age_format.h"
 
 #include "base/io_source.h"
-#include "ca/age_armor.h"
 #include "ca/crypto.h"
 
 #include <stdlib.h>
@@ -17,7 +16,6 @@ struct age_reader {
 	const char *name;
 	size_t block;
 	struct io_peek peek;
-	struct age_armor *armor;
 
 	struct buf header;
 	size_t identity; /* SIZE_MAX: none has matched */
@@ -41,10 +39,17 @@ static struct span after(struct span text, const char *prefix)
 	return (struct span){ text.data + strlen(prefix), text.len - strlen(prefix) };
 }
 
+static bool is_armored(struct span head)
+{
+	static const char marker[] = "-----BEGIN AGE ENCRYPTED FILE-----";
+
+	return head.len > 0 && memmem(head.data, head.len, marker, strlen(marker)) != NULL;
+}
+
 bool age_applies(struct span head)
 {
 	/* A file whose first line is damaged or incomplete also counts, so that the error can say so. */
-	return begins_with(head, "age-e") || age_armor_applies(head) ||
+	return begins_with(head, "age-e") || is_armored(head) ||
 	       (head.len > strlen(AGE_VERSION_LINE) && begins_with(after(head, AGE_VERSION_LINE), "\n-> X25519 "));
 }
 
@@ -212,10 +217,11 @@ enum code age_reader_new(const struct age_input *input, struct age_reader **read
 	TRY(io_peek(&r->source, &r->peek, err));
 	if (!age_applies(r->peek.head))
 		return err_set(err, CODE_INVALID_ARGUMENT, "\"%s\" is not in the age format", r->name);
-	if (age_armor_applies(r->peek.head)) {
-		r->armor = age_armor_new(r->source, r->name);
-		r->source = (struct io_reader){ age_armor_read, r->armor };
-	}
+	if (is_armored(r->peek.head))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "\"%s\" is an armored age file, which is not supported; decrypt it with `age -d`, and "
+			       "encrypt it again without --armor",
+			       r->name);
 	TRY(read_header(r, input->identities, err));
 	TRY(io_read_up_to(r->source, nonce, sizeof nonce, &got, err));
 	if (got < sizeof nonce)
@@ -233,7 +239,6 @@ size_t age_reader_identity(const struct age_reader *reader)
 
 void age_reader_free(struct age_reader *reader)
 {
-	age_armor_free(reader->armor);
 	buf_done(&reader->header);
 	OPENSSL_cleanse(reader, sizeof *reader);
 	free(reader);

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/text_file.h"
 #include "base/text_hint.h"
+#include "base/text_stream.h"
 #include "base/utf8.h"
 #include "ca/crypto.h"
 
@@ -34,8 +35,7 @@ void pem_file_done(struct pem_file *file)
 {
 	for (size_t i = 0; i < file->n; i++)
 		wipe(file->blocks[i].der);
-	for (size_t i = 0; i < file->n_texts; i++)
-		wipe(file->texts[i]);
+	wipe(file->text);
 	arena_free(file->arena);
 	*file = (struct pem_file){ 0 };
 }
@@ -160,13 +160,6 @@ static void add_block(struct pem_file *file, const struct pem_block *block)
 
 /* ---- DER ---- */
 
-static bool looks_like_der(struct span bytes)
-{
-	const uint8_t *b = bytes.data;
-
-	return bytes.len > 4 && b[0] == 0x30 && ((b[1] >= 0x80 && b[1] <= 0x84) || b[2] == 0x02 || b[4] == 0x06);
-}
-
 /* The PEM label of the object at *at, which is moved past it; NULL if there is none. */
 static const char *identify_der(const uint8_t **at, long len)
 {
@@ -204,7 +197,7 @@ static const char *identify_der(const uint8_t **at, long len)
 /* Reads the objects that `rest` begins with, and removes them. */
 static void read_der(struct pem_file *file, struct span *rest)
 {
-	while (looks_like_der(*rest)) {
+	while (text_is_der(*rest)) {
 		const uint8_t *at = rest->data;
 		const char *type = identify_der(&at, (long)rest->len);
 		size_t len = (size_t)(at - rest->data);
@@ -223,25 +216,13 @@ static void read_der(struct pem_file *file, struct span *rest)
 
 /* ---- the file ---- */
 
-/* PowerShell's >> appends UTF-16 to a file of any encoding. Without its NULs, that is ASCII. */
-static struct span remove_nuls(struct span text)
-{
-	uint8_t *out = (uint8_t *)text.data;
-	size_t n = 0;
-
-	for (size_t i = 0; i < text.len; i++)
-		if (text.data[i] != '\0')
-			out[n++] = text.data[i];
-	return (struct span){ out, n };
-}
-
 static void read_text(struct pem_file *file, struct span text)
 {
 	struct pem_text rest;
 	struct pem_block block;
 
 	read_der(file, &text);
-	rest = pem_text(remove_nuls(text));
+	rest = pem_text(text);
 	rest.skipped = file->skipped;
 	while (pem_next(&rest, file->arena, &block)) {
 		file->skipped = rest.skipped;
@@ -252,31 +233,29 @@ static void read_text(struct pem_file *file, struct span text)
 	ERR_clear_error();
 }
 
-/* Adds the next text if the last one is the base64 of DER or of text. Any row of words may decode, but to neither. */
-static bool unwrap(struct pem_file *file)
+/* Replaces a text that is the base64 of DER or of text. Any row of words may decode, but to neither. */
+static void unwrap(struct pem_file *file)
 {
-	struct span outer = file->texts[file->n_texts - 1], inner, text = { 0 };
+	struct span inner, text = { 0 };
 
-	if (file->n_texts == COUNT(file->texts) || !pem_decode_base64(outer, file->arena, &inner))
-		return false;
+	if (!pem_decode_base64(file->text, file->arena, &inner))
+		return;
 	text_decode(inner, file->name, LIMIT_INPUT, file->arena, &text, NULL);
 	wipe(inner);
-	if (text.len < UNWRAPPED_MIN || !(looks_like_der(text) || utf8_valid((const char *)text.data, text.len))) {
+	if (text.len < UNWRAPPED_MIN || !(text_is_der(text) || utf8_valid((const char *)text.data, text.len))) {
 		wipe(text);
-		return false;
+		return;
 	}
-	file->texts[file->n_texts++] = text;
-	return true;
+	wipe(file->text);
+	file->text = text;
 }
 
 enum code pem_file_parse(struct span bytes, const char *name, struct pem_file *out, struct err *err)
 {
 	*out = (struct pem_file){ .arena = arena_new(), .name = name };
-	TRY(text_decode(bytes, name, LIMIT_INPUT, out->arena, &out->texts[0], err));
-	out->n_texts = 1;
-	while (unwrap(out))
-		;
-	read_text(out, out->texts[out->n_texts - 1]);
+	TRY(text_decode(bytes, name, LIMIT_INPUT, out->arena, &out->text, err));
+	unwrap(out);
+	read_text(out, out->text);
 	return CODE_OK;
 }
 
@@ -319,12 +298,12 @@ static const char *format_of(struct span text)
 	for (size_t i = 0; i < COUNT(formats); i++)
 		if (strncmp(start, formats[i][0], strlen(formats[i][0])) == 0)
 			return formats[i][1];
-	return *start == '\0' ? "empty" : text_foreign_format(text);
+	return start == (const char *)text.data + text.len ? "empty" : text_foreign_format(text);
 }
 
 const char *pem_file_explain(const struct pem_file *file)
 {
-	const char *format = file->n == 0 ? format_of(file->texts[file->n_texts - 1]) : NULL;
+	const char *format = file->n == 0 ? format_of(file->text) : NULL;
 	size_t first = 0;
 
 	if (format != NULL)

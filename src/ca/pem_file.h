@@ -16,8 +16,7 @@ struct pem_file {
 	struct pem_block *blocks;
 	size_t n;
 	struct pem_skipped skipped;
-	struct span texts[3]; /* the file, and what each decoding of base64 made of it */
-	size_t n_texts;
+	struct span text; /* the file, after any decoding of base64 */
 };
 
 /* Wipes and frees the content. */

@@ -55,7 +55,6 @@
 #include "monitor/monitor.h"
 #include "net/statsd.h"
 #include "net/tls.h"
-#include "net/tls_provider.h"
 #include "plugin_host/external.h"
 #include "pod_certificates/pod_certificates.h"
 #include "publish/publish.h"
@@ -600,7 +599,6 @@ static int run_configured(struct run *run)
 	bool backups_ended;
 	int status;
 
-	lean_context(); /* before the first thread starts */
 	end_by_signals();
 	log_recent_start();
 	tighten_umask();

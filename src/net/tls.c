@@ -17,7 +17,6 @@
 #include "ca/crypto.h"
 #include "ca/key.h"
 #include "net/tls_policy.h"
-#include "net/tls_provider.h"
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -207,7 +206,7 @@ static bool set_groups(SSL_CTX *ssl, bool only_pq)
 
 enum code tls_check_pq(struct err *err)
 {
-	OWN(SSL_CTX) ssl = SSL_CTX_new_ex(lean_context(), NULL, TLS_method());
+	OWN(SSL_CTX) ssl = SSL_CTX_new(TLS_method());
 
 	if (ssl != NULL && set_groups(ssl, true))
 		return CODE_OK;
@@ -282,8 +281,7 @@ enum code tls_context_new(const struct tls_options *options, struct tls_context 
 	pthread_once(&method_once, make_method);
 	context->options = *options;
 	name_protocol(context);
-	context->ssl =
-		SSL_CTX_new_ex(lean_context(), NULL, options->client ? TLS_client_method() : TLS_server_method());
+	context->ssl = SSL_CTX_new(options->client ? TLS_client_method() : TLS_server_method());
 	if (context->ssl == NULL)
 		return tls_err(err, CODE_INTERNAL, "cannot set up TLS");
 	TRY(set_up(context, err));
@@ -303,7 +301,6 @@ void tls_context_free(struct tls_context *context)
 static enum code renew_identity(struct tls_context *context, struct err *err)
 {
 	OWN_STRUCT(identity) identity = NULL;
-	OWN(EVP_PKEY) key = NULL;
 
 	if (context->options.identity != NULL)
 		identity = context->options.identity(context->options.ctx);
@@ -313,8 +310,8 @@ static enum code renew_identity(struct tls_context *context, struct err *err)
 		return CODE_OK;
 	if (identity == NULL) /* a client that had one: there is no way to take it out again */
 		return err_set(err, CODE_INTERNAL, "the TLS client certificate is no longer available");
-	key = lean_key(identity_key(identity));
-	if (SSL_CTX_use_cert_and_key(context->ssl, identity_leaf(identity), key, identity_rest(identity), 1) != 1)
+	if (SSL_CTX_use_cert_and_key(context->ssl, identity_leaf(identity), identity_key(identity),
+				     identity_rest(identity), 1) != 1)
 		return tls_err(err, CODE_INTERNAL, "cannot use the TLS certificate and key");
 	if (context->identity != NULL &&
 	    EVP_PKEY_get_base_id(identity_key(context->identity)) != EVP_PKEY_get_base_id(identity_key(identity)))

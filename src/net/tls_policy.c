@@ -4,7 +4,6 @@
 
 #include "config/config.h"
 #include "net/tls.h"
-#include "net/tls_provider.h"
 
 #include <openssl/err.h>
 #include <string.h>
@@ -71,7 +70,7 @@ enum code tls_policy_check(const struct config *config, struct err *err)
 
 	if (policy->groups.n == 0 && policy->ciphers == NULL)
 		return CODE_OK;
-	ssl = SSL_CTX_new_ex(lean_context(), NULL, TLS_server_method());
+	ssl = SSL_CTX_new(TLS_server_method());
 	if (ssl == NULL)
 		return tls_err(err, CODE_INTERNAL, "cannot set up TLS");
 	for (size_t i = 0; i < policy->groups.n && !config->require_pq_kem; i++)

@@ -202,11 +202,11 @@ def backup_from_stock_tools(world):
     plain = archives["ustar with ./"]
     encrypted = output("age", "-r", recipient, data=plain)
     opens("unencrypted", plain)
-    opens("armored, with CRLF", output("age", "-a", "-r", recipient, data=plain).replace(b"\n", b"\r\n"))
     opens("the second recipient", output("age", "-r", other, "-r", recipient, data=plain))
     opens("gzip inside and outside", gzip.compress(output("age", "-r", recipient, data=gzip.compress(plain))))
     opens("a bare snapshot", output("age", "-r", recipient, folder / "state.snap"), has_keys=False)
 
     fails("a changed byte", inspect(encrypted[:999] + bytes([encrypted[999] ^ 1]) + encrypted[1000:]), "is damaged")
+    fails("armor", inspect(output("age", "-a", "-r", recipient, data=plain)), "is an armored age file", "age -d")
     fails("a cut", inspect(encrypted[:4096]), "is truncated")
     fails("a wrong identity", inspect(encrypted, other_key), "wrong identity", other)

@@ -301,9 +301,10 @@ def stock_age(w):
     plain = read(path).decode()
     after_start(with_key(s, key))
     same("what age decrypts", tool("age", "-d", "-i", key, path), plain)
-    for flags in (), ("--armor",):
-        tool("age", "-e", "-i", key, *flags, "-o", path, w.write("plain", plain))
-        same("the authorities in a file that age wrote", after_start(s), first)
+    tool("age", "-e", "-i", key, "-o", path, w.write("plain", plain))
+    same("the authorities in a file that age wrote", after_start(s), first)
+    tool("age", "-e", "-i", key, "--armor", "-o", path, w.dir + "/plain")
+    fails_to_start(s, "is an armored age file", "without --armor")
 
 
 @test("keys-encrypted-downgrade", needs="0.2.0")

@@ -13,16 +13,17 @@ from sites import Site, authority, relate, web_pair
 from web import Web
 
 TEXT = {
-    "byte-order mark, CRLF and Ctrl-Z": lambda t: b"\xef\xbb\xbf" + t.replace("\n", "\r\n").encode() + b"\x1a",
+    "byte-order mark and CRLF": lambda t: b"\xef\xbb\xbf" + t.replace("\n", "\r\n").encode(),
     "UTF-16": lambda t: t.replace("\n", "\r\n").encode("utf-16"),
-    "CR, blank lines and NUL": lambda t: ("\n\n" + t.rstrip("\n")).replace("\n", "\r").encode() + b"\0",
+    "CR and blank lines": lambda t: ("\n\n" + t.rstrip("\n")).replace("\n", "\r").encode(),
+    "UTF-16, big-endian": lambda t: ("\ufeff" + t).encode("utf-16-be"),
     "gzip": lambda t: gzip.compress(t.encode()),
 }
 PAGE = "<!DOCTYPE html>\n<html><body>Sign in</body></html>\n"
 
 
 def worst(text):
-    return gzip.compress(("\n" + text + "\0").replace("\n", "\r\n").encode("utf-16"))
+    return gzip.compress(("\n" + text).replace("\n", "\r\n").encode("utf-16"))
 
 
 def quoted(pem, prefix="> "):
@@ -105,6 +106,9 @@ def errors(w):
             (bundle, read(make_ca(w, "ca")[1]), "line 1: found a private key, not a certificate")):
         refused(s, command + (w.write("bad", text.encode(), "wb"),), "/bad, " + cause)
     refused(s, bundle + (w.write("bad", PAGE),), "/bad is an HTML page")
+    for command, text in (create, many), (bundle, s.cli("bundle", "show")):
+        for content in text.encode("utf-16-le"), text.encode("utf-32"), text.encode() + b"\0":
+            refused(s, command + (w.write("bad", content, "wb"),), "/bad, line ", "NUL byte")
     has("entries", s.cli("entry", "count"), "0 registration entries")
     conf = read(s.conf)
     for text, cause in ((conf.replace("server {", "server\u00a0{"), "At 1:7: illegal char (U+00A0 is a non-breaking "
@@ -193,7 +197,7 @@ def server(w):
     has("the endpoint's chain", shown, read(pair[0]), read(ca))
     partner = Site(w, "other").start()
     keys = partner.own()["keys"]
-    web.serve("/", b"\xef\xbb\xbf" + json.dumps({"keys": [None, {"use": "wit-svid"}] + keys}).encode() + b"\0")
+    web.serve("/", b"\xef\xbb\xbf" + json.dumps({"keys": [None, {"use": "wit-svid"}] + keys}).encode())
     relate(site, "other.test", web.base + "/")
     site.refresh("other.test")
     same("the partner's roots", site.roots("other.test"), partner.own_roots())

@@ -26,7 +26,6 @@ TARGETS = {
     "frame": "grpc/frame",
     "http": "net/http net/http_head base/url",
     "proxy": "net/proxy_protocol",
-    "spki": "net/tls_decoder",
     "certs": "ca/chain ca/x509read ca/leaf",
     "csr": "ca/der ca/csr ca/name ca/pubkey",
     "x509pop": "ca/x509pop",
@@ -42,9 +41,9 @@ LISTENERS = [
     ("net/listener accept4", None),  # implements listener_accept, and reads nothing
     ("net/http listener_accept", "http"),
     ("net/http http_serve", "http"),
-    ("api/serve listener_accept", "proxy handshake spki certs id h2 frame message api json jws csr x509pop"),
+    ("api/serve listener_accept", "proxy handshake certs id h2 frame message api json jws csr x509pop"),
     ("api/serve listener_accept", None),  # whoever can open the UNIX socket is an administrator
-    ("raft/link/link listener_accept", "handshake spki peer_port message endorsements"),
+    ("raft/link/link listener_accept", "handshake peer_port message endorsements"),
     ("federation/endpoint http_serve", "handshake http web exchange json jws csr"),
     ("cmd/console/console http_serve", "http web"),
     # The handlers for health and metrics only compare the path.

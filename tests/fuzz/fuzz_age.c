@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The input is read as an age file, binary or armored, as an identity file and as a recipient. A refusal has a reason,
+/* The input is read as an age file, as an identity file and as a recipient. A refusal has a reason,
  * and the sizes of the reads do not change the result. */
 #include "input.h"
 #include "lib/age_file.h"

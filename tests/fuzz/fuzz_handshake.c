@@ -12,7 +12,6 @@
 #include "fuzz/login.h"
 #include "lib/pki.h"
 #include "net/tls.h"
-#include "net/tls_provider.h"
 #include "raft/link/peer_key.h"
 
 #include <openssl/err.h>
@@ -62,7 +61,7 @@ static void present_chain(const uint8_t *at, const uint8_t *end)
 	struct err err = { 0 };
 
 	while (at < end) {
-		OWN(X509) cert = X509_new_ex(lean_context(), NULL);
+		OWN(X509) cert = X509_new();
 
 		if (d2i_X509(&cert, &at, end - at) == NULL)
 			break;

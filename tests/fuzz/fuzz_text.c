@@ -3,6 +3,7 @@
  * refusal names the file, and a PEM block is either read or reported. */
 #include "base/json_file.h"
 #include "base/text_file.h"
+#include "base/text_stream.h"
 #include "ca/pem_file.h"
 
 #include "input.h"
@@ -17,7 +18,7 @@ static void check_pem(struct span text)
 		return;
 	assert(strstr(pem_file_explain(&file), "NAME") != NULL);
 	assert(file.skipped.n == 0 || (file.skipped.line > 0 && file.skipped.cause[0] != '\0'));
-	if (file.n_texts == 1 && strstr((const char *)file.texts[0].data, "-----BEGIN CERTIFICATE-----\n") != NULL)
+	if (!text_is_der(file.text) && strstr((const char *)file.text.data, "-----BEGIN CERTIFICATE-----\n") != NULL)
 		assert(file.n + file.skipped.n > 0);
 }
 

@@ -227,68 +227,10 @@ TEST(unsupported_headers_are_explained)
 	check_refused(buf_span(&endless), CODE_DATA_LOSS, "the age header is not valid");
 }
 
-static void armor(struct span file, const char *before, size_t columns, const char *line_end, struct buf *out)
+TEST(an_armored_file_is_named)
 {
-	OWN_BUF digits = { 0 };
-
-	buf_base64(&digits, file.data, file.len, 0);
-	buf_printf(out, "%s-----BEGIN AGE ENCRYPTED FILE-----%s", before, line_end);
-	for (size_t at = 0; at < digits.len; at += columns) {
-		buf_append(out, digits.data + at, digits.len - at < columns ? digits.len - at : columns);
-		buf_puts(out, line_end);
-	}
-	buf_printf(out, "-----END AGE ENCRYPTED FILE-----%s", line_end);
-}
-
-TEST(armor_as_editors_and_mail_leave_it)
-{
-	static const struct {
-		const char *before, *line_end;
-		size_t columns, len;
-	} forms[] = {
-		{ "", "\n", 64, 0 },
-		{ "", "\n", 64, 1 },
-		{ "", "\n", 64, 2 },
-		{ "\n \n", "\r\n", 64, 100 },
-		{ "  ", " \n  ", 75, 100 },
-		{ "\xef\xbb\xbf", "\r\n", 64, 100 },
-		{ "", "\n", 64, AGE_CHUNK + 1 },
-	};
-
-	for (size_t i = 0; i < sizeof forms / sizeof forms[0]; i++) {
-		OWN_BUF file = { 0 };
-		OWN_BUF text = { 0 };
-		size_t got;
-
-		encrypt_pattern(forms[i].len, &file);
-		armor(buf_span(&file), forms[i].before, forms[i].columns, forms[i].line_end, &text);
-		for (size_t longest = 0; longest <= 7; longest += 7) {
-			CHECK_CODE(decrypt_pattern(buf_span(&text), longest, &got), CODE_OK);
-			CHECK_NUM(got, forms[i].len);
-		}
-	}
-}
-
-TEST(damaged_armor_is_refused)
-{
-	const size_t first_line = strlen("-----BEGIN AGE ENCRYPTED FILE-----");
-	OWN_BUF file = { 0 };
-	OWN_BUF text = { 0 };
-	size_t got;
-
-	encrypt_pattern(40, &file);
-	armor(buf_span(&file), "", 64, "\n", &text);
-	text.len--;
-	CHECK_CODE(decrypt_pattern(buf_span(&text), 0, &got), CODE_OK);
-	for (size_t i = first_line; i < text.len; i++) {
-		check_refused((struct span){ text.data, i }, CODE_DATA_LOSS, "is truncated");
-		text.data[i] ^= 0x10;
-		CHECK(decrypt_pattern(buf_span(&text), 0, &got) != CODE_OK);
-		CHECK_ERROR("damaged");
-		text.data[i] ^= 0x10;
-	}
-	buf_puts(&text, "\nmore");
-	check_refused(buf_span(&text), CODE_DATA_LOSS, "is damaged");
+	check_refused(input_text("\xef\xbb\xbf-----BEGIN AGE ENCRYPTED FILE-----\r\nYWdl\r\n"), CODE_INVALID_ARGUMENT,
+		      "is an armored age file");
 }
 
 /* --- keys --- */

@@ -4,7 +4,6 @@
 
 #include "base/arena.h"
 #include "base/id.h"
-#include "base/idna.h"
 
 #define TD_CHARS "trust domain characters are limited to lowercase letters, numbers, dots, dashes, and underscores"
 #define PATH_CHARS "path segment characters are limited to letters, numbers, dots, dashes, and underscores"
@@ -256,36 +255,10 @@ TEST(dns_names_with_encoded_labels)
 		{ "xn--strae-oqa", NULL },                 /* straße */
 		{ "xn--wgbl6a.xn--hgbk6aj7f53bba", NULL }, /* two Arabic labels */
 		{ "*.xn--fsqu00a.xn--0zwm56d", NULL },     /* Chinese */
-		{ "xn--i-7iq.example", NULL },             /* a heart: Go takes symbols */
-		{ "xn--e28h.example", NULL },              /* as of a face */
-		{ "xn--tda", NULL },                       /* u with two dots */
-		{ "xn--zca", NULL },                       /* sharp s */
-		{ "xn--11b6iy14e", NULL },                 /* a joiner behind a virama */
-		{ "xn--ngba799q", NULL },                  /* a non-joiner between letters that join */
-		{ "a1.xn--4db40a", NULL },                 /* from right to left */
-		{ "xn--1-zhc", NULL },
-		{ "xn---.a", IDNA "\"-\"" }, /* not Punycode */
-		{ "a.xn--\x01", IDNA "\"\\x01\"" },
-		{ "xn--99999999", IDNA "\"99999999\"" },
-		{ "xn--", IDNA "\"\"" },
-		{ "xn--a-\x7f", IDNA "\"a-\\x7f\"" },
-		{ "xn--abc-",
-		  "input domain name \"xn--abc-\" does not match idna output \"abc\": label mismatch after idna" },
-		{ "xn--mlaut-JVA.b",
-		  "input domain name \"xn--mlaut-JVA.b\" does not match idna output \"xn--mlaut-jva.b\": label "
-		  "mismatch after idna" },
-		{ "xn--Mlaut-jva", IDNA "\"\xc3\xbcMlaut\"" }, /* capitals */
-		{ "xn--wca", IDNA "\"\xc3\x9c\"" },
-		{ "xn--a-vbb", IDNA "\"a\xcc\x80\"" }, /* not composed */
-		{ "xn--a-ubb", IDNA "\"\xcc\x80"
-				    "a\"" },            /* begins with a mark */
-		{ "xn--r6j", IDNA "\"\xe3\x80\x82\"" }, /* a full stop */
-		{ "xn--1ch", IDNA "\"\xe2\x89\xa0\"" }, /* holds a '=' */
-		{ "xn--ab-m1t", IDNA "\"a\\u200db\"" }, /* joiners that join nothing */
-		{ "xn--a-sgn", IDNA "\"a\\u200c\"" },
-		{ "1a.xn--4db40a", IDNA "\"1a.xn--4db40a\"" }, /* a digit first beside right to left */
-		{ "xn--a-zhc", IDNA "\"xn--a-zhc\"" },         /* both directions in one label */
-		{ "xn--1-zhc05b", IDNA "\"xn--1-zhc05b\"" },   /* both kinds of digits */
+		{ "xn--99999999", NULL },                  /* not Punycode: SPIRE refuses it */
+		{ "xn--", IDNA "\"xn--\"" },
+		{ "xn--abc-", IDNA "\"xn--abc-\"" },
+		{ "xn--" A63, IDNA "\"xn--" A63 "\"" },
 	};
 
 	check_names(cases, sizeof cases / sizeof cases[0]);
@@ -306,36 +279,4 @@ TEST(a_wildcard_covers_one_label)
 	CHECK_CODE(dns_check_overlap(odd, 2, &err), CODE_INVALID_ARGUMENT);
 	CHECK_STR(err.text,
 		  "name \"x\\\"y.b.org\" overlaps with an existing wildcard name in the list: wildcard overlap");
-}
-
-/* --- Punycode --- */
-
-TEST(punycode_decodes_the_samples_of_its_rfc)
-{
-	static const uint32_t why[] = { 0x4ED6, 0x4EEC, 0x4E3A, 0x4EC0, 0x4E48, 0x4E0D, 0x8BF4, 0x4E2D, 0x6587 };
-	static const uint32_t pro[] = { 0x0050, 0x0072, 0x006F, 0x010D, 0x0070, 0x0072, 0x006F, 0x0073,
-					0x0074, 0x011B, 0x006E, 0x0065, 0x006D, 0x006C, 0x0075, 0x0076,
-					0x00ED, 0x010D, 0x0065, 0x0073, 0x006B, 0x0079 };
-	const char *w = "ihqwcrb4cv8a8dqg056pqjye", *p = "Proprostnemluvesky-uyb24dma41a";
-	uint32_t runes[64];
-
-	CHECK_NUM(punycode_decode(w, strlen(w), runes), 9);
-	CHECK_BYTES(runes, why, sizeof why);
-	CHECK_NUM(punycode_decode(p, strlen(p), runes), 22);
-	CHECK_BYTES(runes, pro, sizeof pro);
-}
-
-TEST(punycode_of_an_enemy_ends)
-{
-	static char text[8192];
-	static uint32_t runes[8192];
-
-	memset(text, 'a', sizeof text); /* each 'a' one more U+0080: stopped at the limit */
-	CHECK_NUM(punycode_decode(text, sizeof text, runes), -1);
-	CHECK_NUM(punycode_decode(text, 1000, runes), 1000);
-	memset(text, '9', sizeof text);
-	CHECK_NUM(punycode_decode(text, sizeof text, runes), -1);
-	text[sizeof text - 1] = '-'; /* plain, whatever its length */
-	CHECK_NUM(punycode_decode(text, sizeof text, runes), sizeof text - 1);
-	CHECK_NUM(punycode_decode("", 0, runes), 0);
 }

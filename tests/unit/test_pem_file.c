@@ -141,32 +141,34 @@ static const struct edit {
 	{ "tabs", "\t", "\n", "\n\t" },
 	{ "quoted in a mail", "> ", "\n", "\n> " },
 	{ "quoted twice", ">> ", "\n", "\r\n> > " },
-	{ "non-breaking spaces", NBSP, " ", NBSP },
-	{ "a long dash in BEGIN", "", "-----BEGIN", DASH "---BEGIN" },
-	{ "long dashes", "", "-----", DASH "\xe2\x80\x93" },
-	{ "four dashes", "", "-----", "----" },
+	{ "non-breaking spaces", NBSP, "\n", "\n" NBSP },
+	{ "a long dash in BEGIN", "", "-----BEGIN", DASH "---BEGIN", "the END line has no BEGIN line" },
+	{ "long dashes", "", "-----", DASH "\xe2\x80\x93", "their five hyphens were changed" },
+	{ "four dashes", "", "-----", "----", "their five hyphens were changed" },
+	{ "lowercase", "", "-----BEGIN", "-----begin" },
+	{ "CRLF", "", "\n", "\r\n" },
 	{ "CR", "", "\n", "\r" },
 	{ "blank lines", "", "\n", "\n\n" },
-	{ "literal \\n", "ca=\"", "\n", "\\n" },
+	{ "literal \\n", "\"", "\n", "\\n" },
+	{ "an assignment", "ca=\"", "\n", "\\n", "other text precedes -----BEGIN" },
 	{ "literal \\r\\n, escaped twice", "", "\n", "\\\\r\\\\n" },
 	{ "one line with spaces", "", "\n", " " },
 	{ "one line", "", "\n", "" },
 	{ "zero-width spaces", "", "\n", "\xe2\x80\x8b\n" },
 	{ "a byte-order mark", "\xef\xbb\xbf", "\n", "\r\n" },
-	{ "a wrapped BEGIN line", "", "BEGIN ", "BEGIN\n" },
-	{ "in a signed mail", "-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA256\n\n- ", "-----END", "- -----END" },
+	{ "a wrapped BEGIN line", "", "BEGIN ", "BEGIN\n", "the END line has no BEGIN line" },
+	{ "escaped by OpenPGP", "- ", "-----END", "- -----END", "other text precedes -----BEGIN" },
 	{ "text before it", "--- Begin forwarded message ---\nsubject=CN = x\nBag Attributes\n", "\n", " \n" },
 	{ "commented out", "# ", "\n-", "\n# -", "the block is commented out" },
 	{ "a name with a hyphen", "issuer=CN = BACK-END CERTIFICATE CA\n", "\n", "\n" },
 	{ "a title with a dash", "Root " DASH "End Entity Certificate\n", "\n", "\n" },
 	{ "a heading", "--- Begin partner certificate ---\n", "\n", "\n" },
-	{ "a comment in a string", "ca=\"\\n# middle\\n\\t", "\n", "\\n" },
 	{ "a string in a comment", "# ca=\"\\n", "\n-----END", "\\n-----END", "the block is commented out" },
-	{ "an HTML comment", "<!-- ", "\n", "\n", "the block is commented out" },
+	{ "an HTML comment", "<!-- ", "\n", "\n", "other text precedes -----BEGIN" },
 	{ "a C comment", "/* ", "\n", "\n", "other text precedes -----BEGIN" },
 	{ "disabled with a word", "DISABLED ", "\n", "\n", "other text precedes -----BEGIN" },
 	{ "disabled with a letter", "x", "\n", "\n", "other text precedes -----BEGIN" },
-	{ "removed in a diff", "-  ", "\n", "\n-  ", "'-' is not a base64 character" },
+	{ "removed in a diff", "-  ", "\n", "\n-  ", "other text precedes -----BEGIN" },
 	{ "no BEGIN line", "", "-----BEGIN", "", "the END line has no BEGIN line" },
 	{ "no END line", "", "-----END", "", "the block has no END line" },
 	{ "no markers", "", "-----", "", "base64 data lacks its BEGIN and END lines" },
@@ -211,6 +213,22 @@ TEST(other_labels_are_certificates_unless_they_are_distrusted)
 	check_certs(around_middle((const char *)WRITTEN(PEM_write_bio_X509_AUX(b, copy)).data, arena), "exclude TLS");
 }
 
+TEST(a_comment_disables_all_blocks_in_its_line)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *line;
+
+	make_chain();
+	line = replace(pem_of(certs[1], arena), "\n", "\\n", arena);
+	check_certs(around_middle(arena_printf(arena, "# %s%s\n", line, line), arena), "the block is commented out");
+}
+
+static void append_utf16(struct buf *out, const char *ascii)
+{
+	for (; *ascii != '\0'; ascii++)
+		buf_append(out, (char[]){ *ascii, 0 }, 2);
+}
+
 TEST(certificates_in_other_encodings)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -221,11 +239,11 @@ TEST(certificates_in_other_encodings)
 	make_chain();
 	der = WRITTEN(i2d_X509_bio(b, certs[0]) && i2d_X509_bio(b, certs[1]) && i2d_X509_bio(b, certs[2]));
 	pem = around_middle(pem_of(certs[1], arena), arena);
-	check_certs(span_of(replace((const char *)pem.data, "-----\n-----", "-----", arena)), NULL);
+	check_certs(span_of(replace((const char *)pem.data, "-----\n-----", "----------", arena)), NULL);
+	check_certs(span_of(replace((const char *)pem.data, "CERTIFICATE", "certificate", arena)), NULL);
 	check_certs(der, NULL);
 	check_certs(base64_of(der, arena), NULL);
 	check_certs(base64_of(pem, arena), NULL);
-	check_certs(base64_of(base64_of(pem, arena), arena), NULL);
 	CHECK(PKCS7_set_type(p7, NID_pkcs7_signed) && PKCS7_content_new(p7, NID_pkcs7_data));
 	for (size_t i = 3; i-- > 0;)
 		PKCS7_add_certificate(p7, certs[i]);
@@ -243,11 +261,19 @@ TEST(certificates_in_other_encodings)
 		    "it may be truncated");
 	check_certs(WRITTEN(PEM_write_bio_X509(b, certs[0]) && i2d_X509_bio(b, certs[1]) && BIO_puts(b, "\n") &&
 			    PEM_write_bio_X509(b, certs[2])),
-		    "DER data is mixed with text");
-	buf_printf(&mixed, "%s%s\xff\xfe", pem_of(certs[0], arena), pem_of(certs[1], arena));
-	for (const char *at = pem_of(certs[2], arena); *at != '\0'; at++) /* appended by PowerShell */
-		buf_append(&mixed, (char[]){ *at, 0 }, 2);
+		    "binary data or mixed encodings");
+	buf_printf(&mixed, "%s\xff\xfe", (const char *)around_middle("", arena).data);
+	append_utf16(&mixed, pem_of(certs[1], arena)); /* as PowerShell's >> does */
+	check_certs(buf_span(&mixed), "NUL bytes");
+	mixed.len = 0;
+	buf_puts(&mixed, "\xff\xfe");
+	append_utf16(&mixed, (const char *)pem.data);
 	check_certs(buf_span(&mixed), NULL);
+	mixed.len = 2;
+	append_utf16(&mixed, (const char *)around_middle("", arena).data);
+	buf_puts(&mixed, pem_of(certs[1], arena));
+	buf_append(&mixed, "\n", mixed.len % 2);
+	check_certs(buf_span(&mixed), "mixed encodings");
 }
 
 TEST(keys_in_other_encodings)
@@ -279,6 +305,7 @@ TEST(a_wrong_format_is_named)
 		{ span_of("{\"keys\":[]}"), "f is JSON, not PEM" },
 		{ span_of("apiVersion: v1\n"), "f is a Kubernetes manifest" },
 		{ span_of("ssh-ed25519 AAAA"), "f is an OpenSSH public key" },
+		{ base64_of(base64_of(span_of(pem_of(certs[0], arena)), arena), arena), "base64-encoded once more" },
 		{ span_of("hello\n"), "f has no -----BEGIN line" },
 		{ WRITTEN(i2d_PKCS12_bio(b, p12)), "f, line 1: found a PKCS #12 archive" },
 		{ WRITTEN(PEM_write_bio_PUBKEY(b, key)), "f, line 1: found only a public key" },

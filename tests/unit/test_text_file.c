@@ -18,22 +18,13 @@ static const struct variation {
 	{ "empty", B(""), B("") },
 	{ "no final newline", B("a\nb"), B("a\nb") },
 	{ "byte-order mark", B("\xef\xbb\xbfx\n"), B("x\n") },
-	{ "two byte-order marks", B("\xef\xbb\xbf\xef\xbb\xbfx"), B("x") },
-	{ "joined files with marks", B("\xef\xbb\xbfx\r\n\xef\xbb\xbfy"), B("x\ny") },
 	{ "mark within a line", B("x\xef\xbb\xbfy"), B("x\xef\xbb\xbfy") },
 	{ "CRLF", B("a\r\n\r\nb\r\n"), B("a\n\nb\n") },
 	{ "CR", B("a\r\rb\r"), B("a\n\nb\n") },
-	{ "CR CR LF", B("a\r\r\nb"), B("a\nb") },
-	{ "trailing NUL", B("{}\0"), B("{}") },
-	{ "trailing NULs and newline", B("{}\n\0\0\0\r\n"), B("{}\n") },
-	{ "trailing Ctrl-Z", B("a\r\n\x1a"), B("a\n") },
 	{ "UTF-16LE", B("\xff\xfex\0\r\0\n\0\xfc\0\x3d\xd8\x00\xde"), B("x\n\xc3\xbc\xf0\x9f\x98\x80") },
 	{ "UTF-16BE", B("\xfe\xff\0x\0\n"), B("x\n") },
-	{ "UTF-16LE without a mark", B("x\0y\0"), B("xy") },
-	{ "UTF-16BE without a mark", B("\0x\0y"), B("xy") },
-	{ "UTF-16 with an appended newline", B("\xff\xfex\0\n"), B("x\n") },
-	{ "UTF-16 with a terminator", B("\xff\xfex\0\0\0"), B("x") },
-	{ "UTF-32LE", B("\xff\xfe\0\0x\0\0\0"), B("x") },
+	{ "only a UTF-16 mark", B("\xff\xfe"), B("") },
+	{ "UTF-16 without a mark is left to the parser", B("x\0y\0"), B("x\0y\0") },
 	{ "Latin-1 is left to the parser", B("gr\xfcn\r\n"), B("gr\xfcn\n") },
 	{ "DER", B("\x30\x09\x02\x01\r\n\xef\xbb\xbf\x1a\0"), B("\x30\x09\x02\x01\r\n\xef\xbb\xbf\x1a\0") },
 };
@@ -113,7 +104,7 @@ TEST(long_text_keeps_characters_that_cross_chunks)
 
 TEST(exact_mode_keeps_line_ends)
 {
-	struct span input = B("\xef\xbb\xbfx\r\n\xef\xbb\xbfy\r\0");
+	struct span input = B("\xef\xbb\xbfx\r\n\xef\xbb\xbfy\r");
 	OWN_STRUCT(text_stream) stream = text_stream_new(io_from_span(&input), "f", TEXT_EXACT);
 	struct err err = { 0 };
 	char text[32] = "";
@@ -141,10 +132,6 @@ TEST(unreadable_input_names_the_cause)
 	check_refused(buf_span(&packed), 100000, "read f: other data follows the gzip data");
 	packed.data[packed.len - 6] ^= 1;
 	check_refused(buf_span(&packed), 100000, "read f: the gzip data is damaged (incorrect data check)");
-	large.len = 0;
-	for (int i = 0; i < 400000; i++)
-		buf_puts(&large, "\xef\xbb\xbf");
-	check_refused(buf_span(&large), 99, "read f: the file consists mostly of byte-order marks");
 }
 
 TEST(token_files)
@@ -163,7 +150,8 @@ TEST(token_files)
 		{ B("abc\nsecond\n"), NULL },
 		{ B("Token: abc\nWarning: x\nToken: second\n"), NULL },
 		{ B("\"abc\" # node 2 \xe2\x80\x93 rack 1\n"), NULL },
-		{ B("{\"expires_at\":\"7\",\"value\":\"abc\"}\n"), NULL },
+		{ B("{\"expires_at\":\"7\",\"value\":\"abc\"}\n"), "token is JSON; save only the token" },
+		{ B("a\0b\0c\0"), "token, line 1: U+0000 is a NUL byte" },
 		{ B(" \n\n"), "token is empty" },
 		{ B("\na\xe2\x80\x93\x62"),
 		  "token, line 2: U+2013 is a typographic dash; replace it with a hyphen (-)" },

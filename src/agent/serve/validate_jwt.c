@@ -6,7 +6,6 @@
 #include "base/id.h"
 #include "base/reason.h"
 #include "bundle/jws.h"
-#include "net/tls_provider.h"
 #include "proto/struct_json.h"
 
 #include <openssl/err.h>
@@ -60,7 +59,7 @@ static enum code check_signature(const struct identities *ids, const char *td, c
 	if (key == NULL)
 		return BAD("public key %s not found in trust domain \"%s\"", go_quoted(arena, jws->kid), td);
 	at = key->public_key.data;
-	public = d2i_PUBKEY_ex(NULL, &at, (long)key->public_key.len, lean_context(), NULL);
+	public = d2i_PUBKEY(NULL, &at, (long)key->public_key.len);
 	ERR_clear_error();
 	return public != NULL && jws_is_signed_by(jws, public) ? CODE_OK : BAD("go-jose/go-jose: error in cryptographic primitive");
 }

@@ -6,6 +6,7 @@
 #include "api/handlers/convert.h"
 #include "api/handlers/page.h"
 #include "api/handlers/svc.h"
+#include "base/gotime.h"
 #include "base/id.h"
 #include "base/rand.h"
 #include "grpc/metadata.h"
@@ -59,14 +60,9 @@ static bool wants_selectors(const Pb__AgentMask *mask)
 /* "2006-01-02 15:04:05 -0700 -07"; anything else is no filter, as in SPIRE. */
 static int64_t parse_expires_before(const char *text)
 {
-	struct tm tm = { 0 };
-	const char *rest = strptime(text, "%Y-%m-%d %H:%M:%S %z", &tm);
-	long offset_s = tm.tm_gmtoff;
+	int64_t unix_s;
 
-	if (rest == NULL || rest[0] != ' ' || (rest[1] != '+' && rest[1] != '-') || strlen(rest) != 4 ||
-	    strspn(rest + 2, "0123456789") != 2)
-		return 0;
-	return (int64_t)timegm(&tm) - offset_s;
+	return go_parse_time(text, &unix_s, NULL) == CODE_OK ? unix_s : 0;
 }
 
 static enum code parse_filter(struct call *call, const Pb__ListAgentsRequest__Filter *in, struct agent_filter *out, const char *what)

@@ -37,8 +37,7 @@ enum code dump_input_open(struct io_reader source, const char *name, struct dump
 			       "\"%s\" is an SQLite database, not a dump: omit -dump, and name the file in the "
 			       "DataStore's connection_string",
 			       name);
-	in->reencoded = in->head.unread.len >= 2 && (begins_with(in, "\xff\xfe") || begins_with(in, "\xfe\xff") ||
-						     in->head.bytes[0] == '\0' || in->head.bytes[1] == '\0');
+	in->reencoded = begins_with(in, "\xff\xfe") || begins_with(in, "\xfe\xff");
 	in->text = text_stream_new(source, name, TEXT_EXACT);
 	*out = TAKE(in);
 	return CODE_OK;
