@@ -2,7 +2,7 @@
 """Fills the templates in published/ with figures.
 
 {PART.NAME} is a figure, and {PART.origin.KEY} a fact about the part's run. {A / B} and {A * B} calculate with figures
-and numbers. {origins} describes the commits, peers and machines. Paragraphs and list items are wrapped afterward.
+and numbers. {origins} describes the versions, peers and machines. Paragraphs and list items are wrapped afterward.
 """
 import pathlib
 import re
@@ -17,8 +17,11 @@ TEMPLATES = {"docs/reference/performance.md": "performance.in", "README.md": "re
 CHART = "docs/images/benchmarks.svg"
 BEGIN = "<!-- tests/peer/publish generates this text from tests/peer/published/%s -->\n"
 END = "<!-- End of generated text -->\n"
-ORIGIN = ("commit `{commit}` with OpenSSL {openssl}, SPIRE {spire} and etcd {etcd}, on {cores} cores ({cpu}) with "
-          "{memory_gib} GiB of memory, {os} and Linux {kernel}")
+ORIGIN = ("The figures come from the amd64 archives of pre-release builds of Trefoil {version}, with OpenSSL "
+          "{openssl}, SPIRE {spire} and etcd {etcd}. The machine had {cores} cores ({cpu}), {memory_gib} GiB of "
+          "memory, {os} and Linux {kernel}.")
+FACTS = {"version": "Trefoil {}", "openssl": "OpenSSL {}", "spire": "SPIRE {}", "etcd": "etcd {}", "cores": "{} cores",
+         "cpu": "another CPU ({})", "memory_gib": "{} GiB of memory", "os": "{}", "kernel": "Linux {}"}
 
 
 class Figures:
@@ -30,13 +33,14 @@ class Figures:
             self.values.update({"%s.origin.%s" % (name, key): value for key, value in part["origin"].items()})
 
     def origins(self):
-        groups = {}
-        for name, part in self.parts.items():
-            groups.setdefault(ORIGIN.format(**part["origin"]), []).append("`%s`" % name)
-        usual, *others = sorted(groups, key=lambda origin: -len(groups[origin]))
-        setup = usual[usual.index(" with "):]
-        return " ".join(["The figures come from %s." % usual] + [
-            "Those of %s come from %s." % (", ".join(groups[other]), other.removesuffix(setup)) for other in others])
+        """Describes the most common setup, and how the other parts differ from it."""
+        origins = {name: {key: part["origin"][key] for key in FACTS} for name, part in self.parts.items()}
+        usual = max(origins.values(), key=list(origins.values()).count)
+        sentences = [ORIGIN.format(**usual)]
+        for name, origin in origins.items():
+            if facts := [FACTS[key].format(value) for key, value in origin.items() if value != usual[key]]:
+                sentences.append("The benchmark `%s` ran with %s." % (name, ", ".join(facts)))
+        return " ".join(sentences)
 
     def value(self, expression):
         """None if a figure is missing."""
