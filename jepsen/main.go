@@ -168,10 +168,7 @@ func plan(loads, faults []string, mix bool) []planned {
 			continue
 		}
 		for _, fault := range faults {
-			// The releases that an upgrade begins with fail the faults that run alone.
-			if workload.Stands(load, fault) && !(load == "upgrade" && nemesis.GrayNamed(fault).Alone) {
-				all = append(all, planned{load, []string{fault}})
-			}
+			all = append(all, planned{load, []string{fault}})
 		}
 	}
 	return all

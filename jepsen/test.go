@@ -48,7 +48,7 @@ func test(ctx context.Context, o options, p planned, seed uint64) (report.Test, 
 // put puts a cluster through it, and has what was asked for and what is wrong.
 func put(ctx context.Context, o options, p planned, t *report.Test) (ops []history.Op, wrong []string, err error) {
 	load := workload.Named(p.load)
-	server, err := workload.First(load, o.server, t.Seed)
+	server, err := workload.First(load, o.server)
 	if err != nil {
 		return nil, nil, err
 	}

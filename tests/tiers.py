@@ -71,10 +71,10 @@ def get_peers(name, peers):
 RELEASE, ASAN, TSAN = build("release"), build("asan"), build("tsan")
 PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
 KUBELET_PEERS = "containerd coredns csi helm kube kube-controllers kube-scheduler kubectl kubelet trust " \
-                "spire 0.3.0 0.3.0-agent vm python-tools"
+                "spire 0.6.0 0.6.0-agent vm python-tools"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
-        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 0.4.0 " \
-        "0.5.0 0.6.0 glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider " \
+        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.6.0 " \
+        "glibc-2.34-amd64 containerd coredns csi kube-scheduler kubelet podcert exchange oidc-provider " \
         "actionlint cosign java-spiffe rust-spiffe trivy haproxy python-tools"
 GET_PEERS = get_peers("peers", PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)

@@ -28,7 +28,7 @@ jobs:
       # The tests create namespaces, mounts and cgroups, and boot systemd. tests/run mounts its own /dev/shm.
       options: --privileged --init --cgroupns host
     steps:
-      # Without git, the checkout would have no history, from which the tests build the earlier releases.
+      # Without git, the checkout would have no history, from which the tests build the last release.
       - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates bzip2 zstd
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0, persist-credentials: false }

@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -57,12 +56,6 @@ func (n *Node) Start(flags ...string) error {
 
 const faultFlag = "-allowFaultInjection"
 
-// knowsFaultFlag is false for releases up to 0.2.0, which read TREFOIL_SET without the flag and reject it.
-func knowsFaultFlag(server string) bool {
-	program, err := os.ReadFile(server)
-	return err == nil && bytes.Contains(program, []byte(faultFlag))
-}
-
 // launch starts the process and does not wait for it. The caller holds the lock.
 func (n *Node) launch(flags ...string) error {
 	output, err := n.log.open(n.LogFile())
@@ -73,7 +66,7 @@ func (n *Node) launch(flags ...string) error {
 	args := []string{n.server, "run", "-config", n.dir + "/server.conf"}
 	if n.cluster.options.Etcd {
 		args = n.etcdCommand()
-	} else if n.cluster.options.ShortLog && knowsFaultFlag(n.server) {
+	} else if n.cluster.options.ShortLog {
 		args = append([]string{n.server, faultFlag}, args[1:]...)
 	}
 	process := n.inside(append(args, flags...)...)

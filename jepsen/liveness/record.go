@@ -41,8 +41,8 @@ type Status struct {
 	Leader   string        `json:"leader"`
 	Term     uint64        `json:"term"`
 	Survives int           `json:"survives"`
-	Health   string        `json:"health,omitempty"` // empty up to release 0.2.0
-	Named    []string      `json:"named,omitempty"`  // the members that it calls sick
+	Health   string        `json:"health,omitempty"`
+	Named    []string      `json:"named,omitempty"` // the members that it calls sick
 	Problems []Problem     `json:"problems,omitempty"`
 }
 

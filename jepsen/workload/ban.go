@@ -27,7 +27,6 @@ const (
 type ban struct {
 	machines *machines
 	entry    string
-	keep     bool // agents do not renew
 }
 
 // wards are the agents that a worker looks after.
@@ -95,7 +94,7 @@ func (b *ban) ask(w *Worker, g *guest, at *client) error {
 	op := history.Op{Node: at.node.Name, Kind: "fetch", Key: g.path, Begin: w.history.Now()}
 	var svid *x509svid.SVID
 	var a answer
-	if !b.keep && g.isDue() && w.Dice.IntN(4) == 0 {
+	if g.isDue() && w.Dice.IntN(4) == 0 {
 		op.Kind = "renew"
 		if svid, a = at.renew(); svid != nil {
 			w.heard(op, a)

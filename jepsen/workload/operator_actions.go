@@ -4,10 +4,8 @@ package workload
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"trefoil.example/jepsen/cluster"
@@ -251,19 +249,9 @@ func joinAs(o *operations, at string, flags ...string) task {
 	}
 }
 
-// askToStop asks whether a node may stop. Releases up to 0.3.0 can only tell whether all members are up.
+// askToStop asks whether a node may stop.
 func (o *operations) askToStop(at string, within time.Duration) command {
-	args := []string{"cluster", "wait", "-may-stop"}
-	help, _ := o.cluster.Run(cluster.CLI{Args: []string{"cluster", "wait", "-h"}})
-	if !strings.Contains(help.Stdout+help.Stderr, "-may-stop") {
-		args = []string{"cluster", "wait", "-leader", "-members", fmt.Sprint(len(o.members(anyRole)))}
-		if len(o.members(hasVote)) < 3 { // the operator knows that two voters survive no failure
-			now := o.history.Now()
-			return command{At: at, Args: args, Outcome: history.Failed, Error: "not run",
-				Begin: now, End: now}
-		}
-	}
-	return o.run(at, "", cluster.CLI{Args: append(args, "-timeout", within.String())})
+	return o.run(at, "", cluster.CLI{Args: []string{"cluster", "wait", "-may-stop", "-timeout", within.String()}})
 }
 
 // rollingRestart restarts the members one by one, until the cluster refuses. It runs beside no other command, because

@@ -62,9 +62,8 @@ func ReadStatus(ctx context.Context, conn *grpc.ClientConn) (liveness.Status, er
 // decodeStatus reads a ClusterStatus of src/proto/cluster.proto.
 func decodeStatus(m message) liveness.Status {
 	const (
-		leader, term, survives, members, health, problems = 5, 6, 9, 12, 19, 20
-		memberName, memberState                           = 2, 5
-		code, problemMembers, text, degrades              = 1, 2, 3, 5
+		leader, term, survives, health, problems = 5, 6, 9, 19, 20
+		code, problemMembers, text, degrades     = 1, 2, 3, 5
 	)
 	s := liveness.Status{Leader: m.text(leader), Term: m.number(term), Survives: int(m.number(survives)),
 		Health: m.text(health)}
@@ -75,12 +74,6 @@ func decodeStatus(m message) liveness.Status {
 		}
 		if p.number(degrades) != 0 {
 			s.Problems = append(s.Problems, problem)
-		}
-	}
-	for _, member := range m.all(members) {
-		if state := member.text(memberState); s.Health == "" && state != "up" { // releases up to 0.2.0
-			name := member.text(memberName)
-			s.Problems = append(s.Problems, liveness.Problem{Code: state, Members: []string{name}})
 		}
 	}
 	for _, p := range s.Problems {

@@ -14,17 +14,14 @@ func (m message) withNumber(field protowire.Number, value uint64) message {
 }
 
 func TestDecodeStatus(t *testing.T) {
-	member := func(name, state string) message { return message{}.with(2, []byte(name)).with(5, []byte(state)) }
-	old := message{}.with(5, []byte("n2")).withNumber(6, 300).withNumber(9, 1).
-		with(12, member("n1", "unreachable")).with(12, member("n2", "up"))
-	s := decodeStatus(old)
-	if s.Leader != "n2" || s.Term != 300 || s.Survives != 1 || !slices.Equal(s.Named, []string{"n1"}) {
-		t.Errorf("without a verdict, the members' states count: got %+v", s)
-	}
+	status := message{}.with(5, []byte("n2")).withNumber(6, 300).withNumber(9, 1).with(19, []byte("degraded"))
 	advice := message{}.with(2, []byte("n1"))
 	link := message{}.with(1, []byte("link")).with(2, []byte("n3")).with(2, []byte("n2")).withNumber(5, 1)
-	s = decodeStatus(old.with(19, []byte("degraded")).with(20, advice).with(20, link))
+	s := decodeStatus(status.with(20, advice).with(20, link))
+	if s.Leader != "n2" || s.Term != 300 || s.Survives != 1 {
+		t.Errorf("got %+v", s)
+	}
 	if s.Health != "degraded" || !slices.Equal(s.Named, []string{"n2", "n3"}) {
-		t.Errorf("with a verdict, only problems that degrade count: got %+v", s)
+		t.Errorf("only problems that degrade count: got %+v", s)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"trefoil.example/jepsen/history"
 )
 
-// releases are the versions that an upgrade can start from. tests/peer/tool builds them.
-var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
+// lastRelease is the version that an upgrade starts from. tests/peer/tool builds it.
+const lastRelease = "0.6.0"
 
 // upgrade: a cluster of the released version becomes one of this version, node by node, while entries are made, and agents come, ask and are
 // thrown out. Members of both versions have to come to the same state.
@@ -26,21 +26,19 @@ type upgrade struct {
 	begun   bool
 }
 
-// from returns the server of the release that the seed chooses, and builds it if needed.
-func (u *upgrade) from(server string, seed uint64) (string, error) {
+// from returns the server of the last release, and builds it if needed.
+func (u *upgrade) from(server string) (string, error) {
 	u.today = server
-	release := releases[seed/2%uint64(len(releases))] // the lowest bit chooses the cluster's settings
-	out, err := exec.Command("tests/peer/tool", release).Output()
+	out, err := exec.Command("tests/peer/tool", lastRelease).Output()
 	var failed *exec.ExitError
 	if errors.As(err, &failed) {
-		return "", fmt.Errorf("no server of release %s: %s", release, strings.TrimSpace(string(failed.Stderr)))
+		return "", fmt.Errorf("no server of release %s: %s", lastRelease, strings.TrimSpace(string(failed.Stderr)))
 	}
 	return strings.TrimSpace(string(out)), err
 }
 
 func (u *upgrade) Prepare(c *cluster.Cluster) error {
 	u.cluster = c
-	u.ban.keep = true // the released version may deny an agent whose first renewal was lost, and carried out late
 	return u.ban.Prepare(c)
 }
 
@@ -73,12 +71,9 @@ func (u *upgrade) needs() string { return "update" }
 
 func (u *upgrade) Check(c *cluster.Cluster, ops []history.Op) ([]string, error) {
 	var creations []history.Op
-	for i, op := range ops {
-		if strings.Contains(op.Error, "outcome unknown") { // the released version says so in words alone
-			ops[i].Outcome = history.Unknown
-		}
+	for _, op := range ops {
 		if op.Kind == "create" {
-			creations = append(creations, ops[i])
+			creations = append(creations, op)
 		}
 	}
 	entries, one := u.set.Check(c, creations)

@@ -28,9 +28,9 @@ type Workload interface {
 }
 
 // First is the program that the nodes begin with: an older one, if the workload is about an update to `server`.
-func First(load Workload, server string, seed uint64) (string, error) {
+func First(load Workload, server string) (string, error) {
 	if update, is := load.(*upgrade); is {
-		return update.from(server, seed)
+		return update.from(server)
 	}
 	return server, nil
 }
@@ -99,12 +99,6 @@ const (
 	settling    = 10 * time.Second
 	longestRest = 100 * time.Millisecond
 )
-
-// Stands tells whether a load can be judged under that kind of fault. The first release, with which an upgrade begins, answers from a disk that it
-// cannot read, and believes a clock that has jumped back.
-func Stands(load, fault string) bool {
-	return load != "upgrade" || !slices.Contains([]string{"disk-read-error", "disk-gone", "clock-jump"}, fault)
-}
 
 // Worker is one client that does one thing after the other, at any node.
 type Worker struct {

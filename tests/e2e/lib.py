@@ -439,7 +439,7 @@ def answer(result, what="the call"):
 
 @functools.cache
 def knows_fault_flag(path):
-    """Releases up to 0.2.0 inject faults without the flag, and reject it."""
+    """Distinguishes Trefoil's programs from wrappers and third-party programs."""
     return os.path.isfile(path) and FAULT_FLAG.encode() in pathlib.Path(path).read_bytes()
 
 

@@ -8,22 +8,23 @@ from lib import *
 HOME = os.path.join(ROOT, "tests", "released")
 RELEASES = {"0.1.0": "0bd362a", "0.2.0": "b9c9b0e", "0.3.0": "90cc74f9", "0.4.0": "b5ef2465",
             "0.5.0": "531b2957", "0.6.0": "5b06e9fb"}  # version: commit
-BEFORE_HISTORY = ("0.1.0", "0.2.0")  # these also lack atomic changes, roles and logins
-BEFORE_SETTINGS = (*BEFORE_HISTORY, "0.3.0")  # these also lack -may-stop and the leader's quorum check
+LAST = list(RELEASES)[-1]  # the only release whose programs the tests build
+LONG_CA_TTL = 'ca_ttl = "876000h"'  # the small archives were recorded with it, so that their CAs never rotate
 DENIED = {7: "denied", 16: "unauthenticated"}
 
 
-def for_each_release(register, name, *args, runs_it=True, releases=RELEASES, older_in_soak=False, **more):
-    """Registers the test NAME-VERSION for each release. The function gets the version as the argument `release`.
-    register: `test` or a decorator like it. runs_it: the test needs the release's server.
-    older_in_soak: the interop tier runs the test only with the last of these releases."""
+def unpack(w, name):
+    """Extracts tests/released/NAME.tar.gz into the test's directory."""
+    tool("tar", "xzf", "%s/%s.tar.gz" % (HOME, name), "--no-same-owner", "-C", w.dir)
+
+
+def for_each_release(register, name, *args, **more):
+    """Registers the test NAME-VERSION for the stored data of each release. The function gets the version as the
+    argument `release`. register: `test` or a decorator like it. The default tier has time for only the last release."""
     def mark(function):
-        for release in releases:
+        for release in RELEASES:
             bound = functools.update_wrapper(functools.partial(function, release=release), function)
-            soak = older_in_soak and release != list(releases)[-1]
-            if not runs_it:  # the default tier has time for only one release
-                more["slow"] = release != list(releases)[-1]
-            register("%s-%s" % (name, release), *args, needs=release if runs_it else "", soak=soak, **more)(bound)
+            register("%s-%s" % (name, release), *args, **{"slow": release != LAST, **more})(bound)
     return mark
 
 
@@ -81,10 +82,10 @@ class Caller(threading.Thread):
 
 
 class Updated(Cluster):
-    """Its nodes begin with the released server."""
+    """Its nodes begin with the server of the last release."""
 
-    def __init__(self, w, binary, **more):
-        self.old = binary
+    def __init__(self, w, **more):
+        self.old = peer_tool(LAST)
         super().__init__(w, **more)
 
     def prepared(self, node):

@@ -17,8 +17,7 @@ import struct
 
 from cluster import LONG
 from crowd import NO_LIMITS
-from lib import (OUR_AGENT, SEED, SERVER, STOCK_SERVER, TD, Fail, claims, has, peer_tool, run, same, test, until,
-                 wire)
+from lib import OUR_AGENT, SEED, SERVER, STOCK_SERVER, TD, Fail, claims, has, run, same, test, until, wire
 from t_agent import admin_of
 from t_plugins import Plugin
 from workloads import API, DELEGATED, X509, ask, create, entry, field, joined, served, values
@@ -328,11 +327,6 @@ for size, count in ("few", 0), ("paged", 510):
         lambda w, count=count: converges(w, SERVER, count))
     test("agent-converges-at-spire-" + size, limit=600, cli=True, soak=count > 0)(
         lambda w, count=count: converges(w, STOCK_SERVER, count))
-
-
-@test("agent-converges-at-0.2.0", limit=600, needs="0.2.0")
-def at_release(w):
-    converges(w, peer_tool("0.2.0"), 510)
 
 
 # --- single cases ---

@@ -5,8 +5,8 @@ import json
 import signal
 import time
 
-from lib import OUR_AGENT, SERVER, TD, check, free_port, has, peer_tool, same, test, until
-from released import Updated
+from lib import OUR_AGENT, SERVER, TD, free_port, has, same, test, until
+from released import LAST, Updated
 from t_agent_failover import HOSTS
 from t_rights import replace_authority
 from workloads import Caller, create, entry, joined, names, served, values
@@ -104,9 +104,10 @@ def revocations(w):
     has("the log", b.log(), "Agent needs to re-attest")
 
 
-def mixed_cluster(w, release):
+@test("agent-sync-mixed-with-" + LAST, limit=180, needs=LAST)
+def mixed_cluster(w):
     """The agent can reach an old node and a new one, and follows changes while it moves between them."""
-    c = Updated(w, peer_tool(release), hosts=HOSTS, port=free_port(), server=AUDITED)
+    c = Updated(w, hosts=HOSTS, port=free_port(), server=AUDITED)
     old, new, third = c.nodes
     create(third, entry("w0"))
     a = joined(w, old, address=", ".join(HOSTS[:2]))
@@ -122,18 +123,4 @@ def mixed_cluster(w, release):
         create(third, entry("w%d" % n))
         third.cli("entry", "delete", "-entryID", "w%d" % (n - 1))
         served(a, "w%d" % n)
-        if stays is new:
-            check_only_syncs(new, since)
-        else:
-            methods = {call[-1] for call in calls(stays, since)}
-            check("BatchNewX509SVID" in methods, "the calls at the old node: %s" % methods)
-
-
-@test("agent-sync-mixed-with-0.1.0", limit=180, needs="0.1.0")
-def mixed_with_0_1(w):
-    mixed_cluster(w, "0.1.0")
-
-
-@test("agent-sync-mixed-with-0.2.0", limit=180, needs="0.2.0")
-def mixed_with_0_2(w):
-    mixed_cluster(w, "0.2.0")
+        check_only_syncs(stays, since)

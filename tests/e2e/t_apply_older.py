@@ -1,12 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`diff` and `apply` at servers without atomic changes, and beside spire-controller-manager."""
+"""`diff` and `apply` at SPIRE's server, which has no atomic changes, and beside spire-controller-manager."""
 import os
 
 from apply_files import (ID, PARTNER, apply, bundle_of, converges, entries_file, entry, many, refused, related,
                          relationship, static_entry, stored)
-from cluster import Cluster
-from lib import SERVER, STOCK_SERVER, Process, check, create_entry, peer_tool, same, test, until
-from released import BEFORE_HISTORY, for_each_release
+from lib import STOCK_SERVER, Process, check, create_entry, peer_tool, same, test, until
 
 NOT_ATOMIC = "this apply is not atomic"
 
@@ -39,27 +37,6 @@ def works_with_batches(w, s):
 @test("apply-at-spire", cli=True)
 def at_spire(w):
     works_with_batches(w, w.server(binary=STOCK_SERVER).start(60))
-
-
-@for_each_release(test, "apply-at", releases=BEFORE_HISTORY)
-def at_release(w, release):
-    s = w.server(binary=peer_tool(release)).start()
-    works_with_batches(w, s)
-    # Unlike SPIRE 1.13, a release stores the attributes.
-    path = entries_file(w, "c.json", [entry("c")])
-    apply(s, path, name="c")
-    entries_file(w, "c.json", [entry("c", additional_attributes={"jwt_svid_include_jti": True})])
-    converges(s, path, name="c", says="changed 1")
-
-
-@test("apply-with-older-member", needs="0.2.0")
-def with_older_member(w):
-    cluster = Cluster(w, binary=peer_tool("0.2.0"))
-    node = cluster.follower()
-    node.stop()
-    node.argv[0] = SERVER
-    node.start()
-    works_with_batches(w, node)
 
 
 MANAGER = """apiVersion: spire.spiffe.io/v1alpha1

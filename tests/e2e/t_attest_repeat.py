@@ -12,9 +12,7 @@ import time
 import wire
 from cluster import Cluster
 from issuers import Issuer
-from lib import (OUR_AGENT, OWN_UID, PATIENCE, SERVER, TD, check, create_entry, descendants, has, peer_tool, same, test,
-                 tool, until)
-from released import Updated
+from lib import OUR_AGENT, OWN_UID, PATIENCE, TD, check, create_entry, descendants, has, same, test, tool, until
 from t_attest_oidc import INSTANCE, attestor, await_keys, await_svid, new_agent
 from t_enroll import NO_LIMIT, WEB1, Host, new_token
 from t_plugins import Plugin
@@ -239,26 +237,6 @@ def repeat_enroll(w):
     host.enroll(token)
     host.spawn()
     host.serves("web")
-
-
-@test("attest-repeat-0.3.0", needs="0.3.0")
-def repeat_mixed(w):
-    """Release 0.3.0 answers the first attempts. Each agent finds the only upgraded member, and the others serve it."""
-    cluster = Updated(w, peer_tool("0.3.0"), server=NO_LIMIT)
-    upgraded, hosts = cluster.nodes[2], [Host(w, "host%d" % i) for i in range(4)]
-    tokens = [new_token(upgraded) for _ in hosts]
-    create_entry(upgraded, "web", WEB1, OWN_UID)
-    for host, token in zip(hosts, tokens):
-        host.enroll(token, fault=KILL_AGENT, code=-9)
-    upgraded.stop()
-    upgraded.argv[0] = SERVER
-    upgraded.start()
-    for host, token in zip(hosts, tokens):
-        host.enroll(token)
-    upgraded.stop()
-    for host in hosts:
-        host.spawn()
-        host.serves("web")
 
 
 @test("attest-caller-left")

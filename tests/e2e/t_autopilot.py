@@ -12,7 +12,7 @@ import time
 from cluster import Cluster, Load, Node, entries, same_entries
 from fleet import Balancer
 from kube import CORE
-from lib import OWN_UID, SERVER, TD, Fail, check, create_entry, has, peer_tool, run, same, test, tool, until
+from lib import OWN_UID, SERVER, TD, Fail, check, create_entry, has, run, same, test, tool, until
 from pods import Pods
 from t_health import Disks
 
@@ -503,42 +503,3 @@ def digest(node):
         return link.execute("SELECT applied, digest FROM meta").fetchone()
     finally:
         link.close()
-
-
-@test("autopilot-old-member", limit=240, needs="0.2.0")
-def old_member(w):
-    """One member of 0.2.0 keeps the autopilot inactive, and the others can go back. Its upgrade activates it."""
-    old = peer_tool("0.2.0")
-    c = Cluster(w, 1, binary=old)
-    c.more = dict(cluster=autopilot("1s", "voters = 3", zone="a"), env=QUICK)
-    n1, n2, n3 = c.nodes[0], join(c), join(c)
-    wait_roles([n2], voter="n1 n2 n3")
-    n2.cli("cluster", "transfer", "n2")
-    n3.kill()
-    n4 = join(c)
-    for node in (n2, n4):
-        has("the warning", wait_problem(node, "autopilot_inactive", "n1")["text"], "n1 (version 0.2.0)")
-    for words in ("token -spare", "replace n3", "autopilot pause"):
-        refused(n2, words, "member 'n1' (version 0.2.0) does not support")
-    refused(n1, "token -spare", "does not support spares")
-    outlast(c, 4)
-    same("roles", roles(n2), dict(n1="voter", n2="voter", n3="voter", n4="learner"))
-    until("the digests are equal", lambda: len({digest(n) for n in c.up()}) == 1, 20)
-
-    def restart(node, binary):
-        """The old version does not know the new settings."""
-        same("exit status", node.stop(), 0)
-        with open(node.conf) as f:
-            config = f.read().replace(c.more["cluster"], "")
-        with open(node.conf, "w") as f:
-            f.write(config if binary == old else config.replace("cluster {", "cluster {\n" + c.more["cluster"]))
-        node.argv[0] = binary
-        node.start()
-        c.leader(30)
-    restart(n2, old)
-    create_entry(n2, "back", "spiffe://example.org/node", "unix:uid:1")
-    until("the digests are equal", lambda: len({digest(n) for n in c.up()}) == 1, 20)
-    restart(n2, SERVER)
-    restart(n1, SERVER)
-    wait_roles(c.up(), voter="n1 n2 n4", spare="n3")
-    same("warnings", problems(n2, "autopilot_inactive"), [])

@@ -4,8 +4,8 @@ import json
 import pathlib
 import re
 
-from cluster import Cluster
-from lib import SERVER, check, free_port, has, peer_tool, run, same, test, until
+from lib import SERVER, check, free_port, has, run, same, test, until
+from released import LONG_CA_TTL, unpack
 from t_hung_plugins import METRICS, page
 
 
@@ -41,19 +41,15 @@ def without_keys(w):
     same(text, (status, ": match" in text), (0, True))
 
 
-@test("backup-keys-after-upgrade", needs="0.4.0")
+@test("backup-keys-after-upgrade", slow=True)
 def after_upgrade(w):
-    """The recipient lacks the approval that release 0.4.0 required."""
-    old, directory, identity = peer_tool("0.4.0"), w.dir + "/backups", w.dir + "/backup.key"
-    cluster = Cluster(w, binary=old)
-    cluster.nodes[0].cli("snapshot", "schedule", directory, "-identity", identity, binary=old)
-    for node in cluster.nodes:
-        node.await_own_authorities()
-        node.cli("snapshot", "backup")
-        same("a backup of 0.4.0", drill(directory, "-identity", identity, node=node.name)[0], 1)
-        node.stop()
-        node.argv[0] = SERVER
-        node.start().wait_log("keys=included", 30)
-        status, text = drill(directory, "-identity", identity, node=node.name)
-        same(text, status, 0)
-    until("the cluster has no problem", lambda: state(cluster.nodes[0]) == (0, []), 30)
+    """Release 0.4.0 has left the keys out of the last backup, because the recipient lacked its approval."""
+    unpack(w, "0.4.0-backup-without-keys")
+    directory, identity = w.dir + "/backups", w.dir + "/backup.key"
+    same("the backup of 0.4.0", drill(directory, "-identity", identity)[0], 1)
+    s = w.server(server=LONG_CA_TTL).start()
+    s.wait_log("keys=included", 30)
+    has("the reason for the backup", s.log(), "keys missing")
+    status, text = drill(directory, "-identity", identity)
+    same(text, status, 0)
+    until("the server has no problem", lambda: state(s) == (0, []), 30)

@@ -17,6 +17,7 @@ import time
 from cluster import Cluster, entries
 from lib import (OUR_AGENT, OWN_UID, PATIENCE, SERVER, TD, check, create_entry, has, peer_tool, run, same, test, tool,
                  tree, until)
+from released import LAST
 from s3_mock import QUIET, S3Mock
 from t_plugins import Plugin
 
@@ -203,10 +204,10 @@ def other_node(w):
     same("the CA", n1.start().active_authority()["authority_id"], ids["n1"])
 
 
-@test("restore-stock-tools", needs="age 0.2.0")
+@test("restore-stock-tools", needs="age " + LAST)
 def stock_tools(w):
     """age and tar open a backup for the previous release, and make one for this release."""
-    previous, identity = peer_tool("0.2.0"), w.dir + "/stock.key"
+    previous, identity = peer_tool(LAST), w.dir + "/stock.key"
     tool("age-keygen", "-o", identity)
     recipient = tool("age-keygen", "-y", identity).strip()
     s = w.server(top=block(w, recipient)).start()

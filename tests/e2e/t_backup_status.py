@@ -9,7 +9,7 @@ import socket
 import time
 
 from cluster import Node
-from lib import SERVER, check, free_port, has, peer_tool, run, same, test, tool, until
+from lib import SERVER, check, free_port, has, run, same, test, tool, until
 from t_metrics import scrape
 from t_person import Terminal
 from t_statsd import HOST, Collector
@@ -232,28 +232,3 @@ def cluster(w):
     n1.start()
     until("n3 forgets the removed block", lambda: NO_BLOCK in n3.cli("status"), 30)
     same("its metrics", metrics(n3.metrics_port, "local"), {})
-
-
-@test("backup-status-mixed", needs="0.2.0")
-def mixed(w):
-    """A member of release 0.2.0 ignores the reports, and shows no age. A downgrade removes a member's backups."""
-    old = peer_tool("0.2.0")
-    blocks = {name: Block(w, "local", RARE, name) for name in ("n2", "n3")}
-    n1 = Node(w, "n1", binary=old, steady=True).start("-bootstrap")
-    n2, n3 = [Node(w, name, top=blocks[name].text, steady=True).start("-join", n1.token()) for name in blocks]
-    until("n2 knows both backups", lambda: results(n2) == {("n2", "local"): "ok", ("n3", "local"): "ok"}, 30)
-    shows("the older member", n2.cli("status"), r"^- +n1 +-  - +unconfigured$")
-    check("backups_unreported" not in status(n2), "the older member counts as unknown")
-    has("the older member's answer", n1.cli("status"), "Backup           : unknown: this node's version does not")
-    for node in n1, n2:
-        def states():
-            text = node.cli("cluster", "status", "-output", "json", binary=old)
-            return [member["state"] for member in json.loads(text)["members"]]
-        until("the older CLI sees all members up at " + node.name, lambda: states() == ["up"] * 3, 30)
-
-    same("n3 exits", n3.stop(), 0)
-    with open(n3.conf) as f:
-        w.write("n3.conf", f.read().replace(blocks["n3"].text, ""))
-    n3.argv = [old, "run", "-config", n3.conf]
-    n3.start()
-    until("n2 forgets the backup of n3", lambda: results(n2) == {("n2", "local"): "ok"}, 30)

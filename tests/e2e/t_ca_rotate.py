@@ -6,10 +6,9 @@ import os
 import signal
 import time
 
-from cluster import Cluster, Node
+from cluster import Cluster
 from history import changes
-from lib import (OUR_AGENT, SERVER, STOCK_AGENT, TD, answer, check, claims, free_port, has, peer_tool, run, same, test,
-                 tool, until)
+from lib import OUR_AGENT, SERVER, STOCK_AGENT, TD, answer, check, claims, free_port, has, run, same, test, tool, until
 from logins import Laptop, login_token
 from rotations import FAST_CONTACTS, Rotation, Workload, bundle_keys, check_replaced, ids, listed, split_der
 from t_contacts import received, sequence
@@ -465,24 +464,3 @@ def remove_only_signer(world):
     same("revoked authorities that remain", ids(second) & revoked, set())
     until("a login can verify the other nodes", lambda: Laptop(world).cli(
         "login", login_token(second), "-timeout", "5s", code=None)[0] == 0, 90)
-
-
-@test("ca-rotate-release-0.2.0", needs="0.2.0")
-def released(world):
-    """A member of release 0.2.0 is rotated from a newer one. It applies the rotation's record, and can save it."""
-    old = Node(world, "old", binary=peer_tool("0.2.0")).start("-bootstrap")
-    new = Node(world, "new").start("-join", old.token())
-    before = await_authorities(new, 2)
-    has("on the older member", Rotation(world, old).fails(), "does not support `ca rotate`")
-    partial = json.loads(run([SERVER, "ca", "list", "-socketPath", old.sock, "-output", "json"])[1])
-    same("its list", (partial["partial"], {a["authority_id"] for a in partial["authorities"]}), (True, ids(new)))
-    Rotation(world, new, "-emergency", "-yes").finishes()
-    check_replaced(new, before, 2)
-    old.cli("cluster", "wait", "-revision", str(new.status()["revision"]))
-    same("the bundle of the older member", bundle_keys(old), bundle_keys(new))
-    for node in old, new:
-        same("orphaned authorities on " + node.name, node.status().get("stray_authorities") or [], [])
-        snapshot = os.path.join(world.dir, node.name + ".snap")
-        node.cli("snapshot", "save", snapshot)
-        for binary in peer_tool("0.2.0"), SERVER:
-            same("exit status of snapshot inspect", run([binary, "snapshot", "inspect", snapshot])[0], 0)

@@ -5,7 +5,7 @@ import shutil
 import signal
 
 from cluster import Cluster, Node, entries
-from lib import SERVER, TD, check, create_entry, has, peer_tool, same, test, until
+from lib import TD, check, create_entry, has, same, test, until
 
 # On a busy machine, a live original may need longer than the usual 2 s to answer.
 PATIENT = {"TREFOIL_SET": "link.contest_ms=60000"}
@@ -88,20 +88,3 @@ def successor(w):
     for node in c.settle():
         check("/later" in entries(node), node.name + " lacks an entry")
     same("nodes that run", len(c.up()), 3)
-
-
-@test("clones-of-a-release", needs="0.2.0")
-def of_a_release(w):
-    """The last member that runs 0.2.0 is protected by the others, and its clone understands the refusal."""
-    c = Cluster(w, binary=peer_tool("0.2.0"), env=PATIENT)
-    for node in c.nodes[:2]:
-        node.stop()
-        node.argv[0] = SERVER
-        writes(node.start(), node.name)
-    c.settle()
-    original = c.nodes[2]
-    copy = clone(w, original, "copy")
-    resume(original)
-    exits(copy.spawn(), 0, "member 'n3' is already running")
-    original.kill()
-    writes(original.start(), "restarted")

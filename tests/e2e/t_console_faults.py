@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`console` and `doctor` while a disk hangs, in a partition, without quorum, and with servers of release 0.2.0."""
-from browser import Browser
-from cluster import Cluster, Node
+"""`console` and `doctor` while a disk hangs, in a partition, and without quorum."""
+from cluster import Cluster
 from console import Console
 from fleet import Cuts
-from lib import create_entry, has, peer_tool, same, test, until
+from lib import create_entry, has, same, test, until
 from logins import Laptop
 from t_alone import cluster_of_three
 from t_doctor import doctor, unpack
@@ -80,38 +79,3 @@ def no_quorum(w):
     same("the bundle's members", {path.split("/")[1] for path in files if "/" in path}, {survivor.name})
     has("the findings", files["doctor.txt"], "no quorum")
     has("the bundle's README", files["README.txt"], *["- %s: " % node.name for node in frozen])
-
-
-@test("console-release-0.2.0", limit=300, needs="0.2.0 chromium")
-def released(w):
-    """Every view works, and says nothing that the older server has not reported."""
-    single = w.server(binary=peer_tool("0.2.0")).start()
-    old = Node(w, "old", binary=peer_tool("0.2.0")).start("-bootstrap")
-    new = Node(w, "new").start("-join", old.token())
-    for server in single, old:
-        _, agent_id = w.attest(server, "agent")
-        create_entry(server, "web", agent_id, "unix:uid:1")
-    with Browser(w) as browser:
-        for server, backups in ((single, "does not report backups"), (old, "does not report backups"),
-                                (new, "No backups are scheduled")):
-            console = Console(w, "-socketPath", server.sock, name="console-" + server.name)
-            browser.open(console.url)
-            browser.shows("Entries\n1", "Agents\n1", "checks passed")
-            browser.click("Cluster")
-            browser.shows("No trust domain is federated", "Authority ID", backups)
-            same("wrong counts", [text for text in ("Active CAs\n0", "0 connected") if text in browser.text()], [])
-            browser.click("All authorities")
-            browser.shows("JWT keys", "signs now")
-            browser.click("Agents")
-            browser.shows("1 agent", "unknown", within="#view")
-            browser.click("Entries")
-            browser.shows("1 entry")
-            browser.click("Explain")
-            browser.shows("Issued")
-            browser.click("History")
-            browser.shows("Changes are not recorded" if server is new else "This server has no history")
-            same("errors of the page", browser.errors, [])
-
-    checks = doctor(single)
-    same("an expiry that the server has not reported", checks["ca-expiry"]["result"], "unknown")
-    same("the remedy", [finding["remedy"] for finding in checks["reports"]["findings"]], ["Upgrade the server."])

@@ -5,7 +5,7 @@ import json
 from browser import Browser
 from console import Console
 from history import recording
-from lib import OWN_UID, check, has, peer_tool, same, test, until
+from lib import OWN_UID, check, has, same, test, until
 from logins import Laptop
 from problems import FAST, shows
 from roles import set_role
@@ -111,18 +111,4 @@ def problems(w):
         browser.shows("checks passed", "Entries with problems", "see the problems above")
         check("no known backup" not in browser.text(".tiles"), "the tile names something else than the problem")
         same("copies of the remedy", browser.text().count(remedy), 1)
-        same("errors of the page", browser.errors, [])
-
-
-@test("console-release-0.3.0", limit=240, needs="0.3.0 chromium")
-def released(w):
-    server = w.server(binary=peer_tool("0.3.0")).start()
-    plant_mistakes(w, server)
-    with Browser(w) as browser:
-        browser.open(Console(w, "-socketPath", server.sock).url)
-        browser.shows("Did you mean /host/web1?", "db1 last called", "deleted entry /billing/export", "checks passed")
-        for tab, text in (("Entries", "unknown"), ("Agents", "web1"), ("Refused", "newer than 0.3.0"),
-                          ("Access", "There are no roles"), ("Cluster", "Authority ID")):
-            browser.click(tab)
-            browser.shows(text)
         same("errors of the page", browser.errors, [])

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`doctor` with faulty configurations, through a login, and with a member of release 0.2.0."""
+"""`doctor` with faulty configurations, and through a login."""
 import json
 import os
 import pathlib
 
-from cluster import Cluster, Node
-from lib import check, free_port, has, peer_tool, same, test, until
+from cluster import Cluster
+from lib import free_port, has, same, test, until
 from logins import Laptop, login_token
 from t_doctor import doctor, unpack
 
@@ -85,26 +85,3 @@ def login(world):
     until("the quorum is lost", lambda: not n2.status()["quorum"], 20)
     checks = doctor(laptop)
     same("without quorum", (checks["health"]["result"], checks["socket"]["unchecked_members"]), ("failure", ["n1"]))
-
-
-@test("doctor-release-0.2.0", needs="0.2.0")
-def released(world):
-    """An older member is reported as unchecked, whichever member the command asks."""
-    old = Node(world, "old", binary=peer_tool("0.2.0")).start("-bootstrap")
-    n1 = Node(world, "n1").start("-join", old.token())
-    Node(world, "n2").start("-join", old.token())
-
-    def reports(node):
-        return [(f["members"], f["remedy"].split(",")[0]) for f in doctor(node)["reports"]["findings"]]
-    until("only the older member is unchecked", lambda: reports(n1) == [(["old"], "Upgrade it")], 20)
-    until("the versions differ", lambda: results(doctor(n1), "versions") == ["warning"], 20)
-    files = unpack(world, n1)
-    same("the bundle's members", {path.split("/")[1] for path in files if "/" in path}, {"n1", "n2"})
-    has("the bundle's README", files["README.txt"], "- old: it runs an older version")
-
-    checks = doctor(old)
-    same("unchecked members", sorted(checks["socket"]["unchecked_members"]), ["n1", "n2", "old"])
-    (finding,) = checks["reports"]["findings"]
-    has("the cause", finding["text"], "the server that was asked runs an older version")
-    has("the remedy", finding["remedy"], "Run the command on a member that")
-    check("doctor.txt" in unpack(world, old), "the bundle lacks the findings")

@@ -7,8 +7,8 @@ import time
 import types
 
 from cluster import Cluster
-from lib import (OUR_AGENT, OWN_UID, ROOT, SERVER, STOCK_AGENT, Process, check, create_entry, free_port, has,
-                 peer_tool, run, same, test, until)
+from lib import (OUR_AGENT, OWN_UID, ROOT, STOCK_AGENT, Process, check, create_entry, free_port, has, peer_tool, run,
+                 same, test, until)
 from logins import Laptop
 from problems import problems
 from roles import role_caller
@@ -137,15 +137,6 @@ def refused(w):
     has("a member is down", failover([first], "isolate", *SHORT, code=1)[1], "cannot start the drill")
     check(not any("A drill cuts" in node.log() for node in c.nodes), "a refused drill has begun")
     same("test agents", third.call("Agent.CountAgents"), {})
-
-
-@test("drill-isolation-0.5.0", needs="0.5.0")
-def beside_release(w):
-    c = Cluster(w, 1, log="INFO", binary=peer_tool("0.5.0"))
-    for _ in range(2):
-        join(c, binary=SERVER)
-    until("the drill names the member",
-          lambda: "'n1' does not support this drill" in run(command(c.nodes[1:], "no-quorum", *SHORT))[2], 60)
 
 
 @test("drill-isolation-finds-faults", limit=300, slow=True)

@@ -9,9 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from cluster import Cluster
 from history import entry_flags
-from lib import OUR_AGENT, SERVER, TD, check, has, peer_tool, run, same, test, until
+from lib import OUR_AGENT, SERVER, TD, check, has, run, same, test, until
 from logins import Laptop
-from released import for_each_release
 
 
 def as_spire(w, binary):
@@ -64,32 +63,6 @@ def plain(w):
         plain_failure(SERVER, command, *broken.argv[2:])
         has(command, "".join(run([SERVER, command, *broken.argv[2:]])[1:]), ": rpc error: code = InvalidArgument")
     has("JSON", run([SERVER, "validate", "-config", broken.conf, "-output", "json"])[1], "code = InvalidArgument")
-
-
-FAILING = """agent ban -spiffeID ID, agent count, agent evict -spiffeID ID, agent list, agent purge,
-agent show -spiffeID ID, agent token, bundle count, bundle delete -id spiffe://b.org, bundle list, bundle show, ca list,
-cluster demote x, cluster promote x, cluster remove x, cluster status, cluster token, cluster transfer x, debug tasks,
-entry count, entry create -parentID ID -spiffeID ID -selector a:b, entry delete -entryID x, entry show,
-entry show -entryID x, explain -spiffeID ID, federation list, federation refresh -id b.org,
-federation show -trustDomain b.org, healthcheck -verbose, history, history undo 999, jwt mint -spiffeID ID -audience a,
-localauthority x509 show, localauthority jwt taint -authorityID x, logger get, login list, role delete x, role show,
-snapshot backup, snapshot save FILE, status, token generate, upstreamauthority taint -subjectKeyID x,
-x509 mint -spiffeID ID"""
-
-
-@for_each_release(test, "errors-as-in", releases=["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
-def as_in_release(w, release):
-    """A script finds each line of the release's errors, with or without a gRPC code, in this version's errors."""
-    s, compared = w.server().start(), 0
-    values = {"ID": "spiffe://%s/spire/agent/x" % TD, "FILE": w.dir + "/state.snap"}
-    for socket in w.dir + "/none", s.sock:
-        for command in FAILING.split(","):
-            argv = [*(values.get(word, word) for word in command.split()), "-socketPath", socket]
-            old, new = (run([binary, *argv])[2].splitlines() for binary in (peer_tool(release), SERVER))
-            if any("rpc error" in line for line in old + new):
-                compared += 1
-                check(old[0] in new, "%s: %r is not in %r" % (command, old[0], new))
-    check(compared >= 40, "only %d errors have a gRPC code" % compared)
 
 
 @test("errors-frozen-majority", slow=True)

@@ -8,7 +8,7 @@ import signal
 from cluster import Cluster
 from history import (PARENT, changes, create, create_many, delete, entries, fails, latest, recording, undo, update,
                      without_revisions)
-from lib import SERVER, STOCK_SERVER, TD, Process, check, has, peer_tool, run, same, test, until
+from lib import SERVER, STOCK_SERVER, TD, Process, check, has, run, same, test, until
 from logins import Laptop
 
 
@@ -173,18 +173,8 @@ def follow(w):
     followers[0].stop()
 
 
-def has_no_history(server):
+@test("history-at-other-servers", cli=True)
+def other_servers(w):
+    server = w.server("spire", binary=STOCK_SERVER).start()
     for args in ["history"], ["history", "undo", "1"], ["history", "show", "1"], ["entry", "show", "-at", "1h"]:
         fails(server, args, "the server has no history, because it is SPIRE or an earlier release")
-
-
-@test("history-at-other-servers", cli=True, needs="0.2.0")
-def other_servers(w):
-    previous = peer_tool("0.2.0")
-    has_no_history(w.server("spire", binary=STOCK_SERVER).start())
-    c = Cluster(w, 1, binary=previous)
-    has_no_history(c.nodes[0])
-    c.more = {}
-    new = c.join()
-    has("a mixed cluster", new.cli("history", code=None)[2], "changes are not being recorded", "upgrade 'n1'")
-    fails(new, ["history", "undo", "1"], "upgrade 'n1'")

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """A drill and a CA rotation are one change each."""
-from cluster import Cluster, Node
+from cluster import Cluster
 from history import changes, create, entries, fails, latest, recording, undo
-from lib import SERVER, TD, Process, answer, has, peer_tool, same, test, until
+from lib import SERVER, TD, Process, answer, has, same, test, until
 from logins import Laptop
-from rotations import Rotation, bundle_keys
+from rotations import Rotation
 
 
 def rotations(client):
@@ -58,26 +58,3 @@ def rotation(w):
     for name, flags, visible in ("viewers", ["cluster:read"], 1), ("team", ["entries:read", "-path", "/"], 0):
         server.cli("role", "set", name, "-allow", *flags)
         same(name, len(rotations(Laptop(w, name).login(server, "-role", name))), visible)
-
-
-@test("history-rotation-release-0.3.0", needs="0.3.0")
-def beside_release(w):
-    """An older member would not record the rotation, so no member does. An older CLI can read and pass the record."""
-    binary = peer_tool("0.3.0")
-    old = recording(Node(w, "old", binary=binary).start("-bootstrap"))
-    new = Node(w, "new").start("-join", old.token())
-    until("both have authorities", lambda: len(bundle_keys(new)) == 4, 20)
-    create(new, "before")
-    since = latest(new)
-    Rotation(w, new, "-emergency", "-yes").finishes()
-    same("rotations", (rotations(old), rotations(new)), ([], []))
-    fails(old, ["whoami"], "upgrade it")
-    same("exit status", old.stop(), 0)
-    old.argv[0] = SERVER
-    old.start()
-    until("the upgrade is known", lambda: new.member("old")["version"] == new.member("new")["version"], 30)
-    Rotation(w, new, "-emergency", "-yes").finishes()
-    same("rotations", (len(rotations(old)), len(rotations(new))), (1, 1))
-    has("the older CLI", new.cli("history", binary=binary), "created object x509+jwt")
-    new.cli("history", "undo", "-since", since, "-yes", binary=binary)
-    same("the entries", entries(new), {})

@@ -4,10 +4,12 @@ The plugin is plugin.py. t_cloud.py has SPIRE's real plugins."""
 import contextlib
 import json
 import os
+import pathlib
 import re
 
 from cluster import Cluster
-from lib import SERVER, check, create_entry, free_port, has, peer_tool, same, test, until
+from lib import check, create_entry, free_port, has, same, test, until
+from released import LONG_CA_TTL, unpack
 from t_hung_plugins import (HEALTH, MINT_JWT, RECOVERED, STALLED, PluginCluster, edit_config, key_id, page,
                             use_key_manager)
 from t_pkcs11 import authorities, await_authorities, refusal, rotate, signs
@@ -296,15 +298,13 @@ def shared(w):
     check("failed to sign" not in c.nodes[0].log() + c.nodes[1].log(), "a node has lost a key")
 
 
-@test("key-store-released-names", needs="0.5.0")
+@test("key-store-released-names", slow=True)
 def released_names(w):
     """A node of release 0.5.0 keeps its keys and their names, so that no key is left behind."""
+    unpack(w, "0.5.0-key-names")
     plugin = Plugin(w, "KeyManager")
-    s = use_key_manager(w.server(binary=peer_tool("0.5.0")), plugin).start()
-    before = authorities(s)
-    s.stop()
-    s.argv[0] = SERVER
-    same("the authorities", authorities(s.start()), before)
+    s = use_key_manager(w.server(server=LONG_CA_TTL), plugin).start()
+    same("the authorities", authorities(s), pathlib.Path(w.dir, "authorities").read_text().split())
     rotate(s)
     rotate(s)
     signs(s)

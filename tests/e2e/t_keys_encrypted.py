@@ -8,7 +8,7 @@ import pathlib
 import re
 import shutil
 
-from lib import SERVER, STOCK_SERVER, check, has, peer_tool, run, same, test, tool, tree
+from lib import SERVER, STOCK_SERVER, check, has, run, same, test, tool, tree
 from spire import MEMORY, Host, Served
 from t_durable import small_disks
 
@@ -304,22 +304,6 @@ def stock_age(w):
     for flags in (), ("--armor",):
         tool("age", "-e", "-i", key, *flags, "-o", path, w.write("plain", plain))
         same("the authorities in a file that age wrote", after_start(s), first)
-
-
-@test("keys-encrypted-downgrade", needs="0.2.0")
-def downgrade(w):
-    """The state stays that of the release, as it does while another member of a cluster runs the release."""
-    old = w.server("old", binary=peer_tool("0.2.0"))
-    path, first, key = old.data + "/keys.json", after_start(old), keygen(w, "key")[0]
-    new = w.server("new", data=shutil.copytree(old.data, w.dir + "/copy"))
-    w.write(new.conf, pathlib.Path(new.conf).read_text().replace(new.data + "/keys.json", path))
-    same("the authorities after the upgrade", after_start(with_key(new, key)), first)
-    before = tree(old.data)
-    for settings in "", 'encryption_key_file = "%s"' % key:
-        fails_to_start(configure(old, settings), "unable to decode keys JSON")
-        check(tree(old.data) == before, "the release has changed a file")
-    after_start(with_key(new, key, "encrypt = false"))
-    same("the authorities after the downgrade", after_start(configure(old)), first)
 
 
 @test("keys-encrypted-import-export", limit=240, agent=True, cli=True)

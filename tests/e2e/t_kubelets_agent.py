@@ -5,6 +5,7 @@ import os
 from helm import old_deploy
 from lib import TD, has, peer_tool, same, until
 from real_cluster import NODES, SOCKET, Probers, scenario, workload
+from released import LAST, RELEASES
 
 NODE2_PODS = "/api/v1/nodes/node2/proxy/pods"
 K8S = "agent.config.plugins.WorkloadAttestor.k8s.plugin_data."
@@ -99,11 +100,11 @@ def without_quorum(cluster):
 
 @scenario("kubelets-agent-versions")
 def versions(cluster):
-    """From the chart and the programs of 0.3.0 to this release, then to SPIRE's agent, and back."""
+    """From the chart and the programs of the last release to this version, then to SPIRE's agent, and back."""
     tag, stock = cluster.tag, "localhost/spire-agent:1"
-    cluster.load_programs(peer_tool("0.3.0"), peer_tool("0.3.0-agent"))
+    cluster.load_programs(peer_tool(LAST), peer_tool(LAST + "-agent"))
     cluster.make_image(stock, [os.path.dirname(peer_tool("spire")) + "/spire-agent"], "/opt/spire/bin")
-    cluster.install(chart=old_deploy(cluster.world, "90cc74f9") + "/helm/trefoil")
+    cluster.install(chart=old_deploy(cluster.world, RELEASES[LAST]) + "/helm/trefoil")
     before, probers, failed = settled_agents(cluster), Probers(cluster), []
     cluster.tag = tag
     for settings in [], ["agent.image=" + stock, "agent.resources.limits.memory=1Gi"], []:

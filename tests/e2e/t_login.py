@@ -14,8 +14,8 @@ from datetime import datetime
 
 import h2
 import wire
-from cluster import Cluster, Node
-from lib import TD, Fail, check, free_port, has, peer_tool, same, test, tool, until
+from cluster import Cluster
+from lib import TD, Fail, check, free_port, has, same, test, tool, until
 from logins import Laptop, certificate, login_token
 
 DAY = 86400
@@ -298,26 +298,6 @@ def cluster(w):
     check(status == 0 and first.name in warning, "a revocation must name the member that lacks it: " + warning)
     c.nodes[1].kill()
     until("the status shows it", lambda: "no quorum" in alice.cli("status", "-timeout", "5s", code=None)[1], 60)
-
-
-@test("login-older-member", needs="0.2.0", limit=180)
-def older_member(w):
-    """No login is created while a member could not apply it. A single server's state then has a newer format."""
-    old = peer_tool("0.2.0")
-    c = Cluster(w, 1, binary=old)
-    new = Node(w, "n2").start("-join", c.nodes[0].token())
-    new.cli("cluster", "wait", "-members", "2")
-    has("the refusal", new.cli("login", "token", code=None)[2], "member 'n1' (version 0.2.0)", "upgrade that member")
-    has("the old server", c.nodes[0].cli("login", "token", code=None)[2], "does not support this command")
-
-    s = w.server("single", home="single-home", top='history { keep = "0" }').start()
-    s.stop()
-    w.server("rolled-back", home="single-home", binary=old).start().stop()
-    login_token(s.start())
-    s.stop()
-    back = w.server("too-late", home="single-home", binary=old).spawn()
-    same("a rollback after the first login", back.exit_code(), 1)
-    has("its cause", back.log(), "has format 2")
 
 
 @test("admin-svid-refusals")

@@ -7,7 +7,7 @@ import re
 import apply_files
 import history
 from cluster import Cluster
-from lib import OUR_AGENT, OWN_UID, SERVER, TD, check, has, peer_tool, same, test, until
+from lib import OUR_AGENT, OWN_UID, SERVER, TD, check, has, same, test, until
 from roles import role_caller
 from workloads import API, DELEGATED, SDS, X509, ask, field, served
 
@@ -201,14 +201,3 @@ def report_limits(w):
     check(";id" not in remedy, "a workload's selector is in the remedy: " + remedy)
     agent.kill()
     refusals(s, 0)
-
-
-@test("mistakes-older-server", needs="0.3.0")
-def older_server(w):
-    s = w.server(binary=peer_tool("0.3.0")).start()
-    agent = named_agent(w, s, "web1")
-    same("no entry", ask(agent), DENIED)
-    has("a wrong parent", create(s, "lost", "/host/web01", OWN_UID), "Did you mean /host/web1?")
-    refusals(s, 0)
-    same("a good entry", create(s, "web", "/host/web1", OWN_UID), "")
-    served(agent, "web")

@@ -7,11 +7,9 @@ import signal
 from cluster import Cluster
 from fleet import Cuts
 from lib import check, has, same, test, until
-from released import BEFORE_SETTINGS, for_each_release
 from t_autopilot import IMPATIENT, autopilot, join, problems, refused, roles, wait_problem, wait_roles
 from t_health import Disks, await_healthy
 from t_quorum_check import check_writes
-import lib
 
 
 def wait_fails(node, flags, *phrases):
@@ -182,29 +180,6 @@ def leader_dies(w):
     until("a new leader", lambda: survivor.listens() and survivor.status()["leader"], 30)
     check_writes(survivor, "continued")
     has("the command again", survivor.remove(target.name), "3 voters left")
-
-
-@for_each_release(test, "operator-older-members", releases=BEFORE_SETTINGS, limit=240)
-def older_members(w, release):
-    """An older leader does not know the question, and an older member joins and stores the probe."""
-    old = lib.peer_tool(release)
-    c = Cluster(w, 1, binary=old)
-    leader, new = c.nodes[0], join(c, binary=lib.SERVER, env=IMPATIENT)
-    new.cli("cluster", "transfer", new.name)
-    other = join(c)
-    until("three voters", lambda: new.status()["voters"] == 3, 30)
-    new.cli("cluster", "transfer", leader.name)
-    new.cli("cluster", "wait", "-may-stop")
-    has("an older server", lib.run([lib.SERVER, "cluster", "wait", "-may-stop", "-socketPath", other.sock])[2],
-        "too old for -may-stop")
-    other.kill()
-    wait_problem(new, "unreachable", other.name)
-    wait_fails(new, "-may-stop", other.name)
-    refused(new, "transfer " + other.name, "it is unreachable")
-    other.start()
-    until("the leader is removed", lambda: new.remove(leader.name, code=None)[0] == 0, 60)
-    same("waiting learners", problems(new, "learner_waiting"), [])
-    check_writes(new, "removed")
 
 
 @test("operator-finishes-a-revocation", limit=240, slow=True)

@@ -7,7 +7,7 @@ import threading
 
 from cluster import Cluster, one_cluster
 from fleet import Cuts, in_background
-from lib import SERVER, Process, check, free_port, has, peer_tool, same, test, until
+from lib import SERVER, Process, check, free_port, has, same, test, until
 from sites import Site, relate
 from t_partners import states
 
@@ -182,25 +182,3 @@ def cut(w):
     c = Cluster(w, steady=True, gate=cuts.gate)
     one_cluster(c.nodes)
     behind_a_cut(w, c, cuts)
-
-
-@test("outdated-refresh-release-0.5.0", needs="0.5.0", limit=240)
-def mixed(w):
-    """With a member that lacks expectations, leaders of both versions refresh, and a late answer is still refused."""
-    cuts, polls = Cuts(), {"TREFOIL_SET": "federation.poll_ms=500"}
-    c = Cluster(w, 1, steady=True, gate=cuts.gate, env=polls, binary=peer_tool("0.5.0"))
-    c.more = dict(steady=True, gate=cuts.gate)
-    old, new = c.nodes[0], c.join()
-    c.join()
-    one_cluster(c.nodes)
-    new.cli("cluster", "transfer", new.name)
-    partner = behind_a_cut(w, c, cuts)
-    partner.federate(c.leader(), "first")
-    partner.serve("second")
-    relate(c.leader(), TD, partner.url + "new", ENDPOINT_ID)
-    until("the new leader's fetch reaches the old member", lambda: partner.stored(old) == "second", 30)
-    old.cli("cluster", "transfer", old.name)
-    partner.serve("late")
-    until("the old leader's fetch reaches a new member", lambda: partner.stored(new) == "late", 30)
-    c.settle()
-    check(all(node.alive() for node in c.nodes), "a member has exited")

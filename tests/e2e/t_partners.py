@@ -5,9 +5,8 @@ import os
 import re
 import signal
 
-from cluster import Cluster, Node
-from lib import (OUR_AGENT, OWN_UID, SERVER, STOCK_SERVER, TD, Process, check, free_port, has, peer_tool, run, same,
-                 test, until)
+from cluster import Cluster
+from lib import OUR_AGENT, OWN_UID, SERVER, STOCK_SERVER, TD, Process, check, free_port, has, run, same, test, until
 from logins import Laptop
 from page_text import PageText
 from roles import set_role
@@ -282,15 +281,6 @@ def many(w):
              for i in range(200)]
     c.leader().cli("federation", "create", "-data", "-", stdin=json.dumps({"federationRelationships": items}))
     until("all errors", lambda: c.follower().cli("federation", "status").count("connection refused") == 200, 20)
-
-
-@test("partners-older-member", needs="0.4.0")
-def older_member(w):
-    old = Node(w, "old", binary=peer_tool("0.4.0")).start("-bootstrap")
-    new = Node(w, "new").start("-join", old.token())
-    add(new, Site(w, "b").start())
-    has("status", said(new, "federation", "status"), "b.test", "older version: old")
-    has("at the older member", said(old, "federation", "status", code=1), "0.5.0 or later")
 
 
 @test("partners-nginx", needs="nginx", limit=240)

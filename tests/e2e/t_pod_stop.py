@@ -10,7 +10,7 @@ import urllib.error
 import urllib.request
 
 from cluster import Cluster, Node, entries, one_cluster
-from lib import SERVER, TD, check, create_entry, free_port, has, peer_tool, same, test, until
+from lib import TD, check, create_entry, free_port, has, same, test, until
 from t_bootstrap import NAMESPACE, ApiServer
 
 SET = "/apis/apps/v1/namespaces/spire/statefulsets/trefoil"
@@ -22,21 +22,21 @@ HEALTH = 'health_checks { listener_enabled = true bind_address = "127.0.0.1" bin
 class StatefulSet(ApiServer):
     """set_status: the HTTP status for the StatefulSet. outage: a status for all requests. ready: names of pods."""
 
-    def __init__(self, w, replicas, remove_after="1h", binary=lambda ordinal: SERVER):
+    def __init__(self, w, replicas, remove_after="1h"):
         self.replicas, self.set_status, self.outage, self.grace_s = replicas, 200, None, 3600
         self.terminating, self.ready, self.writes = set(), set(), []
         super().__init__(w)
-        self.pods = [self.node(ordinal, remove_after, binary(ordinal)) for ordinal in range(replicas)]
+        self.pods = [self.node(ordinal, remove_after) for ordinal in range(replicas)]
         self.create(*self.pods)
         self.cluster = one_cluster(self.pods)
         until("all pods have rows", lambda: sum('"held"' in (row or "") for row in self.data.values()) == replicas, 30)
 
-    def node(self, ordinal, remove_after, binary):
+    def node(self, ordinal, remove_after):
         name, port = "trefoil-%d" % ordinal, free_port()
         block = ('kubernetes { object = "trefoil" namespace = "spire" kube_config_file = "%s" token_path = "%s" '
                  'remove_after = "%s" }' % (self.config, self.world.write(name + ".token", name), remove_after))
-        env = {"TREFOIL_SET": "pod.every_ms=500,pod.missing_ms=1000"} if binary == SERVER else None
-        node = Node(self.world, name, cluster=block, top=HEALTH % port, binary=binary, env=env, log="INFO")
+        env = {"TREFOIL_SET": "pod.every_ms=500,pod.missing_ms=1000"}
+        node = Node(self.world, name, cluster=block, top=HEALTH % port, env=env, log="INFO")
         node.health_port = port
         return node
 
@@ -149,24 +149,6 @@ def scale_down_old_role(w):
     s.scale_down(1)
     s.check_cluster(s.pods[:1])
     has("the log", s.pods[0].log(), "Cannot read the StatefulSet")
-
-
-@test("pod-scale-down-mixed", needs="0.2.0", limit=400)
-def scale_down_mixed(w):
-    """5 to 2 in the middle of an upgrade: only the highest pod is new, and the leader runs release 0.2.0."""
-    old = peer_tool("0.2.0")
-    s = StatefulSet(w, 5, binary=lambda ordinal: SERVER if ordinal == 4 else old)
-    s.write(s.pods[0])
-    s.pods[0].cli("cluster", "transfer", s.pods[0].name)
-    s.scale_down(2)
-    s.write(s.pods[0])  # three of five voters are gone, and the quorum has survived
-    # The new pod leaves as soon as that is safe. One old pod may then stay a member until remove_after.
-    report = json.loads(s.pods[0].cli("cluster", "status", "-output", "json"))
-    left = {m["name"] for m in report["members"] if m["state"] != "removed"} - {pod.name for pod in s.pods[:2]}
-    check(len(left) <= 1, "surplus members: %s" % left)
-    for name in left:
-        s.pods[0].remove(name)
-    s.check_cluster(s.pods[:2])
 
 
 @test("pod-holds-quorum", slow=True, limit=400)

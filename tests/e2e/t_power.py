@@ -4,7 +4,6 @@ import base64, hashlib, resource, socket, threading
 
 from cluster import *
 from lib import *
-from released import Caller
 from t_rights import ADMIN, COUNT, DENIED, ENTRIES, authority_of, code, sign
 
 
@@ -194,35 +193,6 @@ def permitted(w):
     agent.wait_x509("w")
     fails(edge, "cluster", "promote", "n3",
           want=["'n3' is a signer and has restricted admin rights; send this request to a voter ('n"])
-
-
-@test("power-signer-released", limit=240, needs="0.1.0")
-def signer_released(w):
-    """A signer of the released version beside voters of this one goes on serving agents, whatever an admin asks there meanwhile."""
-    old = peer_tool("0.1.0")
-    c = Cluster(w, 2, binary=old)  # a cluster that has been updated in full admits no older version
-    edge = Node(w, "n3", binary=old)
-    edge.start("-join", c.nodes[0].token("-signer"))
-    for voter in c.nodes:
-        voter.stop()
-        voter.argv[0] = SERVER
-        voter.start()
-    for node in c.nodes + [edge]:
-        node.serves()
-    agent = Caller(w, c.nodes)
-    agent.targets = [edge]
-    for n in range(20):
-        status, _, err = edge.cli("entry", "create", "-spiffeID", "spiffe://example.org/adm%d" % n, "-parentID", "spiffe://example.org/a",
-                                  "-selector", "unix:uid:0", "-admin", code=None, binary=old)
-        same("exit status", status, 1)
-        has("why", err, "n3 (a signer, not permitted to make this change; send it to a voter")
-    status, _, err = edge.cli("cluster", "remove", "n2", code=None, binary=old)
-    has("an order", err, "'n3' is a signer and cannot manage the cluster's members: run the command on a voter")
-    began = agent.renewals
-    until("the agent renews", lambda: agent.problem or agent.renewals > began + 2, 60)
-    agent.stop()
-    same("entries", sorted(entries(c.nodes[0])), ["/called"])
-    w.note = "%d calls, %d renewals" % (agent.calls, agent.renewals)
 
 
 @test("power-removed", limit=180, slow=True)

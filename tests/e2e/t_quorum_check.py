@@ -5,7 +5,6 @@ import signal
 
 from cluster import Cluster
 from lib import OWN_UID, create_entry, has, same, test, until
-from released import BEFORE_SETTINGS, for_each_release
 from t_autopilot import autopilot, join, roles, wait_roles
 from t_health import Disks, await_healthy
 import lib
@@ -76,20 +75,3 @@ def five_voters(w):
     until("the removal is accepted", lambda: rest[0].remove(target.name, code=None)[0] == 0, 30)
     check_writes(rest[0], "removed")
     disks.order(leader, "0")
-
-
-@for_each_release(test, "quorum-check-older-leader", releases=BEFORE_SETTINGS, limit=240)
-def older_leader(w, release):
-    """An older leader would accept the change, so the member that forwards it refuses."""
-    c = Cluster(w, 2, binary=lib.peer_tool(release), steady=True)
-    old = c.leader()
-    unwell = c.follower()
-    new = join(c, binary=lib.SERVER, env=IMPATIENT)
-    until("three voters", lambda: new.status()["voters"] == 3, 30)
-    unwell.freeze()
-    until("it is noticed", lambda: any(p["code"] == "unreachable" for p in new.status()["problems"]), 30)
-    for command in "leave", "demote " + new.name, "remove " + old.name:
-        check_refused(new, command, unwell.name + " has not answered")
-    new.remove(unwell.name)
-    check_writes(new, "removed")
-    unwell.kill()

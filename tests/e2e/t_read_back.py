@@ -7,7 +7,8 @@ import wire
 from apply_files import ID, apply, bundle_of, entries_file, entry
 from console import Console
 from history import fails, latest, recording
-from lib import OUR_AGENT, SERVER, STOCK_AGENT, STOCK_SERVER, TD, check, create_entry, peer_tool, same, test, tool
+from lib import OUR_AGENT, SERVER, STOCK_AGENT, STOCK_SERVER, TD, check, create_entry, same, test, tool
+from released import LONG_CA_TTL, unpack
 from roles import role_caller
 
 MESSAGE_MAX = 4 << 20
@@ -150,9 +151,10 @@ def grown_entry(w):
     read_with(s, [("entry show", "n004999.", 1)])
 
 
-def reads_from(w, binary):
-    """These servers do not limit the size of a page."""
-    s = w.server(binary=binary).start(60)
+@test("read-back-from-spire", limit=300, cli=True)
+def from_spire(w):
+    """SPIRE's server does not limit the size of a page."""
+    s = w.server(binary=STOCK_SERVER).start(60)
     path = large_entries(w)
     apply(s, path)
     store_large_federation(s)
@@ -160,14 +162,13 @@ def reads_from(w, binary):
     s.cli("diff", "-set", "a", "-f", path)
 
 
-@test("read-back-from-spire", limit=300, cli=True)
-def from_spire(w):
-    reads_from(w, STOCK_SERVER)
-
-
-@test("read-back-from-0.3.0", needs="0.3.0")
+@test("read-back-from-0.3.0", slow=True)
 def from_release(w):
-    reads_from(w, peer_tool("0.3.0"))
+    """Release 0.3.0 has stored the large entries and bundles."""
+    unpack(w, "0.3.0-large-objects")
+    s = w.server(server=LONG_CA_TTL).start()
+    read_with(s, SPIRE_READERS)
+    s.cli("diff", "-set", "a", "-f", large_entries(w))
 
 
 @test("read-back-by-stock", limit=300, cli=True, agent=True)

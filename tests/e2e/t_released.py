@@ -11,7 +11,7 @@ import urllib.request
 import uuid
 
 
-@for_each_release(test, "released-data", runs_it=False, limit=300)
+@for_each_release(test, "released-data", limit=300)
 def data(w, release):
     """The data of a single server and of a cluster of three opens whole, and accepts writes. Its agents are served."""
     status, out, err = run([HOME + "/data", "-check", SERVER, "%s/%s.tar.gz" % (HOME, RELEASES[release])], seconds=280)
@@ -31,20 +31,10 @@ def check_digests(nodes):
     check(len(set(digests.values())) == 1, lambda: "the states differ: %s" % digests)
 
 
-def check_mixed_history(c, release):
-    """All members record the same history. If the release has none, the history names the older members and waits."""
-    if release not in BEFORE_HISTORY:
-        check_digests(c.nodes)
-        until("the writes are recorded", lambda: all(history_api.changes(node) for node in c.nodes), 10)
-        return
-    upgraded = [node for node in c.nodes if node.argv[0] == SERVER]
-    older = [node.name for node in c.nodes if node not in upgraded]
-    for node in upgraded:
-        until("%s names %s" % (node.name, older),
-              lambda: re.findall(r"'(n\d)' \(version ", history_api.status(node)["reason"]) == older, 10)
-        same("the changes on " + node.name, history_api.changes(node), [])
-        check("history" not in node.log(), "%s logs about the history" % node.name)
+def check_mixed_history(c):
+    """All members record the same history."""
     check_digests(c.nodes)
+    until("the writes are recorded", lambda: all(history_api.changes(node) for node in c.nodes), 10)
 
 
 def refused_requests(nodes):
@@ -77,10 +67,10 @@ def refused_requests(nodes):
         check(len(answers) == 1, "the retries of %s were not replayed: %s" % (method, answers))
 
 
-@for_each_release(test, "released-refusals", limit=120)
-def refusals(w, release):
+@test("released-refusals-" + LAST, limit=120, needs=LAST)
+def refusals(w):
     """Refused requests with request IDs leave members of the released version and of this one with equal states."""
-    c = Updated(w, peer_tool(release))
+    c = Updated(w)
     upgraded = c.nodes[2]
     same("exit status", upgraded.stop(), 0)
     upgraded.argv[0] = SERVER
@@ -91,10 +81,33 @@ def refusals(w, release):
         check_digests(c.nodes)
 
 
-@for_each_release(test, "released-update", limit=400, agent=True)
-def update(w, release):
+@test("released-administration-" + LAST, limit=240, needs=LAST)
+def administration(w):
+    """Shared settings, a CA rotation and a restore work through a member of each version, with equal states."""
+    c = Updated(w)
+    old, _, new = c.nodes
+    same("exit status", new.stop(), 0)
+    new.argv[0] = SERVER
+    new.start()
+    for node, leader, hours in (new, old, 48), (old, new, 36):
+        c.settle()
+        has("a change of settings", node.cli("settings", "set", "server.ca_ttl=%dh" % hours), "Applied on 3 nodes")
+        if c.leader(30) is not leader:
+            node.cli("cluster", "transfer", leader.name)
+        node.cli("cluster", "wait", "-may-stop")
+        node.cli("ca", "rotate", "-emergency", "-yes", "-bundleWait", "0s", "-svidWait", "0s")
+        snapshot = "%s/%s.snap" % (w.dir, node.name)
+        node.cli("snapshot", "save", snapshot)
+        create_entry(node, "mistake", "spiffe://example.org/node", OWN_UID)
+        node.cli("snapshot", "restore", snapshot, "-yes")
+        same("the entries", entries(leader), {})
+        check_digests(c.nodes)
+
+
+@test("released-update-" + LAST, limit=400, agent=True, needs=LAST)
+def update(w):
     """A cluster of the released version becomes one of this version, node by node, under writers and agents; two steps are taken back."""
-    c = Updated(w, peer_tool(release))
+    c = Updated(w)
     n1, n2, n3 = c.nodes
     load, caller = long_load(c.nodes), Caller(w, c.nodes)
     token = n1.cli("token", "generate", "-spiffeID", "spiffe://example.org/fleet").split(": ")[1].split()[0]
@@ -107,10 +120,10 @@ def update(w, release):
     for node, binary in (n1, SERVER), (n2, SERVER), (n2, c.old):
         c.runs(node, binary, load)
         c.orders(load)
-        check_mixed_history(c, release)
+        check_mixed_history(c)
     c.runs(n2, SERVER, load)
     c.runs(n1, c.old, load)
-    check_mixed_history(c, release)
+    check_mixed_history(c)
     c.runs(n1, SERVER, load)
     c.runs(n3, SERVER, load)
     until("the writes are recorded", lambda: history_api.changes(n3), 10)

@@ -7,9 +7,8 @@ import json
 import shutil
 
 from cluster import Cluster
-from lib import SERVER, TD, check, create_entry, has, peer_tool, same, test, tool, until
+from lib import SERVER, TD, check, create_entry, has, same, test, tool, until
 from sites import WITH_SPIFFE, Site
-from t_autopilot import digest
 from t_person import Terminal
 
 OUTDATED, OTHER = "may be outdated and contain revoked keys: ", "this snapshot is from another "
@@ -85,23 +84,6 @@ def during_refresh(w):
         frozen.kill()
         restoring.result()
     same("the bundle", leader.cli("bundle", "list", "-format", "spiffe"), fetched)
-
-
-@test("restore-keeps-bundles-in-mixed-cluster", needs="0.3.0")
-def mixed_cluster(w):
-    """Both versions keep the bundle if an upgraded node receives the file. Otherwise, the preview shows the change."""
-    partner, c, path = Site(w, "partner").start(), Cluster(w, 1, binary=peer_tool("0.3.0")), w.dir + "/state.snap"
-    c.more = {}
-    old, new = c.nodes[0], c.join()
-    federate(old, partner)
-    old.cli("snapshot", "save", path)
-    fetched = fetch_new_key(old, partner, "x509")
-    restore(new, path)
-    for node in c.settle():
-        same("the bundle on " + node.name, node.cli("bundle", "list", "-format", "spiffe"), fetched)
-    until("the digests are equal", lambda: digest(old) == digest(new), 20)
-    out, err = restore(old, path, "-dry-run")
-    has("the preview of 0.3.0", out + err, "change bundle " + partner.td, OUTDATED + partner.td)
 
 
 def check_origin(server, path, other):

@@ -3,10 +3,7 @@
 import json
 import time
 
-from cluster import Cluster
-from lib import SERVER, TD, create_entry, has, peer_tool, same, test, until
-from t_autopilot import digest
-from t_keys_encrypted import AGE, authorities, configure, keygen, read, with_key
+from lib import TD, create_entry, has, same, test, until
 
 PARENT = "spiffe://%s/node" % TD
 
@@ -59,51 +56,3 @@ def preview_equals_result(world):
     has("the result as text", restore()[0], "0 created, 0 reverted, 0 deleted, 3 unchanged",
         "Federated bundles: 1 (1 created, 0 reverted, 0 deleted)\n", "Relationships    : 0\n")
     same("afterwards", restore("-dry-run")[0], "In all: create 0, change 0, delete 0\n")
-
-
-@test("restore-in-mixed-cluster", limit=240, needs="0.2.0")
-def mixed_cluster(w):
-    """Both versions apply a restore identically, whichever leads. Afterwards, the upgraded node can be downgraded."""
-    previous, path = peer_tool("0.2.0"), w.dir + "/state.snap"
-    c = Cluster(w, 2, binary=previous)
-    c.more = {}
-    old, new, key = c.nodes[0], c.join(), keygen(w, "key")[0]
-    until("all nodes vote", lambda: new.status()["voters"] == 3, 30)
-
-    def restart(binary):
-        same("exit status", new.stop(), 0)
-        new.argv[0] = binary
-        new.start()
-        c.leader(30)
-
-    def digests_agree():
-        until("the digests are equal", lambda: len({digest(node) for node in c.nodes}) == 1, 20)
-
-    with_key(new, key)
-    restart(SERVER)
-    same("the key file", read(new.data + "/keys.json")[:len(AGE)], AGE)
-    bundle = new.cli("bundle", "show")
-    new.cli("bundle", "set", "-id", "old.org", stdin=bundle)
-    entry = create_entry(new, "web", PARENT, "a:b")
-    c.settle()
-    new.cli("snapshot", "save", path)
-    for leader, node, cli in (old, new, SERVER), (new, new, previous), (new, old, SERVER):
-        if c.leader(30) is not leader:
-            leader.cli("cluster", "transfer", leader.name)
-        node.cli("bundle", "delete", "-id", "old.org")
-        node.cli("bundle", "set", "-id", "new.org", stdin=bundle)
-        node.call("Entry.BatchDeleteEntry", {"ids": [entry]})
-        create_entry(node, "other", PARENT, "a:b")
-        has("the preview", node.cli("snapshot", "restore", path, "-dry-run"), "In all: create 2, change 0, delete 2")
-        result = json.loads(node.cli("snapshot", "restore", path, "-yes", "-output", "json", binary=cli))
-        same("the result", (result["created"], result["deleted"], result.get("bundle_changes")), (1, 1, None))
-        digests_agree()
-
-    first = authorities(new)
-    with_key(new, key, "encrypt = false")
-    restart(SERVER)
-    configure(new)
-    restart(previous)
-    same("the authorities after the downgrade", authorities(new), first)
-    same("afterwards", new.cli("snapshot", "restore", path, "-dry-run"), "In all: create 0, change 0, delete 0\n")
-    digests_agree()

@@ -8,8 +8,8 @@ import time
 
 from cluster import Cluster, Node
 from fleet import Cuts
-from lib import SERVER, STOCK_SERVER, TD, check, claims, free_port, has, peer_tool, run, same, test, until
-from released import Updated, for_each_release
+from lib import SERVER, STOCK_SERVER, TD, check, claims, free_port, has, run, same, test, until
+from released import LAST, Updated
 from rotations import Rotation, bundle_keys, check_replaced, ids
 from sites import ENDPOINT, Site, relate
 from t_ca_rotate import authority as command
@@ -328,10 +328,10 @@ def cut_off_signer(w):
     same("the partner's roots", len(partner.roots(TD)), 3)
 
 
-@for_each_release(test, "rotation-upgrade", limit=180)
-def upgrade(w, release):
+@test("rotation-upgrade-" + LAST, limit=180, needs=LAST)
+def upgrade(w):
     """Each node is at another step of a rotation, and each completes it right after its upgrade."""
-    c = Updated(w, peer_tool(release))
+    c = Updated(w)
     settled(c)
     c.settle()
     before, rest = bundle_keys(c.nodes[0]), []

@@ -5,10 +5,9 @@ import struct
 import threading
 
 from cluster import Cluster, Node
-from lib import SERVER, TD, check, has, peer_tool, run, same, test, tool, until
+from lib import SERVER, TD, check, has, same, test, tool, until
 from logins import Laptop, login_token
 from roles import RoleCaller, role_caller, set_role
-from t_released import check_digests
 
 ID = "spiffe://" + TD
 HOST = ID + "/hosts/a"
@@ -308,43 +307,3 @@ def role_snapshots(w):
     ci = RoleCaller(w, rebuilt, "a", folder="rebuilt-a")
     ci.cli(*entry("/a/rebuilt"))
     has("the restored scope", "".join(ci.cli(*entry("/b/db"), code=None)[1:]), "outside its paths")
-
-
-@test("role-older-member", needs="0.2.0", limit=180)
-def older_member(w):
-    """An older member holds roles back, and can still read what the cluster writes."""
-    old = peer_tool("0.2.0")
-    c = Cluster(w, 1, binary=old)
-    new = Node(w, "n2").start("-join", c.nodes[0].token())
-    c.nodes.append(new)
-    new.cli("cluster", "wait", "-members", "2")
-    remote = Laptop(w)
-    admin = ["-server", "%s:%d" % (new.host, new.port), "-svid", w.dir, "-timeout", "1h"]
-    c.nodes[0].cli(*entry("/admin"), "-admin")
-    new.cli("x509", "mint", "-spiffeID", ID + "/admin", "-write", w.dir)
-    has("role set", remote.error("role", "set", "a", "-allow", "read", *admin), "member 'n1' (version 0.2.0)",
-        "nothing was changed")
-    has("login token", refusal(new, "login", "token", "-role", "a"), "member 'n1' (version 0.2.0)")
-    has("the old server", refusal(c.nodes[0], "role", "show"), "does not support roles")
-    same("the roles", names(new), [])
-
-    other, path = w.server("other", home="other-home").start(), w.dir + "/roles.snap"
-    set_role(other, "a", "-allow", "read")
-    other.cli(*entry("/restored"))
-    other.cli("snapshot", "save", path)
-    has("the old CLI", run([old, "snapshot", "inspect", path])[2], "has format 2")
-    new.cli("snapshot", "restore", path, "-yes")
-    has("the old member", c.nodes[0].cli("entry", "show"), "/restored")
-
-    new.stop()
-    new.argv[0] = old
-    check("/restored" in new.start().cli("entry", "show"), "the downgraded member has lost an entry")
-    new.cli(*entry("/downgraded"))
-    check_digests(c.settle())
-
-    for node in c.nodes:
-        node.stop()
-        node.argv[0] = SERVER
-        node.start()
-    until("roles can be set", lambda: new.cli("role", "set", "b", "-allow", "read", code=None)[0] == 0, 20)
-    same("the roles after the upgrade", names(c.nodes[0]), ["b"])

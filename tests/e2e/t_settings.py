@@ -9,9 +9,8 @@ import socket
 
 import wire
 from cluster import Cluster, Node
-from lib import SERVER, TD, Process, Server, check, has, peer_tool, same, test, tool, until
+from lib import SERVER, TD, Process, Server, check, has, same, test, tool, until
 from pods import Pods
-from released import BEFORE_SETTINGS, for_each_release
 from s3_mock import QUIET, REGION, S3Mock
 from t_setup import Site
 
@@ -320,18 +319,3 @@ def in_pods(w):
     same("the cluster", pods.one_cluster(), cluster)
     same("ca_ttl", [running(pod, "server.ca_ttl") for pod in pods.all], ["48h0m0s"] * 3)
     same("restarts as a member", [restarts(pod) for pod in pods.all], [1, 1, 1])
-
-
-@for_each_release(test, "settings-beside-release", releases=BEFORE_SETTINGS, older_in_soak=True)
-def beside_release(w, release):
-    """A node joins through a member that makes no offer. Settings wait for the last upgrade."""
-    old = Node(w, "n1", binary=peer_tool(release)).start("-bootstrap")
-    new = Node(w, "n2").start("-join", old.token())
-    has("too early", refused(new, "settings", "set", "server.ca_ttl=48h"), "'n1'", "upgrade that member first")
-    has("through the old member", refused(old, "settings", "show"), "upgrade all members first")
-    same("problems", problems(new), {})
-    same("exit status", old.stop(), 0)
-    old.argv[0] = SERVER
-    old.start()
-    until("the change is accepted", lambda: new.cli("settings", "set", "server.ca_ttl=48h", code=None)[0] == 0, 30)
-    same("ca_ttl", [running(n, "server.ca_ttl") for n in (old, new)], ["48h0m0s"] * 2)

@@ -8,9 +8,9 @@ import shutil
 import signal
 import socket
 
-from cluster import Cluster, Node
+from cluster import Cluster
 from issuers import AUDIENCE, OWNER, Issuer, endpoint, exchange_server, rule, web_files, x509
-from lib import SERVER, TD, Process, check, create_entry, free_port, has, peer_tool, run, same, test, tool, until
+from lib import SERVER, TD, Process, check, create_entry, free_port, has, run, same, test, tool, until
 from problems import FAST, clears, shows
 from t_attest_oidc import attest, await_keys
 from t_jobs import edit
@@ -287,26 +287,6 @@ def optional_files(w):
         shutil.copy(path + ".lost", path)
     clears(s, "feature_off")
     same("the exchange", answers([s], issuer.token()), [200])
-
-
-@test("settings-of-both-versions", needs="0.4.0", limit=240)
-def both_versions(w):
-    old = Node(w, "n1", binary=peer_tool("0.4.0")).start("-bootstrap")
-    partner = "server.federation.federates_with.a.example.bundle_endpoint_"
-    old.cli("settings", "set", partner + "url=https://localhost:1", partner + "profile.https_web={}")
-    new = Node(w, "n2").start("-join", old.token())
-    nodes = old, new, Node(w, "n3", binary=peer_tool("0.4.0")).start("-join", old.token())
-    for at, hours in (new, 48), (old, 36):
-        has("a change", at.cli("settings", "set", "server.ca_ttl=%dh" % hours), "Applied on 3 nodes")
-        same("ca_ttl", [running(n, "server.ca_ttl") for n in nodes], ["%dh0m0s" % hours] * 3)
-    has("a new key", refused(new, "settings", "set", "%s.require.%s=a" % (GITHUB, PROJECT)), "upgrade that member")
-    new.cli("settings", "set", "cluster.admin_ids=" + ADMIN)
-    nodes[2].stop()
-    has("a removal", new.cli("settings", "unset", "cluster.admin_ids"), "Applied on 2 of 3 nodes")
-    before, nodes[2].argv[0] = stored(new), SERVER
-    nodes[2].start()
-    until("n3 has the settings", lambda: stored(nodes[2]) == before and not problems(nodes[2]), 10)
-    same("restarts of n3", restarts(nodes[2]), 2)
 
 
 @test("exchange-selector-advice", slow=True)

@@ -5,11 +5,12 @@ import hashlib
 import json
 import os
 import pathlib
+import re
 import shutil
 import struct
 
-from cluster import Node
-from lib import OUR_AGENT, Process, check, has, peer_tool, same, test, until
+from lib import OUR_AGENT, Process, check, has, same, test, until
+from released import RELEASES, unpack
 from s3_mock import KEY, QUIET, REGION, SECRET, S3Mock
 from t_backup_restore import aged, block, keygen, seconds
 from t_offline_root import Pki
@@ -167,22 +168,20 @@ def upstream(w):
     check(glob.glob(w.dir + "/backups/example.org/*/*.tar.age"), "backups are off")
 
 
-@test("init-restore-released", needs="0.3.0")
+@test("init-restore-released", slow=True)
 def from_release(w):
     """A backup that release 0.3.0 has taken restores with its keys, and backups continue for the same key."""
-    identity, recipient = keygen(w)
-    old = Node(w, "old", binary=peer_tool("0.3.0"), top=block(w, recipient)).start("-bootstrap")
-    old.cli("entry", "create", "-parentID", "spiffe://example.org/host", "-spiffeID", "spiffe://example.org/web",
-            "-selector", "unix:uid:1")
-    old.cli("snapshot", "backup")
-    bundle = old.cli("bundle", "show")
-    old.kill()
+    unpack(w, RELEASES["0.3.0"])
+    os.mkdir(w.dir + "/backups")
+    backup, identity = shutil.copy(w.dir + "/n1/backup.age", w.dir + "/backups"), w.dir + "/n1/backup.key"
+    recipient = re.search(r"age1\w+", pathlib.Path(identity).read_text())[0]
+    (root, *_) = json.loads(pathlib.Path(w.dir, "n1.json").read_text())["bundle show"]["x509_authorities"]
 
-    new = empty_machine(w, "new")
-    printed = restore(new, w.dir + "/backups", "-identity", identity)
+    new = Site(w, "new")  # another test may be using the ports that the backup names
+    printed = restore(new, backup, "-identity", identity)
     has("the warning", new.stderr, "from a release that stored no settings")
     new.start(printed)
-    has("the entries", new.ask("entry", "show"), "spiffe://example.org/web")
-    has("the trust bundle", new.ask("bundle", "show"), bundle)
+    has("the entries", new.ask("entry", "show"), "spiffe://prod.example.org/web")
+    has("the trust bundle", new.ask("bundle", "show", "-output", "json"), root["asn1"])
     has("the settings", new.ask("settings", "show"), recipient, w.dir + "/backups")
     has("a new backup", new.ask("snapshot", "backup"), "verified")

@@ -2,10 +2,10 @@
 """Another customer of a shared issuer gets no SVID, and an issuer that Trefoil cannot judge is refused."""
 import json
 
-from cluster import Node
 from issuers import AUDIENCE, Issuer, endpoint, exchange_server, rule, x509
-from lib import SERVER, check, free_port, has, peer_tool, run, same, test, until
+from lib import SERVER, check, free_port, has, peer_tool, run, same, test
 from problems import clears, shows
+from released import LONG_CA_TTL, unpack
 from t_attest_oidc import UNAUTHENTICATED, attest, attestor
 from t_exchange import identity, ready
 from t_settings import refused
@@ -184,38 +184,20 @@ def unknown_stored(w):
     validate(s)
 
 
-@test("shared-issuer-upgrade", needs="0.5.0", limit=240)
+@test("shared-issuer-upgrade", slow=True)
 def upgrade(w):
-    """Release 0.5.0 has stored a rule that is unsafe, and cannot read customer_claim."""
-    issuer, keys = stand_in(w, VERCEL)
-    nodes, vercel, other = [], "exchange.issuer.github.", "exchange.issuer.other."
-    for name in "n1", "n2":
-        node = Node(w, name, server=endpoint(w, port := free_port()), binary=peer_tool("0.5.0"))
-        node.web_port = port
-        nodes.append(node.start(*(("-join", nodes[0].token()) if nodes else ("-bootstrap",))))
-    first, second = nodes
-    common = "audience=" + AUDIENCE, "jwks_file=" + keys, "require.environment=production"
-    settings(first, "set", *(vercel + value for value in ("url=" + VERCEL, "path=/vercel/{project}", *common)),
-             *(other + value for value in ("url=https://localhost:1", *common)))
+    """Release 0.5.0 has stored two issuers with the only rule environment=production. For Vercel, that is unsafe."""
+    unpack(w, "0.5.0-unsafe-issuer")
+    issuer, _ = stand_in(w, VERCEL)
+    s = w.server(server=LONG_CA_TTL + "\n" + endpoint(w, port := free_port())).start()
+    s.web_port = port
+    vercel, other = "exchange.issuer.github.", "exchange.issuer.other."
     ours, theirs = (issuer.token(environment="production", project="web", owner_id=team) for team in ("ours", "theirs"))
-    ready(first, theirs)
-
-    def update(node):
-        node.stop()
-        node.argv[0] = SERVER
-        node.start()
-        until("both members are up", lambda: node.cli("status", "-check", code=None)[0] == 0, 30)
-
-    update(first)
-    same("the other customer", first_answer(first, theirs), 403)
-    shows(first, "issuer_rules", "require must name your owner_id")
-    has("another change", settings(first, "set", other + "max_token_age=2h"), UNSAFE, NOTICE)
-    check(UNSAFE not in settings(first, "set", vercel + "require.owner_id=ours"), "the corrected rule is unsafe")
-    clears(first, "issuer_rules")
-    for node in nodes:
-        same("the tokens at " + node.name, [first_answer(node, token) for token in (ours, theirs)], [200, 401])
-    confirm = "set", other + "customer_claim=environment"
-    has("the new key", refused(first, "settings", *confirm), "upgrade that member")
-    update(second)
-    until("the cluster accepts the new key", lambda: first.cli("settings", *confirm, code=None)[0] == 0, 30)
-    check(NOTICE not in settings(second, "show"), "the notice remains")
+    same("the other customer", first_answer(s, theirs), 403)
+    shows(s, "issuer_rules", "require must name your owner_id")
+    has("another change", settings(s, "set", other + "max_token_age=2h"), UNSAFE, NOTICE)
+    check(UNSAFE not in settings(s, "set", vercel + "require.owner_id=ours"), "the corrected rule is unsafe")
+    clears(s, "issuer_rules")
+    same("the tokens", [first_answer(s, token) for token in (ours, theirs)], [200, 401])
+    settings(s, "set", other + "customer_claim=environment")
+    check(NOTICE not in settings(s, "show"), "the notice remains")

@@ -7,8 +7,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from history import recording
-from lib import OUR_AGENT, SERVER, check, claims, has, peer_tool, run, same, test, until
-from released import for_each_release
+from lib import OUR_AGENT, SERVER, check, claims, has, run, same, test, until
 from roles import role_caller
 from t_explain_history import agent_with_alias
 from t_help import commands, help_of
@@ -113,11 +112,6 @@ def names_and_edits(w, server):
 @test("short-forms-names")
 def names(w):
     names_and_edits(w, recording(w.server().start()))
-
-
-@for_each_release(test, "short-forms-release", releases=["0.3.0"])
-def old_server(w, release):
-    names_and_edits(w, recording(w.server(binary=peer_tool(release)).start()))
 
 
 @test("short-forms-agent", slow=True)

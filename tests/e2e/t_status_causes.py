@@ -4,7 +4,7 @@ import json
 import shutil
 
 from crowd import NO_LIMITS, at, load
-from lib import OUR_AGENT, ROOT, SERVER, STOCK_SERVER, TD, Fail, Process, check, has, peer_tool, same, test, until
+from lib import OUR_AGENT, ROOT, SERVER, STOCK_SERVER, TD, Fail, Process, check, has, same, test, until
 from machine import Machine, Network, needs_machines
 from page_enroll import new_token
 from roles import role_caller
@@ -91,11 +91,6 @@ def many_agents(w):
 def finds_wrong_parent(server):
     create(server, "/web", "/host/web01", "unix:uid:1")
     has("the text", server.cli("status"), "Broken entries   : 1, see below", "entry /web cannot work")
-
-
-@test("status-entries-0.5.0", needs="0.5.0")
-def released(w):
-    finds_wrong_parent(w.server(binary=peer_tool("0.5.0")).start())
 
 
 @test("status-entries-spire", cli=True)

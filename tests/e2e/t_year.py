@@ -7,11 +7,11 @@ from released import *
 
 
 class Year:
-    """It begins as one server of the first release."""
+    """It begins as one server of the last release."""
 
     def __init__(self, w):
         self.w = w
-        self.c = Updated(w, peer_tool("0.1.0"), n=1, server='  agent_ttl = "30s" default_x509_svid_ttl = "30s"')
+        self.c = Updated(w, n=1, server='  agent_ttl = "30s" default_x509_svid_ttl = "30s"')
         self.balancer = Balancer(self.c.nodes)
         first = self.c.nodes[0]
         self.agent = w.agent(self.balancer).start(first.cli("token", "generate", "-spiffeID", "spiffe://example.org/fleet").split(": ")[1].split()[0])
@@ -105,9 +105,9 @@ class Year:
         self.load = long_load(self.c.nodes)
 
 
-@test("year", limit=400, agent=True, needs="root 0.1.0")
+@test("year", limit=400, agent=True, needs="root " + LAST)
 def year(w):
-    """From one server of the first release to five nodes of this one, all replaced, all keys new, back to three, a restore, a recovery: no write is lost, no agent denied."""
+    """From one server of the last release to five nodes of this one, all replaced, all keys new, back to three, a restore, a recovery: no write is lost, no agent denied."""
     y = Year(w)
     for what, step in (("grown to 3", lambda: y.grow(3)), ("updated", y.update), ("grown to 5", lambda: y.grow(5)), ("keys rotated", y.new_keys),
                        ("every node replaced", y.replace_all), ("shrunk to 3", lambda: [y.leaves(n) for n in y.c.nodes[:2]]), ("restored", y.restore), ("recovered", y.recover)):
