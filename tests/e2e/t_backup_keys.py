@@ -3,6 +3,7 @@
 import json
 import pathlib
 import re
+import time
 
 from lib import SERVER, check, free_port, has, run, same, test, until
 from released import LONG_CA_TTL, unpack
@@ -46,7 +47,9 @@ def after_upgrade(w):
     """Release 0.4.0 has left the keys out of the last backup, because the recipient lacked its approval."""
     unpack(w, "0.4.0-backup-without-keys")
     directory, identity = w.dir + "/backups", w.dir + "/backup.key"
-    same("the backup of 0.4.0", drill(directory, "-identity", identity)[0], 1)
+    has("the backup of 0.4.0", drill(directory, "-identity", identity)[1], "contains no CA keys")
+    record = pathlib.Path(w.dir, "data/backup-local.json")  # its age alone must not make a backup due
+    record.write_text(json.dumps({**json.loads(record.read_text()), "taken_at": int(time.time())}))
     s = w.server(server=LONG_CA_TTL).start()
     s.wait_log("keys=included", 30)
     has("the reason for the backup", s.log(), "keys missing")

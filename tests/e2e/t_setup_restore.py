@@ -172,13 +172,14 @@ def upstream(w):
 def from_release(w):
     """A backup that release 0.3.0 has taken restores with its keys, and backups continue for the same key."""
     unpack(w, RELEASES["0.3.0"])
-    os.mkdir(w.dir + "/backups")
-    backup, identity = shutil.copy(w.dir + "/n1/backup.age", w.dir + "/backups"), w.dir + "/n1/backup.key"
+    name = json.loads(pathlib.Path(w.dir, "n1/data/backup-local.json").read_text())["key"]
+    os.renames(w.dir + "/n1/backup.age", w.dir + "/backups/" + name)
+    identity = w.dir + "/n1/backup.key"
     recipient = re.search(r"age1\w+", pathlib.Path(identity).read_text())[0]
     (root, *_) = json.loads(pathlib.Path(w.dir, "n1.json").read_text())["bundle show"]["x509_authorities"]
 
     new = Site(w, "new")  # another test may be using the ports that the backup names
-    printed = restore(new, backup, "-identity", identity)
+    printed = restore(new, w.dir + "/backups", "-identity", identity)
     has("the warning", new.stderr, "from a release that stored no settings")
     new.start(printed)
     has("the entries", new.ask("entry", "show"), "spiffe://prod.example.org/web")

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Another customer of a shared issuer gets no SVID, and an issuer that Trefoil cannot judge is refused."""
 import json
+import re
 
 from issuers import AUDIENCE, Issuer, endpoint, exchange_server, rule, x509
 from lib import SERVER, check, free_port, has, peer_tool, run, same, test
@@ -186,7 +187,7 @@ def unknown_stored(w):
 
 @test("shared-issuer-upgrade", slow=True)
 def upgrade(w):
-    """Release 0.5.0 has stored two issuers with the only rule environment=production. For Vercel, that is unsafe."""
+    """Release 0.5.0 has stored two issuers with the only rule environment=production. It names no customer."""
     unpack(w, "0.5.0-unsafe-issuer")
     issuer, _ = stand_in(w, VERCEL)
     s = w.server(server=LONG_CA_TTL + "\n" + endpoint(w, port := free_port())).start()
@@ -196,8 +197,9 @@ def upgrade(w):
     same("the other customer", first_answer(s, theirs), 403)
     shows(s, "issuer_rules", "require must name your owner_id")
     has("another change", settings(s, "set", other + "max_token_age=2h"), UNSAFE, NOTICE)
-    check(UNSAFE not in settings(s, "set", vercel + "require.owner_id=ours"), "the corrected rule is unsafe")
-    clears(s, "issuer_rules")
+    warnings = settings(s, "set", vercel + "require.owner_id=ours")
+    same("the unsafe issuers", re.findall(r"\(issuer (\w+)\)", warnings), ["other"])
     same("the tokens", [first_answer(s, token) for token in (ours, theirs)], [200, 401])
     settings(s, "set", other + "customer_claim=environment")
-    check(NOTICE not in settings(s, "show"), "the notice remains")
+    same("the warnings", settings(s, "show"), "")
+    clears(s, "issuer_rules")
