@@ -18,10 +18,6 @@ static const struct {
 	{ FOREIGN_SPIRE, REASON_NO_IDENTITY, "no identity issued" },
 	{ FOREIGN_SPIRE, REASON_TOKEN_USED, "*has already been used*" },
 	{ FOREIGN_SPIRE, REASON_TOKEN_EXPIRED, "*join token expired*" },
-	{ FOREIGN_OLD_ERROR, REASON_IN_DOUBT, "*outcome unknown*" },
-	{ FOREIGN_OLD_ERROR, REASON_UNREACHABLE, "*' is unreachable*" },
-	{ FOREIGN_OLD_REPORT, REASON_WAITS_TO_STOP, "it will stop when the quorum is safe" },
-	{ FOREIGN_OLD_REPORT, REASON_STOPPING, "it is stopping" },
 	{ FOREIGN_SERVICE, REASON_RESTART_DELAYED, "Restarting in * s: *" }, /* agent/restart_delay.c */
 	{ FOREIGN_SERVICE, REASON_NAME_TAKEN, "*a member named*" },
 	{ FOREIGN_SERVICE, REASON_ADDRESS_TAKEN, "*is already running at*" },

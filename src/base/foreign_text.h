@@ -11,8 +11,6 @@
  * reason and that this version cannot change. Ask it where such a text is received, and test the reason elsewhere. */
 enum foreign_source {
 	FOREIGN_SPIRE,      /* a status with SPIRE's text, from SPIRE or Trefoil */
-	FOREIGN_OLD_ERROR,  /* an error from a server or member of release 0.3.0 or earlier */
-	FOREIGN_OLD_REPORT, /* out_of_service in the health report of such a member */
 	FOREIGN_SERVICE,    /* a server's last log line or Status line, from systemd */
 	FOREIGN_KUBERNETES, /* the message of a Status object */
 	FOREIGN_DUMP_TOOL,  /* a diagnostic of pg_dump or mysqldump */

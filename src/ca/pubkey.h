@@ -32,7 +32,7 @@ enum code pubkey_require_rsa_bits(const struct pubkey *key, int bits, struct err
 struct span pubkey_bits_of(struct span der);
 
 /* Checks a signature over `data` as certificate requests carry them (SHA-1 is let pass, MD5 is not). `algorithm` is an
- * AlgorithmIdentifier, DER. INVALID_ARGUMENT with SPIRE's text. Hot: 41 us for P-256, of which 39 are the curve's. */
+ * AlgorithmIdentifier, DER. INVALID_ARGUMENT with SPIRE's text. */
 enum code pubkey_verify(const struct pubkey *key, struct span algorithm, struct span data, struct span signature,
 			struct err *err);
 
