@@ -251,8 +251,8 @@ static enum code ask_one(struct server *server, const struct replica_member *mem
 
 /* *own: this node's authority may be used by now, nobody has been asked in vain. */
 static enum code ask_members(struct server *server, enum authority_kind kind, const Pb__SignRequest *request,
-			     int64_t deadline_ms, struct arena *arena, Pb__SignAnswer **out,
-			     struct keyring **own, struct err *err)
+			     int64_t deadline_ms, struct arena *arena, Pb__SignAnswer **out, struct keyring **own,
+			     struct err *err)
 {
 	int64_t latest_ms = clock_sooner(deadline_ms, LIMIT_WAIT_LEADER_MS);
 	OWN_BUF body = { 0 }, why = { 0 };

@@ -35,8 +35,7 @@ TEST(a_command_needs_the_features_of_the_fields_that_it_sets)
 		entry.n_dns_names = 1;
 		CHECK_NUM(command_needs(&commands[i]), HINT_FEATURE | DNS_FEATURE);
 	}
-	CHECK_NUM(command_needs(&(Pb__Command){ .kind_case = PB__COMMAND__KIND_RESTORE }),
-		  HINT_FEATURE | DNS_FEATURE);
+	CHECK_NUM(command_needs(&(Pb__Command){ .kind_case = PB__COMMAND__KIND_RESTORE }), HINT_FEATURE | DNS_FEATURE);
 }
 
 /* Makes the member's last report look like that of a version without the feature. */

@@ -386,8 +386,7 @@ static void version_that_demands_more(struct node *n)
 
 TEST(v12_a_node_that_does_not_know_what_the_state_may_hold_is_refused)
 {
-	wrong(older_version, LINK_REFUSED_FEATURES,
-	      "'n2' runs version test, which is too old for 'n1' (version test)");
+	wrong(older_version, LINK_REFUSED_FEATURES, "'n2' runs version test, which is too old for 'n1' (version test)");
 	wrong(version_that_demands_more, LINK_REFUSED_FEATURES,
 	      "'n1' runs version test, which is too old for 'n2' (version test)");
 }

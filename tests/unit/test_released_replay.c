@@ -75,8 +75,8 @@ TEST(each_stored_log_reaches_the_stored_digest)
 	for (size_t i = 0; i < archives.gl_pathc; i++) {
 		const char *archive = archives.gl_pathv[i];
 		const char *dir = arena_printf(arena, "%s%s", test_dir(), strrchr(archive, '/'));
-		const char *unpack = arena_printf(arena, "mkdir '%s' && tar xzf %s --no-same-owner -C '%s'", dir,
-						  archive, dir);
+		const char *unpack =
+			arena_printf(arena, "mkdir '%s' && tar xzf %s --no-same-owner -C '%s'", dir, archive, dir);
 
 		CHECK_NUM(system(unpack), 0);
 		check_replay(arena_printf(arena, "%s/single/data", dir), arena);

@@ -246,9 +246,8 @@ static void judge_member(struct wire *wire, const struct own *own, const Pb__Nod
 static void judge_features(const struct own *own, const Pb__NodeHello *words, struct verdict *v)
 {
 	if ((words->features & own->required) != own->required)
-		REFUSE(v, LINK_REFUSED_FEATURES,
-		       "'%s' runs version %s, which is too old for '%s' (version %s): %s", words->name,
-		       words->software[0] != '\0' ? words->software : "?", own->name, own->software,
+		REFUSE(v, LINK_REFUSED_FEATURES, "'%s' runs version %s, which is too old for '%s' (version %s): %s",
+		       words->name, words->software[0] != '\0' ? words->software : "?", own->name, own->software,
 		       own->upgrade_advice);
 }
 
