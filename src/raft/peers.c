@@ -309,8 +309,6 @@ void peers_close(struct replica *r)
 	batches_reject_forwarded(r, "this node is stopping");
 	link_close(r->links); /* the callbacks that this runs still use r->links */
 	r->links = NULL;
-	free(TAKE(r->peers->known));
-	r->peers->n_known = 0;
 	peer_key_unref(TAKE(r->peers->key));
 	seen_close(TAKE(r->peers->seen));
 }

@@ -21,4 +21,14 @@ void expect_also(Pb__Expectation *all, const void *message, const char *own_td, 
 enum code view_expect_all(struct view *view, Pb__ObjectKind kind, const char *own_td, struct arena *arena,
 			  Pb__Expectation **out, struct err *err);
 
+/* `right` may be NULL in both functions. It then stands for the server itself, or for the local socket. */
+void command_set_right(Pb__Command *command, const Pb__CallerRight *right);
+/* PERMISSION_DENIED: the caller has lost the right. */
+enum code view_check_right(struct view *view, const Pb__CallerRight *right, struct err *err);
+
+/* For the applier. A refusal is an outcome, and clears *holds. */
+struct apply;
+enum code apply_check_right(struct apply *a, bool *holds, struct err *err);
+enum code apply_check_expectations(struct apply *a, bool *holds, struct err *err);
+
 #endif

@@ -10,6 +10,7 @@
 #include "raft/link/link_inside.h"
 
 #include "base/clock.h"
+#include "base/reason.h"
 #include "base/letter.h"
 #include "base/limits.h"
 #include "base/span_text.h"
