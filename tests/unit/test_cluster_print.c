@@ -102,7 +102,8 @@ TEST(status_as_json)
 TEST(status_warns)
 {
 	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
-	Pb__ClusterMember one = member(1, "n1", STATE_UP), two = member(2, "n2", STATE_UP), gone = member(3, "n3", STATE_REMOVED);
+	Pb__ClusterMember one = member(1, "n1", STATE_UP), two = member(2, "n2", STATE_UP),
+			  gone = member(3, "n3", STATE_REMOVED);
 	Pb__ClusterMember *members[] = { &one, &two, &gone };
 	int64_t now_s = clock_wall_s();
 	char *text;
@@ -216,7 +217,8 @@ TEST(a_ca_is_reported_once_its_successor_is_late)
 TEST(status_blames_the_clock_that_differs_from_the_others)
 {
 	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
-	Pb__ClusterMember one = member(1, "n1", STATE_UP), two = member(2, "n2", STATE_UP), three = member(3, "n3", STATE_UP);
+	Pb__ClusterMember one = member(1, "n1", STATE_UP), two = member(2, "n2", STATE_UP),
+			  three = member(3, "n3", STATE_UP);
 	Pb__ClusterMember *members[] = { &one, &two, &three };
 	char *text;
 

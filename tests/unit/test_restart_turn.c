@@ -7,7 +7,8 @@ enum { N = 4, MINUTE_MS = 60 * 1000 };
 
 /* The voters n1, n2 and n3 and the spare n4, as `node` sees them. Members that are not up have been silent for
  * `silent_ms`. Returns "restart", or the reason to wait, or the error. */
-static const char *decision(char *node, const enum cluster_state *states, uint32_t survives, int64_t silent_ms, int64_t unchanged_ms)
+static const char *decision(char *node, const enum cluster_state *states, uint32_t survives, int64_t silent_ms,
+			    int64_t unchanged_ms)
 {
 	static char *const names[N] = { "n1", "n2", "n3", "n4" };
 	static char text[1024];
@@ -50,13 +51,18 @@ TEST(a_restart_waits_a_minute_for_a_voter_and_then_protects_the_quorum)
 
 TEST(an_unhealthy_node_may_restart_at_once)
 {
-	CHECK_STR(decision("n1", (enum cluster_state[]){ STATE_UNHEALTHY, STATE_UP, STATE_UP, STATE_UP }, 0, 0, 0), "restart");
+	CHECK_STR(decision("n1", (enum cluster_state[]){ STATE_UNHEALTHY, STATE_UP, STATE_UP, STATE_UP }, 0, 0, 0),
+		  "restart");
 }
 
 TEST(members_without_a_vote_do_not_count_for_the_quorum)
 {
-	CHECK_STR(decision("n1", (enum cluster_state[]){ STATE_UP, STATE_UP, STATE_REMOVED, STATE_UNREACHABLE }, 0, MINUTE_MS, 0), "restart");
-	CHECK_STR(decision("n4", (enum cluster_state[]){ STATE_UP, STATE_UP, STATE_UNREACHABLE, STATE_UP }, 0, MINUTE_MS, 0), "restart");
+	CHECK_STR(decision("n1", (enum cluster_state[]){ STATE_UP, STATE_UP, STATE_REMOVED, STATE_UNREACHABLE }, 0,
+			   MINUTE_MS, 0),
+		  "restart");
+	CHECK_STR(decision("n4", (enum cluster_state[]){ STATE_UP, STATE_UP, STATE_UNREACHABLE, STATE_UP }, 0,
+			   MINUTE_MS, 0),
+		  "restart");
 }
 
 /* n1 is about to restart with version 0.7.0. Like the oldest servers, it reports the states only by name. */
