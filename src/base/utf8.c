@@ -6,9 +6,13 @@
 
 size_t utf8_next(const char *text, size_t len, uint32_t *rune)
 {
-	int size = len == 0 ? 0 : u8_mbtoucr(rune, (const uint8_t *)text, len);
+	uint32_t value;
+	int size = len == 0 ? 0 : u8_mbtoucr(&value, (const uint8_t *)text, len);
 
-	return size > 0 ? (size_t)size : 0;
+	if (size <= 0)
+		return 0;
+	*rune = value;
+	return (size_t)size;
 }
 
 bool utf8_valid(const char *text, size_t len)

@@ -68,6 +68,8 @@
 #include "server/prune.h"
 #include "takeover/import.h"
 
+#include <openssl/crypto.h>
+
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -599,6 +601,8 @@ static int run_configured(struct run *run)
 	bool backups_ended;
 	int status;
 
+	/* The confinement may hide OpenSSL's configuration and the providers that it names. */
+	OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CONFIG, NULL);
 	end_by_signals();
 	log_recent_start();
 	tighten_umask();
