@@ -141,7 +141,7 @@ static const char *skip_headers(const char *body, const char *end)
 	for (const char *at = body; at < end; at++) {
 		if (*at != '\n') {
 			colon = colon || *at == ':';
-			content = content || is_base64(*at);
+			content = content || filler_len(at, end) == 0;
 		} else if (content && !colon) {
 			break;
 		} else {
