@@ -70,6 +70,11 @@ bool foreign_is_wrapped(const char *text)
 	return strstr(text, "rpc error: code = ") != NULL || strstr(text, "connection error: desc = \"") != NULL;
 }
 
+bool foreign_is_unknown_rpc(const char *text)
+{
+	return skip_prefix(&text, "unknown service ") || skip_prefix(&text, "unknown method ");
+}
+
 void foreign_unwrap(char *text)
 {
 	const char *in = text;

@@ -24,6 +24,8 @@ const char *foreign_rpc_message(const char *text);
 /* Removes each such wrapper, and each `connection error: desc = "..."`, in place. The causes stay. */
 void foreign_unwrap(char *text);
 bool foreign_is_wrapped(const char *text); /* in either of these */
+/* UNIMPLEMENTED with this text comes from the gRPC layer. A handler can answer that code with a cause of its own. */
+bool foreign_is_unknown_rpc(const char *text);
 
 /* Today's wording of a refusal whose text is replicated state (store/README.md). */
 const char *foreign_reword_stored(const char *text, struct arena *arena);

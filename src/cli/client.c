@@ -286,12 +286,6 @@ static enum code recv_task(struct channel *channel __attribute__((unused)), void
 	return channel_stream_recv(step->client->stream, step->type, step->arena, step->out, err);
 }
 
-/* A handler can also answer UNIMPLEMENTED, with a cause of its own. These two texts come from the gRPC layer. */
-static bool is_unknown_rpc(const char *text)
-{
-	return strncmp(text, "unknown service ", 16) == 0 || strncmp(text, "unknown method ", 15) == 0;
-}
-
 enum code client_unsupported(struct err *err)
 {
 	return err_set(err, CODE_UNIMPLEMENTED,
@@ -309,7 +303,7 @@ static enum code run_step(client_task_fn *task, struct step step, struct err *er
 	/* Not in the channel, because the reason of a plugin or an upstream server is not about this cluster. */
 	if (rc != CODE_OK && err != NULL && err->reason == 0 && number != NULL)
 		err->reason = reason_shared(strtol(number, NULL, 10));
-	if (rc == CODE_UNIMPLEMENTED && err != NULL && step.client->calls_cluster_api && is_unknown_rpc(err->text))
+	if (rc == CODE_UNIMPLEMENTED && err != NULL && step.client->calls_cluster_api && foreign_is_unknown_rpc(err->text))
 		return client_unsupported(err);
 	return rc;
 }

@@ -183,8 +183,8 @@ static enum code connect_to(int fd, const char *path, struct err *err)
 	if (errno != ENOENT && errno != ECONNREFUSED)
 		return err_errno(err, CODE_UNAVAILABLE, errno, "connect", path);
 	return err_set(err, CODE_UNIMPLEMENTED,
-		       "no server is listening at %s: the service is stopped, is starting, or runs a version before "
-		       "0.3.0, which needs a restart instead; without systemd, send SIGHUP to the server",
+		       "no server is listening at %s: the service is stopped or is starting; without systemd, "
+		       "send SIGHUP to the server",
 		       path);
 }
 

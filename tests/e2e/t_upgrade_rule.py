@@ -3,10 +3,11 @@
 import json
 import runpy
 
-from lib import SERVER, TD, Process, has, peer_tool, run, same, test, until
+from lib import SERVER, Process, has, peer_tool, run, same, test, until
 from released import HOME, LAST, RELEASES, unpack
 from t_released import check_digests
 
+TD = "prod.example.org"  # of the archives
 BOTH_WAYS = "upgrade every member to 0.6.0 before any to", "or stop all older members and upgrade them"
 
 

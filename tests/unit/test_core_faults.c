@@ -464,7 +464,7 @@ TEST(r24_no_second_vote_in_a_lost_term)
 TEST(r24_a_restarted_node_waits_briefly_for_the_watermarks)
 {
 	start_founder(3, 1);
-	box.links[2] = CORE_LINK_UP;
+	set_links(CORE_LINK_UP);
 	box.links[3] = CORE_LINK_DOWN;
 	watermark_from(2, (struct watermark){ .id = 1 });
 	CHECK(!grants_pre_vote(2, 2, 1, 1));
@@ -477,7 +477,7 @@ TEST(r24_a_restarted_node_waits_briefly_for_the_watermarks)
 TEST(r24_a_restarted_node_waits_longer_for_a_voter_that_runs)
 {
 	start_founder(3, 1);
-	box.links[2] = CORE_LINK_UP;
+	set_links(CORE_LINK_UP);
 	box.links[3] = CORE_LINK_OPENING;
 	watermark_from(2, (struct watermark){ .id = 1 });
 	tick(2000);
@@ -502,7 +502,7 @@ TEST(r24_the_watermarks_of_a_leader_suffice_after_its_death)
 	core_free(box.core);
 }
 
-/* Voter 3 has lost entries 2 and 3, and does not know it: it runs 0.2.0, or it takes this node for a learner. */
+/* Voter 3 has lost entries 2 and 3, and does not know it: it takes this node for a learner. */
 TEST(r24_a_node_that_knows_of_a_missing_entry_does_not_take_the_lead)
 {
 	struct peer_message in = append(1, 1, 1, 2, 1);

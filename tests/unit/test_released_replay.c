@@ -56,7 +56,6 @@ static void check_replay(const char *data_dir, struct arena *arena)
 		   CODE_OK);
 	CHECK_CODE(wal_open(&options, &(struct wal_visitor){ apply_entry, &replay }, &wal, &err), CODE_OK);
 	wal_close(wal);
-	print_message("%s: %zu batches\n", data_dir, replay.n_batches);
 	CHECK(replay.n_batches > 10);
 	CHECK_NUM(store_applied(replay.store), replay.last_index);
 	store_digest(replay.store, replayed_digest);
@@ -64,7 +63,7 @@ static void check_replay(const char *data_dir, struct arena *arena)
 	CHECK_BYTES(replayed_digest, stored_digest, sizeof stored_digest);
 }
 
-/* The other members have joined with a snapshot, so their logs are not whole. */
+/* Only the single servers have their whole logs. The log of a cluster begins again when it gets its second voter. */
 TEST(each_stored_log_reaches_the_stored_digest)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -80,7 +79,6 @@ TEST(each_stored_log_reaches_the_stored_digest)
 
 		CHECK_NUM(system(unpack), 0);
 		check_replay(arena_printf(arena, "%s/single/data", dir), arena);
-		check_replay(arena_printf(arena, "%s/n1/data", dir), arena);
 	}
 	globfree(&archives);
 }

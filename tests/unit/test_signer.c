@@ -164,7 +164,7 @@ static struct span parcel_of(const Pb__Command *const *commands, size_t n)
 {
 	Pb__Parcel parcel = PB__PARCEL__INIT;
 
-	parcel.boot = 7;
+	parcel.boot = signer_origin(3, 7);
 	parcel.sequence = 9;
 	parcel.n_commands = n;
 	parcel.commands = arena_alloc(arena, n * sizeof *parcel.commands);
@@ -200,7 +200,7 @@ TEST(a_refused_change_does_not_hold_up_the_others)
 	CHECK_CODE(signer_sift(&signer, parcel, &out, &refused, &err), CODE_OK);
 	CHECK_NUM(refused, 1);
 	got = message_unpack(&pb__parcel__descriptor, (struct span){ out.data, out.len }, arena);
-	CHECK(got != NULL && got->boot == 7 && got->sequence == 9);
+	CHECK(got != NULL && got->boot == signer_origin(3, 7) && got->sequence == 9);
 	CHECK_NUM(got->n_commands, 2);
 	command = message_unpack(&pb__command__descriptor, (struct span){ got->commands[0].data, got->commands[0].len },
 				 arena);
