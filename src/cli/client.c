@@ -4,6 +4,7 @@
 #include "cli/client.h"
 
 #include "base/clock.h"
+#include "base/foreign_text.h"
 #include "base/reason.h"
 #include "cli/context.h"
 #include "cli/flags.h"

@@ -34,9 +34,8 @@ void cluster_check_ca(struct arena *arena, Pb__ClusterStatus *status, const char
 		      int64_t expires_s);
 size_t cluster_count_problems(const Pb__ClusterStatus *status); /* without notes, which need no action */
 
-/* Adds the problems that the other fields of `status` show, finds their causes, and sets the verdict. The CLI calls
- * this for an older server that sends no verdict. `may_remove_voter`: the leader would accept the removal of any one
- * voter. */
+/* Adds the problems that the other fields of `status` show, finds their causes, and sets the verdict.
+ * `may_remove_voter`: the leader would accept the removal of any one voter. */
 void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_remove_voter);
 
 /* For a remedy that is a write: returns the remedy only if the cluster has a quorum, and says where to run it. */

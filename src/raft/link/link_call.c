@@ -10,8 +10,8 @@
 #include "raft/link/link_inside.h"
 
 #include "base/clock.h"
-#include "base/reason.h"
 #include "base/letter.h"
+#include "base/reason.h"
 #include "base/limits.h"
 #include "base/span_text.h"
 #include "base/task.h"
