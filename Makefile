@@ -345,7 +345,7 @@ jepsen: all
 .PHONY: jepsen
 
 layers:
-	$(Q)tests/layers
+	$(Q)tests/tools/layers
 
 # deploy/stage defines the layout, and deploy/install is the script that the release archives also have.
 # The units need an absolute path.
@@ -384,7 +384,7 @@ site:
 
 # Formats the lines that you have changed.
 format:
-	$(Q)tests/format -fix
+	$(Q)tests/tools/format -fix
 
 clean:
 	rm -rf build/release build/asan build/tsan build/libfuzzer build/coverage build/gen build/portable build/site

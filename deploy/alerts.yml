@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Prometheus alert rules for Trefoil. Each rule covers a condition that needs an operator's action.
 # Most rules only repeat a problem of `trefoil status`, with its severity. Advice does not alert, and neither does a
-# problem with `due_to`, because that other problem does. tests/e2e/alerts.yml and tests/e2e/t_views.py test the rules.
+# problem with `due_to`, because that other problem does. tests/e2e/lib/alerts.yml and t_views.py test the rules.
 # docs/reference/metrics.md is generated from the "Fires when" comments and the remedies.
 groups:
   - name: identities

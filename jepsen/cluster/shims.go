@@ -30,7 +30,7 @@ var buildTools = sync.OnceValues(func() (map[string][]byte, error) {
 			flags = []string{"-shared", "-fPIC"}
 		}
 		file := filepath.Join(dir, name)
-		if _, err := command("cc", append(flags, "-O1", "-o", file, "tests/e2e/"+source+".c")...); err != nil {
+		if _, err := command("cc", append(flags, "-O1", "-o", file, "tests/e2e/lib/"+source+".c")...); err != nil {
 			return nil, err
 		}
 		if tools[name], err = os.ReadFile(file); err != nil {
@@ -71,7 +71,7 @@ func (n *Node) set(what, order string) error {
 	return err
 }
 
-// DiskFault is how a node's disk fails from now on: what tests/e2e/faultio.c takes.
+// DiskFault is how a node's disk fails from now on: what tests/e2e/lib/faultio.c takes.
 type DiskFault string
 
 const (

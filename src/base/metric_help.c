@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The description of every metric of the server and the agent. tests/metric_reference.py generates the tables of
+/* The description of every metric of the server and the agent. tests/tools/metric_reference.py generates the tables of
  * docs/reference/metrics.md from the rows and the section comments, and checks the rows against the code. */
 #include "base/metric_help.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `manual`: `make install` writes the manual pages with it, and tests/e2e/t_help.py writes docs/reference/cli.md. */
+/* `manual`: `make install` writes the manual pages with it, and t_help.py writes docs/reference/cli.md. */
 #include "cli/reference.h"
 
 #include <string.h>

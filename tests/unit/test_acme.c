@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What is made for an ACME CA. The talk with one: tests/e2e/t_acme.py. */
+/* What is made for an ACME CA. The talk with one: tests/e2e/federation/t_acme.py. */
 #include "federation/acme.h"
 #include "lib/pki.h"
 #include "lib/test.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The age format and its keys. tests/e2e/t_backup_format.py checks both against stock age. */
+/* The age format and its keys. tests/e2e/backup/t_backup_format.py checks both against stock age. */
 #include "base/arena.h"
 #include "ca/age_format.h"
 #include "fuzz/input.h"

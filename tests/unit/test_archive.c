@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Backup files and the tar format. tests/e2e/t_backup_format.py checks both against stock programs. */
+/* Backup files and the tar format. tests/e2e/backup/t_backup_format.py checks both against stock programs. */
 #include "backup/archive.h"
 #include "base/tar.h"
 #include "fuzz/input.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* NodeAttestor "k8s_psat": its keys, and each thing that can be wrong with an attestation, with code and text. With stock agents and a
- * real API server: tests/e2e/t_psat.py. */
+ * real API server: tests/e2e/attestation/t_psat.py. */
 #include "api/attest/attest_k8s_psat.c" /* first: what is in it has names that the tests have, too */
 
 #include "agent.pb-c.h"

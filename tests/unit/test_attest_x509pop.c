@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* NodeAttestor "x509pop": its keys. What it judges: test_x509pop.c; whole attestations: tests/e2e/t_main.py. */
+/* NodeAttestor "x509pop": its keys. What it judges: test_x509pop.c; whole attestations: t_main.py. */
 #include "api/attest/attest_x509pop.c" /* first: what is in it has names that the tests have, too */
 
 #include "lib/load_config.h"

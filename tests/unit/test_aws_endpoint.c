@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Which URL replaces that of an AWS service. Requests to such a URL: tests/e2e/t_publish.py. */
+/* Which URL replaces that of an AWS service. Requests to such a URL: tests/e2e/publish/t_publish.py. */
 #include "config/settings.h"
 
 static char service_file_path[] = "/tmp/server.env.XXXXXX";

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Backups in a directory, and the parser of S3's listings. S3's requests: tests/e2e/t_backup_storage.py. */
+/* Backups in a directory, and the parser of S3's listings. S3's requests: tests/e2e/backup/t_backup_storage.py. */
 #include "backup/bucket.h"
 #include "backup/catalog.h"
 #include "base/fault.h"

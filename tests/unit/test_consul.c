@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What Consul answers at /v1/connect/ca/roots; a real one: tests/e2e/t_consul.py. */
+/* What Consul answers at /v1/connect/ca/roots; a real one: tests/e2e/federation/t_consul.py. */
 #include "base/json_writer.h"
 #include "bundle/consul.h"
 

@@ -605,7 +605,7 @@ static const char *explore(unsigned n, enum fault fault)
 	return s.violation;
 }
 
-/* MEMBERS=5 takes much longer, and tests/tiers.py runs it once, without a sanitizer. */
+/* MEMBERS=5 takes much longer, and tests/tools/tiers.py runs it once, without a sanitizer. */
 SLOW_TEST(no_state_violates_an_invariant)
 {
 	const char *members = getenv("MEMBERS");

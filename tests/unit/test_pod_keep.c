@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The periodic check of a pod against the ConfigMap. tests/e2e/t_pods.py tests the rest with a real API server. */
+/* The periodic check of a pod against the ConfigMap. t_pods.py tests the rest with a real API server. */
 #include "kube_bootstrap/keep.c"
 
 #include "lib/test.h"

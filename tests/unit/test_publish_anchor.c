@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* BundlePublisher "aws_rolesanywhere_trustanchor": its keys. What it sends, and to whom: tests/e2e/t_cloud.py. */
+/* BundlePublisher "aws_rolesanywhere_trustanchor": its keys. What it sends, and to whom: t_cloud.py. */
 #include "publish/publish_anchor.c" /* first: what is in it has names that the tests have, too */
 
 #include "lib/load_config.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* BundlePublisher "k8s_configmap": its keys, and what is applied. What it sends, and to whom: tests/e2e/t_configmap.py. */
+/* BundlePublisher "k8s_configmap": its keys, and what is applied. What it sends, and to whom: t_configmap.py. */
 #include "publish/publish_configmap.c" /* first: what is in it has names that the tests have, too */
 
 #include "lib/load_config.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* BundlePublisher "gcp_cloudstorage": its keys. What it sends, and to whom: tests/e2e/t_cloud.py. */
+/* BundlePublisher "gcp_cloudstorage": its keys. What it sends, and to whom: tests/e2e/publish/t_cloud.py. */
 #include "publish/publish_gcs.c" /* first: what is in it has names that the tests have, too */
 
 #include "lib/load_config.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* BundlePublisher "aws_s3": its keys, and where an object is. What it sends, and to whom: tests/e2e/t_publish.py. */
+/* BundlePublisher "aws_s3": its keys, and where an object is. What it sends, and to whom: t_publish.py. */
 #include "publish/publish_s3.c" /* first: what is in it has names that the tests have, too */
 
 #include "lib/load_config.h"

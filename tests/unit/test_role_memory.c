@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A small request keeps few of the large stored objects that it visits. tests/e2e/t_role_memory.py measures the whole
+/* A small request keeps few of the large stored objects that it visits. t_role_memory.py measures the whole
  * process. */
 #include "base/fault.h"
 #include "lib/role_calls.h"

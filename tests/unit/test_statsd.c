@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The limits of the StatsD sinks, and odd names. tests/e2e/t_statsd.py compares the format with SPIRE's. */
+/* The limits of the StatsD sinks, and odd names. tests/e2e/monitoring/t_statsd.py compares the format with SPIRE's. */
 #include "net/statsd.c"
 
 #include "lib/test.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The decisions of a terminating pod. tests/e2e/t_pod_stop.py runs them in real clusters. */
+/* The decisions of a terminating pod. tests/e2e/kubernetes/t_pod_stop.py runs them in real clusters. */
 #include "kube_bootstrap/statefulset.h"
 #include "kube_bootstrap/stop_policy.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The appliers of logins. tests/e2e/t_login.py covers the protocol. */
+/* The appliers of logins. tests/e2e/access/t_login.py covers the protocol. */
 #include "lib/state.h"
 #include "store/login.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Istio's certificate service: who gets a certificate, for what, and what the others hear. With a real API server and a real pilot-agent:
- * tests/e2e/t_istio.py. */
+ * tests/e2e/kubernetes/t_istio.py. */
 #include "api/attest/istio.h"
 #include "api/auth/auth.h"
 #include "base/clock.h"

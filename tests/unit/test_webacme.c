@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Where the keys of the bundle endpoint's ACME certificate are. What it says to a CA: tests/e2e/t_acme.py. */
+/* Where the keys of the bundle endpoint's ACME certificate are. What it says to a CA: t_acme.py. */
 #include "federation/webacme.c" /* first: what is in it has names that the tests have, too */
 
 #include "lib/key_home.h"

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A workload on py-spiffe. tests/e2e/consumers.py describes the protocol. usage: consumer.py SOCKET"""
+"""A workload on py-spiffe. tests/e2e/lib/consumers.py describes the protocol. usage: consumer.py SOCKET"""
 import base64
 import contextlib
 import sys

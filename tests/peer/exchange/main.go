@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Third-party clients of the token exchange, for tests/e2e/t_exchange_peers.py.
+// Third-party clients of the token exchange, for tests/e2e/exchange/t_exchange_peers.py.
 //
 //	exchange x509 CHAIN BUNDLE    verifies an X509-SVID of example.org with go-spiffe, and prints its ID
 //	exchange token URL AUDIENCE   exchanges the token on standard input with zitadel/oidc, and prints the response

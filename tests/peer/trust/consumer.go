@@ -17,7 +17,7 @@ import (
 	"github.com/spiffe/go-spiffe/v2/workloadapi"
 )
 
-// consumer follows the protocol that tests/e2e/consumers.py describes.
+// consumer follows the protocol that tests/e2e/lib/consumers.py describes.
 type consumer struct {
 	client *workloadapi.Client
 	x509   *workloadapi.X509Source

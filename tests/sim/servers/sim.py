@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cluster of real servers in a simulated world, seen from its driver: an ordinary program that has the baton like any other (world.h).
 
-time.sleep and time.monotonic are the world's, so all of tests/e2e works here as it stands: lib.until, cluster.Cluster, cluster.Load. What is new is
+time.sleep and time.monotonic are the world's, so all of tests/e2e/lib works here as it stands: lib.until, cluster.Cluster, cluster.Load. What is new is
 that nothing happens while the driver does not wait, and that it may cut, pause, kill and set clocks at any moment between two steps.
 """
 import ctypes, glob, json, os, random, signal, sqlite3, ssl, struct, subprocess, sys, threading, time, uuid
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "..", "e2e"))
+sys.path.insert(0, os.path.join(HERE, "..", "..", "e2e", "lib"))
 sys.dont_write_bytecode = True
 import cluster, lib, wire
 from cluster import Cluster, Load, entries, same_entries

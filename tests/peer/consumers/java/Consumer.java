@@ -18,7 +18,7 @@ import java.util.List;
 import java.util.Scanner;
 import java.util.Set;
 
-/** A workload on java-spiffe. tests/e2e/consumers.py describes the protocol. The argument is the socket. */
+/** A workload on java-spiffe. tests/e2e/lib/consumers.py describes the protocol. The argument is the socket. */
 record Consumer(WorkloadApiClient client, X509Source x509, JwtSource jwt) {
     void verify(List<String> encoded) throws Exception {
         var chain = new ArrayList<X509Certificate>();

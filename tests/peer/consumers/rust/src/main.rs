@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A workload on the crate `spiffe`. tests/e2e/consumers.py describes the protocol. The argument is the socket.
+//! A workload on the crate `spiffe`. tests/e2e/lib/consumers.py describes the protocol. The argument is the socket.
 use base64ct::{Base64, Encoding};
 use spiffe::{JwtSource, JwtSvid, TrustDomain, WorkloadApiClient, X509Source};
 use x509_parser::parse_x509_certificate;
