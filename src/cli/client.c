@@ -304,7 +304,8 @@ static enum code run_step(client_task_fn *task, struct step step, struct err *er
 	/* Not in the channel, because the reason of a plugin or an upstream server is not about this cluster. */
 	if (rc != CODE_OK && err != NULL && err->reason == 0 && number != NULL)
 		err->reason = reason_shared(strtol(number, NULL, 10));
-	if (rc == CODE_UNIMPLEMENTED && err != NULL && step.client->calls_cluster_api && foreign_is_unknown_rpc(err->text))
+	if (rc == CODE_UNIMPLEMENTED && err != NULL && step.client->calls_cluster_api &&
+	    foreign_is_unknown_rpc(err->text))
 		return client_unsupported(err);
 	return rc;
 }

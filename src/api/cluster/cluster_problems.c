@@ -378,7 +378,9 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_r
 		add(&findings, ADVICE, "mixed_versions",
 		    pod_remedy(REMEDY_ROLLOUT, "Finish the upgrade (docs/operate/upgrade.md)."),
 		    "the members run different versions");
-	strays_add_problems(arena, status);
+	if (status->n_stray_authorities > 0)
+		ARENA_PUSH(arena, status->problems, status->n_problems,
+			   strays_note(arena, status->stray_authorities, status->n_stray_authorities));
 	cluster_find_causes(status);
 	if (!status->quorum)
 		status->health_number = CLUSTER_NO_QUORUM;

@@ -72,17 +72,3 @@ Pb__ClusterProblem *strays_note(struct arena *arena, Pb__StrayAuthority *const *
 		       "(docs/operate/ca-rotation.md#revoke-the-keys-of-a-former-member).";
 	return note;
 }
-
-void strays_add_problems(struct arena *arena, Pb__ClusterStatus *status)
-{
-	Pb__ClusterProblem **all = arena_alloc(arena, (status->n_problems + 1) * sizeof *all);
-	size_t n = 0;
-
-	for (size_t i = 0; i < status->n_problems; i++)
-		if (strcmp(status->problems[i]->code, ORPHANED_AUTHORITY) != 0)
-			all[n++] = status->problems[i];
-	if (status->n_stray_authorities > 0)
-		all[n++] = strays_note(arena, status->stray_authorities, status->n_stray_authorities);
-	status->problems = all;
-	status->n_problems = n;
-}

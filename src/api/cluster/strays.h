@@ -17,7 +17,5 @@ static inline bool stray_is_revocable(const Pb__StrayAuthority *stray)
 #define ORPHANED_AUTHORITY "orphaned_authority" /* the code of the note */
 /* One note for all of these authorities; `n` is at least 1. */
 Pb__ClusterProblem *strays_note(struct arena *arena, Pb__StrayAuthority *const *strays, size_t n);
-/* Adds that note, or replaces it. */
-void strays_add_problems(struct arena *arena, Pb__ClusterStatus *status);
 
 #endif

@@ -3,7 +3,6 @@
  * fill its audit log. */
 #include "cmd/cluster/status_report.h"
 
-#include "api/cluster/strays.h"
 #include "base/clock.h"
 #include "cli/client.h"
 #include "cmd/agent_contacts.h"
@@ -28,7 +27,6 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 		return client_unsupported(err);
 	if (agent_contacts_count(cli, &contacts, &ignored) != CODE_OK)
 		contacts = NULL;
-	strays_add_problems(cli_replies(cli), status);
 	*out = (struct status_report){ status, contacts, clock_wall_s() };
 	return CODE_OK;
 }

@@ -11,8 +11,8 @@
 
 #include "base/clock.h"
 #include "base/letter.h"
-#include "base/reason.h"
 #include "base/limits.h"
+#include "base/reason.h"
 #include "base/span_text.h"
 #include "base/task.h"
 
