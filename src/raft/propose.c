@@ -50,7 +50,7 @@ static Pb__Outcome *refusal_new(enum code code, const char *message, struct aren
 	return out;
 }
 
-/* The appliers keep their former behavior for log entries without these fields, so that a replay has the same result. */
+/* The appliers keep their former behavior for log entries without these fields, so that a replay has one result. */
 static void select_current_behavior(Pb__Command *command)
 {
 	command->resets_hint_age = command->right == PB__COMMAND__RIGHT__ROLE;

@@ -93,7 +93,7 @@ static enum code keep_request(struct call *call, Pb__Command *command)
 }
 
 /* Requests of two methods can have the same bytes, and a handler cannot use another method's outcome. The digest is
- * stored, and a retry may reach a member of another release. So the oldest commands keep a digest of the bytes alone. */
+ * stored, and a retry may reach a member of another release. So the oldest commands hash only the bytes. */
 static uint8_t *digest_request(struct call *call, const Pb__Command *command)
 {
 	uint8_t *digest = SHA256(call->request.data, call->request.len, arena_alloc(call->arena, SHA256_DIGEST_LENGTH));

@@ -28,11 +28,21 @@ enum {
 	SOON_S = 60,
 };
 
+static void insert_at(struct arena *arena, Pb__ClusterStatus *status, Pb__ClusterProblem *problem, size_t at)
+{
+	Pb__ClusterProblem **all = arena_alloc(arena, (status->n_problems + 1) * sizeof *all);
+
+	for (size_t i = 0; i < status->n_problems; i++)
+		all[i + (i >= at)] = status->problems[i];
+	all[at] = problem;
+	status->problems = all;
+	status->n_problems++;
+}
+
 static void insert_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem,
 			   size_t at)
 {
 	Pb__ClusterProblem *out = pb_new(&pb__cluster_problem__descriptor, arena);
-	Pb__ClusterProblem **all = arena_alloc(arena, (status->n_problems + 1) * sizeof *all);
 
 	out->code = problem->code;
 	out->text = problem->text;
@@ -47,11 +57,7 @@ static void insert_problem(struct arena *arena, Pb__ClusterStatus *status, const
 		out->members[out->n_members++] = problem->member;
 	if (problem->other_member != NULL)
 		out->members[out->n_members++] = problem->other_member;
-	for (size_t i = 0; i < status->n_problems; i++)
-		all[i + (i >= at)] = status->problems[i];
-	all[at] = out;
-	status->problems = all;
-	status->n_problems++;
+	insert_at(arena, status, out, at);
 }
 
 static bool comes_before(const struct cluster_problem *problem, const Pb__ClusterProblem *other)
@@ -379,8 +385,8 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_r
 		    pod_remedy(REMEDY_ROLLOUT, "Finish the upgrade (docs/operate/upgrade.md)."),
 		    "the members run different versions");
 	if (status->n_stray_authorities > 0)
-		ARENA_PUSH(arena, status->problems, status->n_problems,
-			   strays_note(arena, status->stray_authorities, status->n_stray_authorities));
+		insert_at(arena, status, strays_note(arena, status->stray_authorities, status->n_stray_authorities),
+			  status->n_problems);
 	cluster_find_causes(status);
 	if (!status->quorum)
 		status->health_number = CLUSTER_NO_QUORUM;
