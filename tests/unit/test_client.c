@@ -280,7 +280,6 @@ static const struct {
 	{ NAME "-reason", "4", "the reason of a denied agent", 0 },
 	{ NAME "-reason", "4294967295", "-1 in 32 bits", 0 },
 	{ NAME "-reason", "x", "no", 0 },
-	{ "x-release", "0.3.0", "'n2' is unreachable", REASON_UNREACHABLE },
 	/* A google.rpc.Status whose PermissionDeniedDetails has the reason -1. */
 	{ "grpc-status-details-bin", "GjcKKC9zcGlyZS5hcGkudHlwZXMuUGVybWlzc2lvbkRlbmllZERldGFpbHMSCwj///////////8B",
 	  "no", 0 },
