@@ -11,6 +11,7 @@
 #include "api/svc_sync.h"
 #include "authorities.pb-c.h"
 #include "bundle.pb-c.h"
+#include "ca_handover.pb-c.h"
 #include "caller.pb-c.h"
 #include "changes.pb-c.h"
 #include "cluster.pb-c.h"
@@ -187,6 +188,7 @@ const struct route routes[] = {
 
 	UNARY(NEWS, "Await", AGENTS, TCP, AUDIT_NOT, news_await, news, news),
 	UNARY(NEWS, "Sync", AGENTS, TCP, AUDIT_CALL, news_sync, agent_sync_request, agent_sync_response),
+	UNARY(NEWS, "GetCaHandover", ANYONE, TCP, AUDIT_NOT, bundle_get_ca_handover, ca_handover_request, ca_handover),
 
 	UNARY(CLUSTER, "Status", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_status, cluster_status_request,
 	      cluster_status),

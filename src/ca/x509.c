@@ -17,6 +17,7 @@
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 enum {
 	FIXED_MAX = 512, /* version, serial, validity, extensions without the SAN's names, headers */
@@ -471,6 +472,21 @@ static enum code draft_ca(const struct key *key, const struct x509_ca_subject *s
 	return compose(&subject->composing, kind, out, arena, err);
 }
 
+/* RFC 3280 4.2.1.4, with only notAfter. Go and OpenSSL ignore the extension. */
+static struct span with_usage_period(struct span extensions, int64_t until_s, struct arena *arena)
+{
+	static const uint8_t head[] = { 0x30, 0x1a, 0x06, 0x03, 0x55, 0x1d, 0x10, 0x04, 0x13, 0x30, 0x11, 0x81, 0x0f };
+	char text[sizeof "20060102150405Z"];
+	OWN_BUF out = { 0 };
+	struct tm tm;
+
+	strftime(text, sizeof text, "%Y%m%d%H%M%SZ", gmtime_r(&(time_t){ until_s }, &tm));
+	buf_append(&out, extensions.data, extensions.len);
+	buf_append(&out, head, sizeof head);
+	buf_append(&out, text, sizeof text - 1);
+	return (struct span){ arena_memdup(arena, out.data, out.len), out.len };
+}
+
 enum code x509_self_sign(const struct key *key, const struct x509_ca_subject *subject, const char *trust_domain,
 			 int64_t ttl_s, int64_t now_s, struct arena *arena, struct x509_svid *out, struct err *err)
 {
@@ -480,6 +496,9 @@ enum code x509_self_sign(const struct key *key, const struct x509_ca_subject *su
 	draft.issuer = draft.subject;
 	draft.constant_extensions = (struct span){ ca_extensions, sizeof ca_extensions };
 	set_lifetime(&draft, ttl_s, now_s, INT64_MAX);
+	if (subject->key_outlives_s > 0)
+		draft.more_extensions =
+			with_usage_period(draft.more_extensions, draft.not_after_s + subject->key_outlives_s, arena);
 	return finish(&draft, arena, out, err);
 }
 

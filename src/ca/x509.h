@@ -70,6 +70,8 @@ struct x509_ca_subject { /* the configured ca_subject */
 	size_t n_organization;
 	const char *common_name; /* NULL: none */
 	struct x509_composing composing;
+	/* x509_self_sign adds a privateKeyUsagePeriod that ends this long after the certificate; 0: none. */
+	int64_t key_outlives_s;
 };
 
 /* A self-signed CA certificate of `key` (5.3): serialNumber attribute, URI SAN of the trust domain, no AKI. */

@@ -316,6 +316,7 @@ static enum code check_ttls(struct check *c, struct err *err)
 
 	if (server->agent_ttl != NULL)
 		TRY(read_ttl(c, "agent ttl", server->agent_ttl, NULL, &out->agent_ttl_s, err));
+	TRY(read_ttl(c, "max_absence", server->max_absence, NULL, &out->max_absence_s, err));
 	TRY(read_ttl(c, "default X509 SVID ttl", server->default_x509_svid_ttl, "1h", &out->default_x509_svid_ttl_s,
 		     err));
 	TRY(read_ttl(c, "default JWT SVID ttl", server->default_jwt_svid_ttl, "5m", &out->default_jwt_svid_ttl_s, err));

@@ -160,6 +160,7 @@ struct config {
 	const char *socket_path; /* absolute */
 	struct strings admin_ids; /* a running server reads both lists through server/admin_ids.h */
 	int64_t ca_ttl_s, default_x509_svid_ttl_s, default_jwt_svid_ttl_s;
+	int64_t max_absence_s;                  /* 0: agents and partners cannot return */
 	int64_t agent_ttl_s;                    /* never 0: defaults to default_x509_svid_ttl_s */
 	const char *ca_key_type, *jwt_key_type; /* "rsa-2048" "rsa-4096" "ec-p256" "ec-p384" */
 	struct config_ca_subject ca_subject;

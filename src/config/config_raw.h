@@ -100,7 +100,7 @@ struct raw_server {
 	const char *trust_domain, *data_dir, *bind_address, *socket_path, *plugin_dir, *initial_entries;
 	int64_t bind_port;
 	struct strings admin_ids, abandon_authorities;
-	const char *agent_ttl, *ca_ttl, *default_x509_svid_ttl, *default_jwt_svid_ttl;
+	const char *agent_ttl, *max_absence, *ca_ttl, *default_x509_svid_ttl, *default_jwt_svid_ttl;
 	const char *ca_key_type, *jwt_key_type, *jwt_issuer;
 	struct raw_ca_subject ca_subject;
 	enum tri audit_log_enabled, audit_log_chain, audit_log_exclude_agent_sync, disable_jwt_svids;

@@ -197,6 +197,10 @@ static const struct option server_options[] = {
 	OPT(STRING, raw_server, agent_ttl, "agent_ttl", NULL,
 	    "Lifetime of agent X509-SVIDs. A longer lifetime lets agents survive a longer outage of the servers. "
 	    "Default: `default_x509_svid_ttl`"),
+	OPT(STRING, raw_server, max_absence, "max_absence", "2160h",
+	    "How long after the expiry of its SVID or its trust bundle a `" NAME
+	    "-agent` or a Trefoil partner can return "
+	    "automatically. `0` turns this off. See docs/incidents/agents-after-outage.md"),
 	OPT(STRING, raw_server, default_x509_svid_ttl, "default_x509_svid_ttl", "1h",
 	    "Lifetime of X509-SVIDs whose entry sets no TTL. Use at most one sixth of `ca_ttl`, and at most "
 	    "7 days; "

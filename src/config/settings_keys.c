@@ -53,6 +53,7 @@ static const struct {
 	{ "server.federation.follow_redirects" },
 	{ "server.jwt_issuer" },
 	{ "server.jwt_key_type" },
+	{ "server.max_absence", SETTING_ACCESS },
 	{ "server.proxy_protocol_trusted_cidrs", SETTING_ACCESS },
 	{ "server.prune_attested_nodes_batch_size" },
 	{ "server.prune_attested_nodes_expired_for" },

@@ -13,8 +13,11 @@
 #include "base/json_writer.h"
 #include "base/log.h"
 #include "base/pem_text.h"
+#include "base/span_text.h"
+#include "base/sum.h"
 #include "base/task.h"
 #include "base/url.h"
+#include "bundle/ca_handover.h"
 #include "bundle/jwks.h"
 #include "federation/endpoint_request.h"
 #include "federation/webacme.h"
@@ -22,7 +25,9 @@
 #include "net/http.h"
 #include "net/listener.h"
 #include "net/webcert.h"
+#include "proto/pb.h"
 #include "server/server_identity.h"
+#include "store/record.h"
 #include "store/served_bundle.h"
 
 #include <stdio.h>
@@ -41,6 +46,8 @@ enum {
 	MANY_KEYS = 80, /* AWS IAM and Microsoft Entra take at most 100 */
 	MANY_KEYS_WARNING_MS = 3600 * 1000,
 	H2_CALM = 0xb, /* ENHANCE_YOUR_CALM */
+	HANDOVERS_PER_S = 500,
+	HANDOVER_COUNTERS = 256,
 };
 
 struct endpoint {
@@ -68,6 +75,9 @@ struct endpoint {
 	} bundle, roots, keys; /* `roots` is PEM, and `keys` is for OpenID Connect */
 	int64_t warned_ms;
 	struct buf discovery; /* empty: it is not asked for */
+	struct buf handover;  /* the body of the last response */
+	int64_t counted_s;
+	unsigned handover_requests[HANDOVER_COUNTERS]; /* in that second, by a hash of the client's network */
 };
 
 /* --- the page --- */
@@ -156,7 +166,42 @@ static bool is_below_issuer(const struct endpoint *e, const char *path, const ch
 	return above != NULL && strncmp(path, above, strlen(above)) == 0 && strcmp(path + strlen(above), name) == 0;
 }
 
-static struct page serve_page(struct endpoint *e, const char *method, const char *path)
+static bool exceeds_handover_limit(struct endpoint *e, const struct ip_port *from)
+{
+	char network[IP_PORT_TEXT];
+	uint64_t hash = sum_add(0, network, strlen(ip_port_network(from, network)));
+
+	if (e->counted_s != clock_mono_ms() / 1000)
+		memset(e->handover_requests, 0, sizeof e->handover_requests);
+	e->counted_s = clock_mono_ms() / 1000;
+	return ++e->handover_requests[hash % HANDOVER_COUNTERS] > HANDOVERS_PER_S;
+}
+
+/* A node without a leader serves it too, because the client checks the sequence number. */
+static struct page serve_handover(struct endpoint *e, const char *hex, const struct ip_port *from)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	uint8_t pin[CA_PIN_LEN];
+	Pb__CaHandover *handover;
+	enum code rc = CODE_NOT_FOUND;
+	size_t len;
+
+	if (exceeds_handover_limit(e, from))
+		return plain(429, "429 too many requests\n");
+	if (e->server->config->max_absence_s > 0 && strlen(hex) == 2 * CA_PIN_LEN &&
+	    strspn(hex, "0123456789abcdef") == 2 * CA_PIN_LEN &&
+	    OPENSSL_hexstr2buf_ex(pin, sizeof pin, &len, hex, 0) == 1)
+		rc = view_open(e->reader, &view, NULL) ?: view_ca_handover(view, pin, arena, &handover, NULL);
+	if (rc != CODE_OK)
+		return rc == CODE_NOT_FOUND ? plain(404, "404 page not found\n")
+					    : plain(500, "500 unable to retrieve the CA handover\n");
+	e->handover.len = 0;
+	pb_encode(handover, &e->handover);
+	return (struct page){ 200, "application/x-protobuf", buf_span(&e->handover), true };
+}
+
+static struct page serve_page(struct endpoint *e, const char *method, const char *path, const struct ip_port *from)
 {
 	struct document *document = is_below_issuer(e, path, "/keys") ? &e->keys : &e->bundle;
 	struct err err = { 0 };
@@ -164,6 +209,8 @@ static struct page serve_page(struct endpoint *e, const char *method, const char
 
 	if (strcmp(method, "GET") != 0)
 		return plain(405, "405 method not allowed\n");
+	if (text_after(path, CA_HANDOVER_PATH) != NULL)
+		return serve_handover(e, text_after(path, CA_HANDOVER_PATH), from);
 	if (is_below_issuer(e, path, "/.well-known/openid-configuration"))
 		return (struct page){ 200, "application/json", { e->discovery.data, e->discovery.len }, true };
 	if (e->service != NULL && strcmp(path, "/bundle.pem") == 0)
@@ -220,7 +267,7 @@ static void serve_http1(void *ctx, const struct http_request *request, struct ht
 		start_http1_request(e, request);
 		return;
 	}
-	page = serve_page(e, request->method, request->path);
+	page = serve_page(e, request->method, request->path, &request->from);
 	answer->status = page.status;
 	answer->content_type = page.type;
 	answer->no_cache = page.no_cache;
@@ -266,7 +313,7 @@ static void respond(struct h2_stream *stream, const struct page *page, bool with
 	h2_respond(stream, list, without_body);
 	if (without_body)
 		return;
-	/* h2_send needs a full head. All pages are text or JSON, so newlines can pad a shorter one. */
+	/* h2_send needs a full head. A shorter page is text or JSON, so newlines can pad it. */
 	memset(head, '\n', sizeof head);
 	memcpy(head, page->body.data, MIN(page->body.len, sizeof head));
 	if (len > sizeof head)
@@ -311,7 +358,7 @@ static void *h2_begin(void *ctx, struct h2_stream *stream, struct arena *arena, 
 	path = arena_strndup(owned, path, strcspn(path, "?"));
 	if (service != NULL && service->has_path(path) && strcmp(method, "HEAD") != 0)
 		return start_h2_request(session, stream, path, headers);
-	page = serve_page(session->endpoint, method, path);
+	page = serve_page(session->endpoint, method, path, &session->from);
 	respond(stream, &page, strcmp(method, "HEAD") == 0);
 	return &answered;
 }
@@ -588,5 +635,6 @@ void endpoint_free(struct endpoint *e)
 	buf_done(&e->roots.body);
 	buf_done(&e->keys.body);
 	buf_done(&e->discovery);
+	buf_done(&e->handover);
 	free(e);
 }

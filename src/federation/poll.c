@@ -10,9 +10,11 @@
 #include "base/span_text.h"
 #include "base/string_list.h"
 #include "base/text_file.h"
+#include "base/url.h"
 #include "bundle/bundle_conv.h"
 #include "bundle/bundle_facts.h"
 #include "bundle/bundle_filter.h"
+#include "bundle/ca_handover.h"
 #include "bundle/consul.h"
 #include "ca/svid.h"
 #include "proto/pb.h"
@@ -208,11 +210,11 @@ static enum code explain_failure(const struct poll *poll, const struct fetch_ans
 	return err_wrap(err, rc, "failed to fetch bundle");
 }
 
-static enum code get_document(const struct poll *poll, struct svid_trust *trust, const char *address,
+static enum code get_document(const struct poll *poll, const char *url, struct svid_trust *trust, const char *address,
 			      struct fetch_answer *answer, struct err *err)
 {
 	const struct fetch_request request = {
-		.url = poll->facts.url,
+		.url = url,
 		.verify = poll->facts.endpoint_id == NULL ? NULL : svid_verify_peer,
 		.ctx = trust,
 		.max = DOCUMENT_MAX,
@@ -357,17 +359,80 @@ static enum poll_distrust distrust_of(const struct poll *poll, const struct fetc
 									  : DISTRUST_CERTIFICATE;
 }
 
-static enum code fetch_at(struct poll *poll, struct svid_trust *trust, struct attempt *attempt, Pb__Bundle **out,
-			  struct err *err)
+static enum code fetch_verified(struct poll *poll, struct svid_trust *trust, struct attempt *attempt, Pb__Bundle **out,
+				struct err *err)
 {
 	OWN_FETCH_ANSWER answer = { 0 };
-	enum code rc = get_document(poll, trust, attempt->address, &answer, err);
+	enum code rc = get_document(poll, poll->facts.url, trust, attempt->address, &answer, err);
 
 	attempt->address = attempt->address ?: arena_strdup(poll->arena, answer.peer);
 	attempt->has_connected = answer.peer[0] != '\0';
 	attempt->distrust = distrust_of(poll, &answer);
 	return rc ?: read_document(poll, &answer, &attempt->distrust, out, err);
 }
+
+/* --- following CA handovers --- */
+
+struct unverified {
+	const struct poll *poll;
+	const char *address;
+	struct svid_trust trust;
+};
+
+static enum code fetch_handover(void *ctx, const uint8_t pin[CA_PIN_LEN], struct arena *arena, Pb__CaHandover **out,
+				struct err *err)
+{
+	const char *path = arena_printf(arena, CA_HANDOVER_PATH "%s", arena_hex(arena, pin, CA_PIN_LEN));
+	struct unverified *server = ctx;
+	OWN_FETCH_ANSWER answer = { 0 };
+	struct url base, url;
+	enum code rc;
+
+	TRY(url_parse(server->poll->facts.url, arena, &base, err));
+	TRY(url_resolve(&base, path, arena, &url, err));
+	rc = get_document(server->poll, url_text(&url, arena), &server->trust, server->address, &answer, err);
+	if (rc != CODE_OK)
+		return answer.status == 404 ? CODE_NOT_FOUND : rc;
+	return pb_parse(&pb__ca_handover__descriptor, buf_span(&answer.body), arena, (void **)out, err);
+}
+
+/* *out gets the roots to which the partner's handovers lead from the stored bundle. */
+static enum code find_current_roots(const struct poll *poll, struct ca_walk walk, struct unverified *server,
+				    Pb__Bundle **out, struct err *err)
+{
+	OWN_FETCH_ANSWER answer = { 0 };
+
+	TRY(get_document(poll, poll->facts.url, &server->trust, server->address, &answer, err));
+	TRY(decode_document(poll, &answer, &(struct jwks_passed){ .why = "", .warnings = "" }, out, err));
+	return ca_walk_to(walk, *out, fetch_handover, server, err);
+}
+
+/* An endpoint of a third trust domain is verified with that domain's bundle, which has its own relationship. */
+static enum code fetch_at(struct poll *poll, struct svid_trust *trust, struct attempt *attempt, Pb__Bundle **out,
+			  struct err *err)
+{
+	enum code rc = fetch_verified(poll, trust, attempt, out, err);
+	struct unverified server = { poll,
+				     attempt->address[0] != '\0' ? attempt->address : NULL,
+				     { .id = trust->id, .insecure = true } };
+	const struct poll_facts *facts = &poll->facts;
+	struct err why = { 0 };
+	struct ca_walk walk;
+	Pb__Bundle *roots;
+
+	if (attempt->distrust != DISTRUST_CERTIFICATE || !same_text(facts->endpoint_td, facts->td) ||
+	    !ca_walk_begin(&walk, facts->endpoint_bundle, facts->td, poll->contact_s, clock_wall_s(), poll->arena))
+		return rc;
+	if (find_current_roots(poll, walk, &server, &roots, &why) != CODE_OK)
+		return err_set(err, why.code == CODE_CANCELLED ? why.code : rc, "%s; %s",
+			       arena_strdup(poll->arena, err->text), why.text);
+	attempt->address = server.address;
+	TRY(fetch_verified(poll, &(struct svid_trust){ .id = trust->id, .bundle = roots }, attempt, out, err));
+	log_info("Followed the partner's CA handovers to its current bundle", SUBSYSTEM, KV("trust_domain", facts->td));
+	return CODE_OK;
+}
+
+/* --- all addresses --- */
 
 /* One node of the partner may be frozen, outdated or too new. The error is that of the first node that connects. */
 static enum code fetch_bundle(struct poll *poll, struct svid_trust *trust, Pb__Bundle **out, struct err *err)

@@ -44,6 +44,7 @@ struct poll {
 	struct arena *arena;
 	struct poll_facts facts;
 	char address[IP_PORT_TEXT]; /* the address to try first, or ""; poll_fetch sets it for the next poll */
+	int64_t contact_s;          /* of the last poll that succeeded; 0: unknown */
 
 	/* results */
 	Pb__Bundle *own;    /* the local bundle */

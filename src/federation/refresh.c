@@ -399,6 +399,7 @@ static enum code start_poll(struct refresher *r, const char *td, struct err *err
 	task.partner = partner;
 	task.poll.arena = arena;
 	strcpy(task.poll.address, partner->address);
+	task.poll.contact_s = partner->status.current_ms / 1000;
 	partner->poll = xmemdup(&task, sizeof task);
 	partner->poll->task = task_spawn(r->loop, "federation", run_poll, partner->poll);
 	if (partner->poll->task == NULL) {

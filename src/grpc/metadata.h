@@ -17,6 +17,8 @@
 #define METADATA_SERVERS NAME "-servers" /* from an agent: all addresses that it can dial, separated by commas */
 #define METADATA_REPEAT NAME "-repeat"   /* from an agent: it can answer a challenge that begins as follows */
 #define REPEAT_CHALLENGE METADATA_REPEAT ":"
+#define METADATA_AGENT_VERSION NAME "-agent-version" /* from an agent: it can answer the next challenge too */
+#define RETURN_CHALLENGE NAME "-return:"
 
 #define TRAILER_NODE NAME "-node"
 #define TRAILER_EPOCH NAME "-epoch"       /* see grpc/epoch.h */

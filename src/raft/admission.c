@@ -79,6 +79,18 @@ uint64_t admission_required_features(const struct replica *r)
 	return n == 0 ? FEATURES_PREVIOUS : all;
 }
 
+bool replica_has_feature(struct replica *r, uint64_t feature)
+{
+	bool is_required;
+
+	if (r->cluster == NULL)
+		return true;
+	pthread_mutex_lock(&r->lock);
+	is_required = (admission_required_features(r) & feature) == feature;
+	pthread_mutex_unlock(&r->lock);
+	return is_required && check_feature(r, feature, NULL) == CODE_OK;
+}
+
 const char *admission_upgrade_advice(const struct replica *r, struct arena *arena)
 {
 	const Pb__Member *outdated = find_outdated(r);

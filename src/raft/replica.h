@@ -206,6 +206,8 @@ static inline const struct replica_member *replica_member(struct replica *replic
 			return &members[i];
 	return NULL;
 }
+/* Whether all members have this feature bit, and none can go back to a release without it (V12). */
+bool replica_has_feature(struct replica *replica, uint64_t feature);
 bool replica_is_signer(struct replica *replica); /* cheap enough for each call, unlike replica_cluster */
 
 /* Now, for what others are to believe: this node's clock or the median of the voters', whichever is behind; a clock that is far

@@ -113,6 +113,9 @@ uint64_t command_needs(const Pb__Command *command)
 		return field_features(NULL);
 	if (command->kind_case == PB__COMMAND__KIND_COMPARE_AND_SET)
 		return written_features(command->compare_and_set);
+	if ((command->kind_case == PB__COMMAND__KIND_AGENT_ATTEST && command->agent_attest->agent_version[0] != '\0') ||
+	    (command->kind_case == PB__COMMAND__KIND_AGENT_RENEW && command->agent_renew->agent_version[0] != '\0'))
+		return FEATURE_THIS_RELEASE;
 	if (command->kind_case == PB__COMMAND__KIND_ENTRY_CREATE)
 		entry = command->entry_create->entry;
 	else if (command->kind_case == PB__COMMAND__KIND_ENTRY_UPDATE)

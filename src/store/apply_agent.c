@@ -153,6 +153,8 @@ enum code apply_agent_attest(struct apply *a, struct err *err)
 	agent.brought_back = false;
 	agent.is_bound = a->command->records_trust;
 	agent.incarnation++;
+	if (in->agent_version[0] != '\0')
+		agent.agent_version = in->agent_version;
 	TRY(selectors_put(a, agent.seq, err));
 	return agent_set(a, &agent, err);
 }
@@ -189,6 +191,8 @@ enum code apply_agent_renew(struct apply *a, struct err *err)
 	agent.brought_back = false;
 	is_first = agent.new_serial[0] == '\0';
 	agent_set_renewed(&agent, in->svid);
+	if (in->agent_version[0] != '\0')
+		agent.agent_version = in->agent_version;
 	if (a->command->records_trust) {
 		agent.renewed_once = is_first;
 		agent.is_bound |= in->presented_is_bound;

@@ -30,6 +30,18 @@ enum code view_record(struct view *view, const char *name, const ProtobufCMessag
 	return record_read(view->db, name, type, arena, out, err);
 }
 
+const char *record_of_ca_handover(const uint8_t pin[32], struct arena *arena)
+{
+	return arena_printf(arena, "ca-handover-%s", arena_hex(arena, pin, 32));
+}
+
+enum code view_ca_handover(struct view *view, const uint8_t pin[32], struct arena *arena, Pb__CaHandover **out,
+			   struct err *err)
+{
+	TRY(view_record(view, record_of_ca_handover(pin, arena), &pb__ca_handover__descriptor, arena, out, err));
+	return (*out)->content.len > 0 ? CODE_OK : err_set(err, CODE_NOT_FOUND, "this root has signed no CA handover");
+}
+
 Pb__JournalSet *record_write(const char *name, const void *message, int64_t expires_at, struct arena *arena)
 {
 	Pb__Journal__JWTAuthority *entry = pb_new(&pb__journal__jwtauthority__descriptor, arena);

@@ -2,6 +2,7 @@
 #ifndef STORE_RECORD_H
 #define STORE_RECORD_H
 
+#include "ca_handover.pb-c.h"
 #include "command.pb-c.h"
 #include "store/view.h"
 
@@ -13,6 +14,7 @@
 #define RECORD_OF_RESTORE "restore"          /* Pb__RestoreRecord */
 #define RECORD_OF_REVOCATIONS "revocations"  /* Pb__Revocations */
 #define RECORD_OF_UPSTREAM "upstream-bundle" /* Pb__UpstreamRecord */
+const char *record_of_ca_handover(const uint8_t pin[32], struct arena *arena); /* Pb__CaHandover */
 
 struct db;
 
@@ -21,6 +23,9 @@ enum code record_read(struct db *db, const char *name, const ProtobufCMessageDes
 		      void *out, struct err *err);
 enum code view_record(struct view *view, const char *name, const ProtobufCMessageDescriptor *type, struct arena *arena,
 		      void *out, struct err *err);
+/* NOT_FOUND: the root with this pin has signed none. */
+enum code view_ca_handover(struct view *view, const uint8_t pin[32], struct arena *arena, Pb__CaHandover **out,
+			   struct err *err);
 Pb__JournalSet *record_write(const char *name, const void *message, int64_t expires_at, struct arena *arena);
 
 #endif

@@ -121,6 +121,10 @@ struct agent_validity {
 enum code view_agent_validity(struct view *view, int64_t ttl_s, struct agent_validity *out, struct err *err);
 int64_t agent_valid_until(const struct agent_record *agent, const struct agent_validity *validity);
 
+#define RETURNING_AGENT NAME "-agent/" /* begins the agent_version of an agent that can prove a return */
+/* Until when the agent can return with a key that its record names (api/attest/return.h). 0: it cannot. */
+int64_t agent_return_until(const struct agent_record *agent, int64_t max_absence_s);
+
 typedef enum code agent_fn(const struct agent_record *agent, void *ctx, struct err *err);
 
 struct agent_filter {                 /* -1: any */

@@ -18,6 +18,14 @@ enum code view_agent_validity(struct view *view, int64_t ttl_s, struct agent_val
 	return CODE_OK;
 }
 
+int64_t agent_return_until(const struct agent_record *agent, int64_t max_absence_s)
+{
+	if (max_absence_s == 0 || agent->can_reattest || agent_is_banned(agent) ||
+	    strncmp(agent->agent_version, RETURNING_AGENT, strlen(RETURNING_AGENT)) != 0)
+		return 0;
+	return MAX(agent->not_after, agent->new_not_after) + max_absence_s;
+}
+
 int64_t agent_valid_until(const struct agent_record *agent, const struct agent_validity *validity)
 {
 	int64_t until_s = MAX(agent->not_after, agent->new_serial[0] != '\0' ? agent->new_not_after : 0);

@@ -34,6 +34,7 @@ void node_attestor_set(struct check *c, const struct node_attestor *attestor); /
 
 /* A join token that is given goes before the plugin of the file. */
 struct node_attestor node_attestor_of(const struct config *config);
+struct node_attestor node_attestor_of_token(const char *join_token); /* borrows the token */
 
 /* Whether the join token is, or claims to be, an enrollment token. A token file is read again, unless it is a pipe. */
 bool node_has_enrollment_token(const struct config_agent *agent);

@@ -94,6 +94,16 @@ struct node_attestor node_attestor_of(const struct config *config)
 				       .reads_files = agent->join_token_file != NULL };
 }
 
+static enum code attest_given(const struct node_attestor *attestor, struct attestation *attestation, struct err *err)
+{
+	return show(attestation, attestor->keys, err);
+}
+
+struct node_attestor node_attestor_of_token(const char *join_token)
+{
+	return (struct node_attestor){ .name = "join_token", .keys = join_token, .attest = attest_given };
+}
+
 static enum code check_join(struct check *c __attribute__((unused)), void *data __attribute__((unused)), struct err *err __attribute__((unused)))
 {
 	return CODE_OK;

@@ -71,6 +71,7 @@ struct agent {
 
 	struct node_svid own;
 	struct key_table keys;
+	struct key_table former_keys; /* former_keys.c; `node` is the agent ID */
 	struct persist persist;
 	const Pb__Bundle *trusted; /* servers are known by its roots; NULL: insecure_bootstrap */
 	struct arena *trusted_arena;
@@ -80,6 +81,8 @@ struct agent {
 	int64_t bootstrap_since_s;
 	bool rebootstraps;
 	bool must_attest;
+	bool wants_return;     /* a server has refused an SVID that has not expired; syncs continue meanwhile */
+	bool has_tried_return; /* since the last renewal */
 	bool is_denied; /* its SVID, which it cannot replace, was denied; it serves nothing until a sync succeeds */
 	bool has_tried_anew;                    /* to replace such an SVID by an attestation */
 	bool replaces_agent;                    /* the data directory is from an agent that ordered entries by ID */

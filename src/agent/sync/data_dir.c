@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The agent's data directory. The file agent-data.json holds the agent's own SVID and the cached trust bundle, with
  * each certificate as PEM in base64. The format is SPIRE Agent's, so either agent can start from the other's directory.
- * SPIRE Agent ignores denied, order_cutoff and reconnect_spread_ms, and drops them when it writes the file.
+ * SPIRE Agent ignores denied, order_cutoff, reconnect_spread_ms and sequence_number, and drops them when it writes.
  * The file is always replaced atomically. */
 #include "agent/sync/inside.h"
 
@@ -47,6 +47,8 @@ static void put_data(const struct agent *agent, const struct node_svid *svid, st
 	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
 		put_cert(text, pb_span(agent->trusted->x509_authorities[i]->asn1));
 	json_write(text, J_END_ARRAY, J_BOOL("reattestable", svid->can_reattest),
+		   J_IF(agent->has_cached_bundle && agent->trusted->sequence_number != 0,
+			J_NUM("sequence_number", agent->trusted->sequence_number)),
 		   J_IF(agent->is_denied, J_BOOL("denied", true)),
 		   J_IF(agent->cache->order_cutoff != 0 || !agent->replaces_agent,
 			J_NUM("order_cutoff", agent->cache->order_cutoff)),
@@ -88,7 +90,7 @@ static enum code write_files(const struct agent *agent, bool is_probe, struct er
 	}
 	if (svid != &agent->own || svid_key_pending(agent) == NULL)
 		file_remove_later(buf_text(&pending));
-	return CODE_OK;
+	return former_keys_store(agent, err);
 }
 
 enum code data_dir_store(const struct agent *agent, struct err *err)
@@ -131,13 +133,13 @@ struct stored_data {
 	size_t n_bundle, n_svid;
 	bool reattestable, is_denied;
 	uint32_t reconnect_spread_ms;
-	uint64_t order_cutoff;
+	uint64_t order_cutoff, sequence_number;
 	bool knows_order; /* the file has order_cutoff, which may be 0 */
 };
 
 static enum code parse_data(struct span text, struct arena *arena, struct stored_data *out, struct err *err)
 {
-	const struct json *data, *reattestable, *denied, *spread, *cutoff;
+	const struct json *data, *reattestable, *denied, *spread, *cutoff, *sequence;
 	uint64_t spread_ms;
 
 	TRY(json_parse((const char *)text.data, text.len, arena, &data, err));
@@ -150,6 +152,9 @@ static enum code parse_data(struct span text, struct arena *arena, struct stored
 		out->reconnect_spread_ms = (uint32_t)spread_ms;
 	cutoff = json_get(data, "order_cutoff");
 	out->knows_order = cutoff != NULL && cutoff->kind == JSON_NUMBER && json_uint64(cutoff, &out->order_cutoff);
+	sequence = json_get(data, "sequence_number");
+	if (sequence == NULL || sequence->kind != JSON_NUMBER || !json_uint64(sequence, &out->sequence_number))
+		out->sequence_number = 0;
 	TRY(read_certs(json_get(data, "bundle"), arena, &out->bundle, &out->n_bundle, err));
 	return read_certs(json_get(data, "svid"), arena, &out->svid, &out->n_svid, err);
 }
@@ -218,6 +223,7 @@ static void restore(struct agent *agent, const struct stored_data *stored, struc
 		bundle.x509_authorities[bundle.n_x509_authorities++] = pb_new(&pb__x509_certificate__descriptor, arena);
 		bundle.x509_authorities[i]->asn1 = pb_bytes(stored->bundle[i]);
 	}
+	bundle.sequence_number = stored->sequence_number;
 	agent->has_cached_bundle = n > 0;
 	agent->cache->order_cutoff = stored->order_cutoff;
 	agent->replaces_agent = stored->n_svid > 0 && !stored->knows_order;
@@ -242,7 +248,10 @@ enum code data_dir_load(struct agent *agent, struct err *err)
 		return file_access_error(err, CODE_INVALID_ARGUMENT, errno, "write to data_dir", dir);
 	TRY(svid_key_load(agent, err));
 	TRY(read_data(dir, arena, &stored, err));
+	former_keys_load(agent);
 	restore(agent, &stored, arena);
+	if (agent->own.arena == NULL) /* whoever has removed the SVID wants a new agent */
+		former_keys_forget(agent);
 	/* Any other stored key has had an SVID, and may be the reason for a ban. */
 	if (agent->own.not_after_s <= clock_wall_s() && svid_key_spare(agent) != NULL)
 		svid_key_spare(agent)->known = access(arena_printf(arena, PENDING_FILE, dir), F_OK) == 0;

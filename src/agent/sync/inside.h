@@ -33,6 +33,14 @@ EVP_PKEY *svid_key_pending(const struct agent *agent);         /* the key of an 
 /* Returns the key for the agent's next SVID, which agent->keys owns. Returns the same key until an SVID uses it. */
 enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 
+/* former_keys.c */
+void former_keys_load(struct agent *agent);
+enum code former_keys_store(const struct agent *agent, struct err *err); /* waits for the disk */
+void former_keys_add_current(struct agent *agent);                       /* the key of agent->own */
+void former_keys_forget(struct agent *agent);
+/* Appends the response to a RETURN_CHALLENGE, for an SVID with the pending key. */
+enum code former_keys_prove(const struct agent *agent, const char *challenge, struct buf *out, struct err *err);
+
 /* bootstrap.c */
 /* Fails if trust_bundle_path lacks the CA of this stored SVID. */
 enum code bootstrap_check_stored(const struct config *config, const struct span *svid, size_t n_svid, struct err *err);
@@ -42,10 +50,16 @@ enum code bootstrap(struct agent *agent, struct err *err);        /* trusts what
 /* pins.c */
 /* Replaces the trusted bundle with the roots that the token pins. Waits. FAILED_PRECONDITION: no server has them. */
 enum code trust_pinned_roots(struct agent *agent, const struct enrollment_token *token, struct err *err);
+/* Follows CA handovers from the cached bundle, and stores the bundle of a server that they verify. Waits.
+ * UNIMPLEMENTED: no handover can follow the cached bundle. FAILED_PRECONDITION: no server has acceptable ones. */
+enum code follow_ca_handovers(struct agent *agent, struct err *err);
 
 /* own_svid.c */
 enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err);
-enum code own_svid_attest(struct agent *agent, struct err *err);
+enum code own_svid_attest(struct agent *agent, const struct node_attestor *attestor, struct err *err);
+/* Like own_svid_attest with the configured attestor. An agent with a join token presents the one in its ID, unless it
+ * has another. The servers refuse the spent token, and let the agent prove its return. */
+enum code own_svid_attest_or_return(struct agent *agent, struct err *err);
 enum code own_svid_renew(struct agent *agent, struct err *err);
 /* A renewal as part of a sync. The connection keeps the previous SVID until agent->switch_due_ms. */
 enum code own_svid_request(struct agent *agent, struct arena *arena, Pb__RenewAgentRequest **out, struct err *err);
@@ -54,7 +68,7 @@ enum code own_svid_take_later(struct agent *agent, const Pb__RenewAgentResponse 
 /* Reconnects if the connection still has the previous SVID, and otherwise returns false. */
 bool own_svid_switch(struct agent *agent);
 /* Discards all that the agent has got with its SVID. The SVID itself stays, unless the agent can attest again. */
-void own_svid_deny(struct agent *agent);
+void own_svid_deny(struct agent *agent, bool is_withdrawn);
 
 /* entries.c */
 /* Makes the cached entries equal to the server's. After a failure no entry has been removed. */

@@ -22,6 +22,7 @@ enum {
 	ASK_EVERY_MS = 1000,
 	FILE_WAIT_MS = 60 * 1000, /* like SPIRE's agent, and less than systemd's start timeout */
 	DENY_MS = 500,
+	UNVERIFIED_GRACE_MS = 10 * 1000, /* the members of a cluster that has just started sign their CA handovers */
 	HANDOVER_POLL_MS = 50,
 	MANY_CHANGES = 200,
 	JWT_CALLS_MAX = 128, /* a quarter of a second at a server's default rate limit */
@@ -63,6 +64,7 @@ void agent_close(struct agent *agent)
 	fresh_keys_free(agent->spare_keys);
 	report_free(agent);
 	key_table_done(&agent->keys);
+	key_table_done(&agent->former_keys);
 	buf_done(&agent->digest);
 	buf_done(&agent->mark);
 	arena_free(agent->members.arena);
@@ -133,6 +135,11 @@ enum code agent_check_known(struct agent *agent, struct err *err)
 
 /* --- failures --- */
 
+static bool has_ended(const struct agent *agent)
+{
+	return clock_wall_s() >= agent->own.not_after_s;
+}
+
 #define ENROLL_REMEDY "enroll this machine again with a new token or credentials of its own"
 #define BAN_REMEDY "ask the servers' administrator whether this machine may attest again"
 
@@ -152,7 +159,8 @@ static enum code give_up(struct agent *agent, const char *why, const char *remed
 
 	buf_printf(&line, "%s %sshutting down", why, agent->own.can_reattest ? "removing SVID and " : "");
 	log_error(buf_text(&line), MANAGER, KV("error", err->text), KV("remedy", remedy));
-	own_svid_deny(agent);
+	own_svid_deny(agent, err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED ||
+				     err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED);
 	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED) {
 		agent->cache->is_known = true; /* open streams get a denial, so that `files` removes its keys */
 		agent->is_failing = true;
@@ -172,6 +180,28 @@ static bool will_bootstrap(const struct agent *agent)
 	bool can_attest = agent->own.arena == NULL || agent->own.can_reattest;
 
 	return !agent->has_cached_bundle || (agent->config->agent->rebootstrap != REBOOTSTRAP_NEVER && can_attest);
+}
+
+/* An agent that has another source of trust does not depend on old CA keys. If its SVID has expired, it has tried its
+ * enrollment token already. */
+static enum code catch_up_with_cas(struct agent *agent)
+{
+	const struct config_agent *config = agent->config->agent;
+	struct err err = { 0 };
+	enum code rc;
+
+	if (will_bootstrap(agent) || (!has_ended(agent) && node_has_enrollment_token(config) &&
+				      node_has_other_token(config, agent->own.spiffe_id)))
+		return CODE_UNIMPLEMENTED;
+	rc = follow_ca_handovers(agent, &err);
+	if (rc == CODE_OK) {
+		log_info("Followed the CA handovers to the current trust bundle", MANAGER);
+		agent->unverified_since_ms = 0;
+		agent->own_backoff = agent->sync_backoff = (struct backoff){ 0 };
+	} else if (rc != CODE_UNIMPLEMENTED && !task_cancelled()) {
+		log_warn("Cannot follow the CA handovers", MANAGER, KV("error", err.text));
+	}
+	return rc;
 }
 
 static void note_unverified(struct agent *agent)
@@ -218,6 +248,41 @@ static bool attests_anew(struct agent *agent, bool is_denial)
 	return true;
 }
 
+/* Like the stock agent, it exits: a restart with an empty data_dir reads the bootstrap bundle again. */
+static enum code judge_unverified(struct agent *agent, enum code rc, const char *line, struct err *err)
+{
+	enum code walked = catch_up_with_cas(agent);
+	bool is_hopeless;
+
+	if (walked == CODE_OK)
+		return CODE_OK;
+	note_unverified(agent);
+	is_hopeless =
+		walked == CODE_UNIMPLEMENTED || (walked == CODE_FAILED_PRECONDITION &&
+						 clock_mono_ms() - agent->unverified_since_ms >= UNVERIFIED_GRACE_MS);
+	if (!is_hopeless || !has_ended(agent) || will_bootstrap(agent) || holds_valid_svid(agent)) {
+		log_error(line, MANAGER, KV("error", err->text));
+		return CODE_OK;
+	}
+	log_error("Agent has no valid SVIDs and cannot verify the server; shutting down", MANAGER,
+		  KV("error", err->text), KV("remedy", UNVERIFIED_REMEDY));
+	return err_wrap(err, rc, "the agent's SVID has expired, and the agent cannot verify the server");
+}
+
+/* The agent's record may still name one of its keys, as after a restore or the revocation of a CA. One attempt until
+ * the next renewal keeps two clones from taking the identity from each other for ever. */
+static bool tries_return(struct agent *agent, const struct err *err)
+{
+	bool is_refused = err->reason == REASON_REJECTED ||
+			  err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED ||
+			  err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE;
+
+	if (!is_refused || agent->own.arena == NULL || agent->own.can_reattest || agent->has_tried_return)
+		return false;
+	agent->wants_return = true;
+	return true;
+}
+
 /* What a call has come to. Not OK: the agent ends. */
 static enum code judge(struct agent *agent, enum code rc, const char *line, struct err *err)
 {
@@ -226,11 +291,13 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 	agent->last_error = *err;
 	agent->last_error_at_s = clock_wall_s();
 	if (err->reason == REASON_UNVERIFIED)
-		note_unverified(agent);
+		return judge_unverified(agent, rc, line, err);
 	if (rc != CODE_PERMISSION_DENIED || err->reason <= 0) {
 		log_error(line, MANAGER, KV("error", err->text));
 		if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED) /* but not finally */
 			attests_anew(agent, false);
+		if (err->reason == REASON_REJECTED)
+			tries_return(agent, err);
 		return CODE_OK;
 	}
 	if (own_svid_switch(agent)) { /* the denial is about the previous SVID */
@@ -245,6 +312,11 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 	}
 	if (agent->own.arena != NULL && attests_anew(agent, true))
 		return CODE_OK;
+	if (tries_return(agent, err)) {
+		log_warn("The servers do not accept the agent's SVID; trying to return with its keys", MANAGER,
+			 KV("error", err->text));
+		return CODE_OK;
+	}
 	if ((size_t)err->reason < sizeof denial_causes / sizeof *denial_causes)
 		err_wrap_text(err, rc, "%s", denial_causes[err->reason]);
 	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED)
@@ -257,11 +329,6 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 }
 
 /* --- its own SVID --- */
-
-static bool has_ended(const struct agent *agent)
-{
-	return clock_wall_s() >= agent->own.not_after_s;
-}
 
 bool is_final(enum code rc)
 {
@@ -291,7 +358,7 @@ static enum code attest(struct agent *agent, struct err *err)
 	size_t bucket;
 
 	if (rc == CODE_OK)
-		rc = own_svid_attest(agent, err);
+		rc = own_svid_attest_or_return(agent, err);
 	else if (is_final(rc) && may_wait_for_file(agent))
 		rc = err->code = CODE_UNAVAILABLE;
 	if (!is_first)
@@ -341,8 +408,9 @@ static bool renews_in_sync(const struct agent *agent)
 	const struct node_svid *own = &agent->own;
 
 	return own->renew_at_s != 0 && clock_wall_s() >= own_svid_due_s(agent) && !has_ended(agent) &&
-	       !own->can_reattest && !agent->must_attest && !agent->renews_alone && agent->switch_due_ms == 0 &&
-	       agent->synced_connection == 0 && server_may_have_delta(agent) && !is_delta_current(agent);
+	       !own->can_reattest && !agent->must_attest && !agent->wants_return && !agent->renews_alone &&
+	       agent->switch_due_ms == 0 && agent->synced_connection == 0 && server_may_have_delta(agent) &&
+	       !is_delta_current(agent);
 }
 
 static enum code use_renewed_svid(struct agent *agent, struct err *err __attribute__((unused)))
@@ -362,11 +430,13 @@ static bool postpones_for_handover(struct agent *agent)
 
 static enum code keep_own(struct agent *agent, struct err *err)
 {
-	bool must = agent->must_attest || has_ended(agent), attests = must || agent->own.can_reattest;
+	bool must = agent->must_attest || has_ended(agent), returns = agent->wants_return && !must;
+	bool attests = must || returns || agent->own.can_reattest, is_denied = agent->must_attest;
 	enum code rc;
 
-	if ((!must && clock_wall_s() < own_svid_due_s(agent)) || clock_mono_ms() < agent->own_backoff.until_ms ||
-	    postpones_for_handover(agent))
+	agent->wants_return = returns;
+	if ((!must && !returns && clock_wall_s() < own_svid_due_s(agent)) ||
+	    clock_mono_ms() < agent->own_backoff.until_ms || postpones_for_handover(agent))
 		return CODE_OK;
 	if (renews_in_sync(agent)) {
 		agent->sync_due_ms = 0;
@@ -374,6 +444,8 @@ static enum code keep_own(struct agent *agent, struct err *err)
 	}
 	own_svid_switch(agent); /* a renewal with the previous SVID would invalidate the stored one */
 	rc = attests ? attest(agent, err) : renew(agent, err);
+	agent->wants_return = false;
+	agent->has_tried_return |= (returns || is_denied) && (rc == CODE_OK || is_final(rc));
 	back_off(agent, &agent->own_backoff, rc);
 	if (rc == CODE_OK) {
 		pause_after_new_svid(agent);
@@ -393,13 +465,6 @@ static enum code keep_own(struct agent *agent, struct err *err)
 		return err_wrap(err, rc,
 				"the agent's SVID has expired or was rejected, and the agent cannot attest again "
 				"(check the clock, or " ENROLL_REMEDY ")");
-	/* Like the stock agent, it exits: a restart with an empty data_dir reads the bootstrap bundle again. */
-	if (rc != CODE_OK && err->reason == REASON_UNVERIFIED && has_ended(agent) && !will_bootstrap(agent) &&
-	    !holds_valid_svid(agent)) {
-		log_error("Agent has no valid SVIDs and cannot verify the server; shutting down", MANAGER,
-			  KV("error", err->text), KV("remedy", UNVERIFIED_REMEDY));
-		return err_wrap(err, rc, "the agent's SVID has expired, and the agent cannot verify the server");
-	}
 	agent->is_failing |= must && rc != CODE_OK;
 	return judge(agent, rc, agent->own.arena == NULL ? "Failed to retrieve attestation result" : attests ? "Could not reattest agent" : "Could not rotate agent SVID", err);
 }
@@ -544,7 +609,8 @@ static int64_t next_moment(const struct agent *agent)
 	if (renews_in_sync(agent))
 		next_ms = sooner(next_ms, agent->own_backoff.until_ms, &agent->sync_backoff);
 	else
-		next_ms = sooner(next_ms, must ? 0 : moment_of(own_svid_due_s(agent)), &agent->own_backoff);
+		next_ms = sooner(next_ms, must || agent->wants_return ? 0 : moment_of(own_svid_due_s(agent)),
+				 &agent->own_backoff);
 	if (!must)
 		next_ms = sooner(next_ms, agent->sync_due_ms, &agent->sync_backoff);
 	return may_sign(agent) ? sooner(next_ms, moment_of(agent->sign_due_s), &agent->sign_backoff) : next_ms;

@@ -55,6 +55,8 @@ static enum code set_svid(struct agent *agent, const struct span *chain, size_t 
 	own.arena = TAKE(arena);
 	arena_free(agent->own.arena);
 	agent->own = own;
+	former_keys_add_current(agent);
+	agent->has_tried_return &= origin != RENEWED;
 	warn_if_too_short(agent, own.spiffe_id, NULL, own.not_after_s - own.not_before_s);
 	agent->renews_alone = false;
 	uplink_set_next_identity(agent->uplink, identity);
@@ -195,19 +197,22 @@ static enum code exchange(struct attestation *attestation, struct span bytes, st
 	return CODE_OK;
 }
 
-/* The attestor does not see the challenge with which a server verifies a repeat (api/attest/repeat.h). */
+/* The attestor does not see the challenges for a repeat and for a return (api/attest/repeat.h and return.h). */
 static enum code say(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err)
 {
-	EVP_PKEY *key;
+	const struct agent *agent = ((struct attesting *)attestation)->agent;
+	const struct x509_attributes attributes = { .subject = x509_default_subject };
 	OWN_BUF proof = { 0 };
 	const char *uri;
 
 	TRY(exchange(attestation, bytes, challenge, err));
 	uri = challenge->len > 0 ? span_text(*challenge, attestation->arena) : NULL;
-	if (uri == NULL || strncmp(uri, REPEAT_CHALLENGE, strlen(REPEAT_CHALLENGE)) != 0)
+	if (text_after(uri, REPEAT_CHALLENGE) != NULL)
+		TRY(x509_write_csr(svid_key_pending(agent), uri, &attributes, &proof, err));
+	else if (text_after(uri, RETURN_CHALLENGE) != NULL)
+		TRY(former_keys_prove(agent, uri, &proof, err));
+	else
 		return CODE_OK;
-	key = svid_key_pending(((struct attesting *)attestation)->agent);
-	TRY(x509_write_csr(key, uri, &(struct x509_attributes){ .subject = x509_default_subject }, &proof, err));
 	return exchange(attestation, buf_span(&proof), challenge, err);
 }
 
@@ -251,14 +256,14 @@ static bool credentials_may_follow(const struct attesting *a, const struct err *
 	return credentials_change_soon(agent, a->payload_sum);
 }
 
-enum code own_svid_attest(struct agent *agent, struct err *err)
+enum code own_svid_attest(struct agent *agent, const struct node_attestor *attestor, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct attesting a = { .attestation = { say, arena }, .agent = agent };
 	enum code rc;
 
 	a.attestation.is_repeat = !agent->own.can_reattest && svid_key_pending(agent) != NULL;
-	rc = agent->attestor.attest(&agent->attestor, &a.attestation, err);
+	rc = attestor->attest(attestor, &a.attestation, err);
 	if (a.result != NULL) {
 		agent->has_cached_bundle = true;
 		rc = take_svid(agent, a.result->svid, a.result->reattestable, ATTESTED, 0, arena, err);
@@ -275,6 +280,41 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 	if (a.result == NULL && is_final(rc) && credentials_may_follow(&a, err))
 		return err_because(err, CODE_UNAVAILABLE, 0, "%s", arena_strdup(arena, err->text));
 	return rc;
+}
+
+/* NULL: the agent has no SVID from a join token, or is to attest in another way now. */
+static const char *spent_token(const struct agent *agent, struct arena *arena)
+{
+	const char *prefix = arena_printf(arena, "spiffe://%s/spire/agent/join_token/", agent->config->trust_domain);
+	const char *token = text_after(agent->own.spiffe_id, prefix);
+
+	return token != NULL && strcmp(agent->attestor.name, "join_token") == 0 ? arena_strdup(arena, token) : NULL;
+}
+
+enum code own_svid_attest_or_return(struct agent *agent, struct err *err)
+{
+	const struct config_agent *config = agent->config->agent;
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct node_attestor spent = node_attestor_of_token(spent_token(agent, arena));
+	struct err refusal = { 0 };
+	enum code rc;
+
+	if (spent.keys == NULL)
+		return own_svid_attest(agent, &agent->attestor, err);
+	/* Another token comes first. It may be a leftover that has expired, so its refusal is not the end. */
+	if (!agent->wants_return &&
+	    (config->join_token_is_pipe || node_has_other_token(config, agent->own.spiffe_id))) {
+		rc = own_svid_attest(agent, &agent->attestor, err);
+		if (!is_final(rc))
+			return rc;
+		refusal = *err;
+	}
+	rc = own_svid_attest(agent, &spent, err);
+	if (is_final(rc) && refusal.code != CODE_OK)
+		*err = refusal;
+	else if (rc == CODE_INVALID_ARGUMENT)
+		err_wrap(err, rc, "the servers do not let this agent return, and may have banned or evicted it");
+	return rc == CODE_OK ? rc : err->code;
 }
 
 /* --- renewing, and the end --- */
@@ -325,8 +365,10 @@ enum code own_svid_renew(struct agent *agent, struct err *err)
 
 /* The answer may be wrong, as from a server with old data. And keeping the SVID grants nothing, because each call is
  * checked against the agent's record. */
-void own_svid_deny(struct agent *agent)
+void own_svid_deny(struct agent *agent, bool is_withdrawn)
 {
+	if (is_withdrawn) /* a restore that loses the ban or the eviction must not bring the agent back */
+		former_keys_forget(agent);
 	kept_delete(agent->cache);
 	cache_clear(agent->cache);
 	agent->is_denied = !agent->own.can_reattest;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Turns the pins of an enrollment token into trusted roots.
+/* Turns pins into trusted roots: those of an enrollment token, or those to which CA handovers lead.
  *
  * The certificates come from a server that cannot be verified yet. That request uses a channel of its own, so no
  * unverified connection can ever carry the join token. Of the response, only roots that match a pin are kept. */
@@ -10,11 +10,72 @@
 #include "base/reason.h"
 #include "base/task.h"
 #include "bundle.pb-c.h"
+#include "bundle/ca_handover.h"
 #include "proto/pb.h"
 
 #include <string.h>
+#include <sys/param.h>
 
-enum { FETCH_MS = 5000 };
+enum { FETCH_MS = 5000, HANDOVER_MS = 30 * 1000 /* includes the wait at the server's rate limit */ };
+
+/* --- unverified servers --- */
+
+/* `offered` is the bundle of the connected server. FAILED_PRECONDITION: that server is of no use. */
+typedef enum code offer_fn(void *ctx, struct channel *channel, const char *address, Pb__Bundle *offered,
+			   struct err *err);
+
+static enum code ask_one(struct channel *channel, offer_fn *take, void *ctx, struct err *err)
+{
+	const struct channel_call call = { API "bundle.v1.Bundle/GetBundle", NULL, clock_mono_ms() + FETCH_MS };
+	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *address = arena_strdup(arena, channel_address(channel) ?: "an unknown address");
+	Pb__Bundle *bundle;
+
+	if (channel_unary(channel, &call, &request, &pb__bundle__descriptor, arena, &bundle, err) != CODE_OK)
+		return err_because(err, CODE_UNAVAILABLE, 0, "failed to fetch the trust bundle from %s: %s", address,
+				   go_quoted(arena, err->text));
+	return take(ctx, channel, address, bundle, err);
+}
+
+/* An address may lead to a foreign or a broken server, so each one gets its turn. */
+static enum code ask_any(struct agent *agent, struct strings addresses, offer_fn *take, void *ctx, struct err *err)
+{
+	static const struct svid_trust any_server = { .insecure = true };
+	const struct channel_options options = { .pool = agent->pool,
+						 .addresses = addresses.items,
+						 .n_addresses = addresses.n,
+						 .round_robin = true,
+						 .server = &any_server,
+						 .only_pq = agent->config->require_pq_kem };
+	OWN_STRUCT(channel) channel = NULL;
+	struct err transient = { 0 };
+	size_t tried = 0;
+
+	TRY(channel_new(&options, &channel, err));
+	do {
+		enum code rc;
+
+		if (channel_connect(channel, err) != CODE_OK)
+			return err_wrap(err, CODE_UNAVAILABLE, "cannot reach a server");
+		rc = ask_one(channel, take, ctx, err);
+		if (rc == CODE_OK)
+			return CODE_OK;
+		if (rc == CODE_UNAVAILABLE)
+			transient = *err;
+		channel_disconnect(channel, CHANNEL_ABORT);
+	} while (++tried < channel_n_endpoints(channel) && !task_cancelled());
+	if (transient.code != CODE_OK) /* that server may be the right one */
+		*err = transient;
+	return err->code;
+}
+
+/* --- an enrollment token --- */
+
+struct enrolling {
+	struct agent *agent;
+	const struct enrollment_token *token;
+};
 
 static void keep_pinned(const struct enrollment_token *token, Pb__Bundle *bundle)
 {
@@ -27,22 +88,16 @@ static void keep_pinned(const struct enrollment_token *token, Pb__Bundle *bundle
 	bundle->n_jwt_authorities = 0;
 }
 
-/* Asks the connected server. FAILED_PRECONDITION: its bundle has none of the pinned roots. */
-static enum code fetch_pinned(struct channel *channel, const struct enrollment_token *token, struct arena *arena,
-			      Pb__Bundle **out, struct err *err)
+static enum code trust_pinned(void *ctx, struct channel *channel __attribute__((unused)), const char *address,
+			      Pb__Bundle *bundle, struct err *err)
 {
-	const struct channel_call call = { API "bundle.v1.Bundle/GetBundle", NULL, clock_mono_ms() + FETCH_MS };
-	const char *address = channel_address(channel);
-	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
-	Pb__Bundle *bundle;
+	const struct enrolling *enrolling = ctx;
+	const struct enrollment_token *token = enrolling->token;
+	OWN_STRUCT(arena) arena = arena_new();
 
-	address = arena_strdup(arena, address != NULL ? address : "an unknown address");
-	if (channel_unary(channel, &call, &request, &pb__bundle__descriptor, arena, &bundle, err) != CODE_OK)
-		return err_because(err, CODE_UNAVAILABLE, 0, "failed to fetch the trust bundle from %s: %s", address,
-				   go_quoted(arena, err->text));
 	keep_pinned(token, bundle);
 	if (bundle->n_x509_authorities > 0) {
-		*out = bundle;
+		trust_bundle(enrolling->agent, bundle);
 		return CODE_OK;
 	}
 	if (strcmp(bundle->trust_domain, token->trust_domain) != 0)
@@ -56,48 +111,74 @@ static enum code fetch_pinned(struct channel *channel, const struct enrollment_t
 		       address);
 }
 
-/* An address may lead to a foreign or a broken server, so each one gets its turn. */
-static enum code fetch_from_any(struct channel *channel, const struct enrollment_token *token, struct arena *arena,
-				Pb__Bundle **out, struct err *err)
-{
-	struct err transient = { 0 };
-	size_t tried = 0;
-
-	do {
-		enum code rc;
-
-		if (channel_connect(channel, err) != CODE_OK)
-			return err_wrap(err, CODE_UNAVAILABLE, "cannot reach a server");
-		rc = fetch_pinned(channel, token, arena, out, err);
-		if (rc == CODE_OK)
-			return CODE_OK;
-		if (rc == CODE_UNAVAILABLE)
-			transient = *err;
-		channel_disconnect(channel, CHANNEL_ABORT);
-	} while (++tried < channel_n_endpoints(channel) && !task_cancelled());
-	if (transient.code != CODE_OK) /* that server may be the right one */
-		*err = transient;
-	return err->code;
-}
-
 enum code trust_pinned_roots(struct agent *agent, const struct enrollment_token *token, struct err *err)
 {
-	static const struct svid_trust any_server = { .insecure = true };
-	const struct strings *addresses = &agent->config->agent->addresses;
-	const struct channel_options options = { .pool = agent->pool,
-						 .addresses = addresses->items,
-						 .n_addresses = addresses->n,
-						 .round_robin = true,
-						 .server = &any_server,
-						 .only_pq = agent->config->require_pq_kem };
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(channel) channel = NULL;
-	Pb__Bundle *roots = NULL;
-
-	TRY(channel_new(&options, &channel, err));
-	TRY(fetch_from_any(channel, token, arena, &roots, err));
-	trust_bundle(agent, roots);
+	TRY(ask_any(agent, agent->config->agent->addresses, trust_pinned, &(struct enrolling){ agent, token }, err));
 	agent->has_cached_bundle = false;
 	channel_disconnect(uplink_channel(agent->stranger), CHANNEL_RECONNECT); /* it was verified with other roots */
 	return CODE_OK;
+}
+
+/* --- CA handovers --- */
+
+struct walking {
+	struct agent *agent;
+	struct ca_walk start;
+};
+
+static enum code fetch_handover(void *channel, const uint8_t pin[CA_PIN_LEN], struct arena *arena, Pb__CaHandover **out,
+				struct err *err)
+{
+	const struct channel_call call = { "/" NAME ".agent.v1.News/GetCaHandover", NULL,
+					   clock_mono_ms() + HANDOVER_MS };
+	Pb__CaHandoverRequest request = PB__CA_HANDOVER_REQUEST__INIT;
+	enum code rc;
+
+	request.signer_sha256 = pb_bytes((struct span){ pin, CA_PIN_LEN });
+	rc = channel_unary(channel, &call, &request, &pb__ca_handover__descriptor, arena, out, err);
+	if (rc == CODE_UNIMPLEMENTED || (rc == CODE_OK && (*out)->content.len == 0))
+		return CODE_NOT_FOUND;
+	return rc == CODE_OK ? rc : err_because(err, rc, 0, "%s", go_quoted(arena, err->text));
+}
+
+/* The roots are trusted for this one call, so that a failure leaves the cached bundle in use. */
+static enum code store_verified_bundle(struct agent *agent, const Pb__Bundle *roots, struct err *err)
+{
+	struct channel *channel = uplink_channel(agent->stranger);
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Bundle *bundle;
+	enum code rc;
+
+	uplink_set_bundle(agent->stranger, roots);
+	channel_disconnect(channel, CHANNEL_RECONNECT);
+	rc = fetch_own_bundle(agent->stranger, arena, &bundle, err);
+	uplink_set_bundle(agent->stranger, agent->trusted);
+	channel_disconnect(channel, CHANNEL_RECONNECT);
+	if (rc != CODE_OK)
+		return err_wrap(err, CODE_UNAVAILABLE, "the CA handovers are valid, but verify no server yet");
+	if (bundle->sequence_number <= agent->trusted->sequence_number)
+		return err_set(err, CODE_UNAVAILABLE, "the server's bundle is not newer than the cached one");
+	return store_own_bundle(agent, bundle, err);
+}
+
+static enum code walk_and_store(void *ctx, struct channel *channel, const char *address, Pb__Bundle *offered,
+				struct err *err)
+{
+	const struct walking *walking = ctx;
+
+	if (ca_walk_to(walking->start, offered, fetch_handover, channel, err) != CODE_OK)
+		return err_wrap(err, err->code, "server %s", address);
+	return store_verified_bundle(walking->agent, offered, err);
+}
+
+enum code follow_ca_handovers(struct agent *agent, struct err *err)
+{
+	int64_t contact_s = MAX(agent->own.not_before_s, agent_synced_at_s(agent));
+	OWN_STRUCT(arena) arena = arena_new();
+	struct walking walking = { agent };
+
+	if (!agent->has_cached_bundle || !ca_walk_begin(&walking.start, agent->trusted, agent->config->trust_domain,
+							contact_s, clock_wall_s(), arena))
+		return err_set(err, CODE_UNIMPLEMENTED, "no CA of the cached trust bundle may sign a handover");
+	return ask_any(agent, members_dial_list(agent, arena), walk_and_store, &walking, err);
 }

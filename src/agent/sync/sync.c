@@ -43,7 +43,8 @@ enum code store_own_bundle(struct agent *agent, Pb__Bundle *bundle, struct err *
 {
 	TRY(check_own_bundle(bundle, err));
 	bundle->trust_domain = agent->config->trust_domain;
-	if (!same_roots(agent->trusted, bundle) || !agent->has_cached_bundle) {
+	if (!same_roots(agent->trusted, bundle) || agent->trusted->sequence_number != bundle->sequence_number ||
+	    !agent->has_cached_bundle) {
 		trust_bundle(agent, bundle);
 		agent->has_cached_bundle = true;
 		persist_later(agent, "Could not store bundle");

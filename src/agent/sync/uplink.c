@@ -192,15 +192,13 @@ static void on_response(void *ctx)
 enum code uplink_open(struct uplink *uplink, const struct method *method, struct uplink_stream **out, struct err *err)
 {
 	struct channel_call call = { .path = method->path };
-	struct header servers = { .name = METADATA_SERVERS }, repeat = { NULL, METADATA_REPEAT, "1" };
+	struct header servers = { .name = METADATA_SERVERS }, version = { NULL, METADATA_AGENT_VERSION, VERSION };
+	struct header repeat = { &version, METADATA_REPEAT, "1" };
 	struct uplink_stream *stream;
 
 	TRY(uplink_connect(uplink, err));
 	servers.value = buf_text(&uplink->servers);
-	if (method->kind == CALL_LONG_POLL)
-		call.metadata = &servers;
-	if (method->kind == CALL_ONCE)
-		call.metadata = &repeat;
+	call.metadata = method->kind == CALL_LONG_POLL ? &servers : method->kind == CALL_ONCE ? &repeat : &version;
 	stream = *out = xcalloc(1, sizeof *stream);
 	stream->uplink = uplink;
 	stream->method = method;

@@ -244,6 +244,7 @@ enum limiter {
 	LIMITER_ATTEMPT, /* attestations that need an attestor's work, including those that fail */
 	LIMITER_GUESS,   /* attestations that a lookup can reject: join tokens */
 	LIMITER_REPEAT,  /* attestations with the same payload */
+	LIMITER_CA_HANDOVER,
 	LIMITER_COUNT,
 };
 enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const char *what);

@@ -30,9 +30,9 @@ enum { REFUND_AGAIN_MS = 10 }; /* between checks for refunds, once there has bee
 static const double ROUNDING = 1e-6; /* of a token: what sums of parts may be off by */
 
 static const unsigned per_second[LIMITER_COUNT] = {
-	[LIMITER_ATTEST] = 1,     [LIMITER_CSR] = 500,        [LIMITER_JSR] = 500,
-	[LIMITER_PUSH_KEY] = 500, [LIMITER_POST_STATUS] = 10, [LIMITER_RENEW] = 500,
-	[LIMITER_ATTEMPT] = 50,   [LIMITER_GUESS] = 500,      [LIMITER_REPEAT] = 1,
+	[LIMITER_ATTEST] = 1,       [LIMITER_CSR] = 500,         [LIMITER_JSR] = 500,    [LIMITER_PUSH_KEY] = 500,
+	[LIMITER_POST_STATUS] = 10, [LIMITER_RENEW] = 500,       [LIMITER_ATTEMPT] = 50, [LIMITER_GUESS] = 500,
+	[LIMITER_REPEAT] = 1,       [LIMITER_CA_HANDOVER] = 500,
 };
 
 /* Each class has a few thousand commands in the log at most, and enough proposals to keep the log busy. */
@@ -75,6 +75,7 @@ struct limiters *limiters_new(bool attestation, bool signing)
 	limiters->on[LIMITER_GUESS] = limiters->on[LIMITER_REPEAT] = attestation;
 	limiters->on[LIMITER_CSR] = limiters->on[LIMITER_RENEW] = limiters->on[LIMITER_JSR] = signing;
 	limiters->on[LIMITER_PUSH_KEY] = limiters->on[LIMITER_POST_STATUS] = true;
+	limiters->on[LIMITER_CA_HANDOVER] = true;
 	return limiters;
 }
 

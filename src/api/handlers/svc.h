@@ -12,7 +12,7 @@ unary_handler agent_count, agent_list, agent_get, agent_delete, agent_ban, agent
 stream_handler agent_attest;
 
 /* svc_bundle.c */
-unary_handler bundle_count, bundle_get_own, bundle_append, bundle_publish_jwt;
+unary_handler bundle_count, bundle_get_own, bundle_get_ca_handover, bundle_append, bundle_publish_jwt;
 unary_handler bundle_list_federated, bundle_get_federated, bundle_create_federated, bundle_update_federated, bundle_set_federated,
 	bundle_delete_federated;
 

@@ -3,6 +3,7 @@
  * one command: it takes the token, writes the record and its selectors, or nothing of it (availability.md V5). */
 #include "agent.pb-c.h"
 #include "api/attest/repeat.h"
+#include "api/attest/return.h"
 #include "api/auth/leaderless_svid.h"
 #include "api/auth/replay.h"
 #include "api/call/cached.h"
@@ -16,6 +17,7 @@
 #include "base/id.h"
 #include "base/job.h"
 #include "base/metric.h"
+#include "base/reason.h"
 #include "base/utf8.h"
 #include "ca/csr.h"
 #include "ca/x509.h"
@@ -66,13 +68,15 @@ static void svid_command(const struct x509_svid *svid, Pb__AgentSvid *out)
 	out->not_after = svid->not_after_s;
 }
 
-static enum code write_renewal(struct call *call, const char *id, const char *presented, const Pb__AgentSvid *svid)
+static enum code write_renewal(struct call *call, const struct agent_record *record, const char *presented,
+			       const Pb__AgentSvid *svid)
 {
 	Pb__AgentRenew renew = PB__AGENT_RENEW__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__Outcome *outcome;
 
-	renew.id = id;
+	renew.id = record->id;
+	renew.agent_version = return_agent_version(call, record);
 	renew.presented = presented;
 	renew.presented_is_bound =
 		call->caller->as == WHO_AGENT && call->caller->peer != NULL && call->caller->peer->bound;
@@ -242,6 +246,7 @@ static enum code write_record(struct call *call, struct attested *who, const str
 	attest.attestation_type = who->type;
 	attest.svid = &written;
 	attest.can_reattest = who->can_reattest;
+	attest.agent_version = who->can_reattest ? "" : return_agent_version(call, NULL);
 	/* An external plugin may trust on first use, and a late command must not replace a later attempt's record. */
 	attest.must_be_new = who->must_be_new || (who->was_new && !who->can_reattest && !who->by_token);
 	attest.n_selectors = kept;
@@ -351,21 +356,48 @@ static enum code verify_and_sign(struct call *call, const Pb__AttestAgentRequest
 	return rc == CODE_OK ? rc : spend_token(call, who, rc);
 }
 
+/* `presented` is the record's SVID whose key the caller has. */
+static enum code renew_by_key(struct call *call, const struct agent_record *record, const char *presented,
+			      ProtobufCBinaryData csr, struct attested *who, struct signed_x509 *svid)
+{
+	Pb__AgentSvid written;
+
+	TRY(id_parse(record->id, call->arena, &who->id, call->err));
+	/* Only a later SVID is adopted if an abandoned repeat commits after this one (auth_late.c). */
+	TRY(agent_svid(call, record->id, csr, record->not_before + 1, 0, svid));
+	svid_command(&svid->svid, &written);
+	return write_renewal(call, record, presented, &written);
+}
+
 /* A repeat takes no token of LIMITER_ATTEST, because its first attempt has taken one. */
 static enum code renew_lost_svid(struct call *call, struct repeat *repeat, ProtobufCBinaryData csr,
 				 struct attested *who, struct signed_x509 *svid)
 {
 	const struct agent_record *record = &repeat->record;
-	Pb__AgentSvid written;
 
 	CALL_AUDIT_ADD(call, KV("repeated_for", record->id));
 	TRY(repeat_verify(call, repeat));
-	TRY(id_parse(record->id, call->arena, &who->id, call->err));
-	/* Only a later SVID is adopted if an abandoned repeat commits after this one (auth_late.c). */
-	TRY(agent_svid(call, record->id, csr, record->not_before + 1, 0, svid));
-	svid_command(&svid->svid, &written);
 	CALL_LOG(call, LOG_INFO, "Agent repeated its attestation with the same key", KV("agent_id", record->id));
-	return write_renewal(call, record->id, record->serial, &written);
+	return renew_by_key(call, record, record->serial, csr, who, svid);
+}
+
+/* The attestation has failed with `rc`, which is the result unless the caller proves a return. */
+static enum code renew_returning(struct call *call, enum code rc, ProtobufCBinaryData csr, struct attested *who,
+				 struct signed_x509 *svid)
+{
+	struct returning returning;
+
+	TRY(return_verify(call, who, pb_span(csr), &returning));
+	if (returning.serial == NULL)
+		return rc;
+	CALL_AUDIT_ADD(call, KV("returned_as", returning.record.id));
+	rc = renew_by_key(call, &returning.record, returning.serial, csr, who, svid);
+	if (rc == CODE_PERMISSION_DENIED && call->err->reason > 0) /* the next attempt reads the current record */
+		return err_because(call->err, CODE_UNAVAILABLE, 0, RECORD_CHANGED);
+	TRY(rc);
+	CALL_LOG(call, LOG_INFO, "Agent returned with a key that its record names", KV("agent_id", who->id.text),
+		 KV_TIME("recorded_expiry", returning.record.not_after));
+	return CODE_OK;
 }
 
 /* `rc` is the result of verify_and_sign. A first attempt can commit before or after the attestor's check. */
@@ -378,9 +410,11 @@ static enum code write_or_repeat(struct call *call, enum code rc, ProtobufCBinar
 		return renew_lost_svid(call, &repeat, csr, who, svid);
 	if (rc == CODE_OK)
 		rc = write_record(call, who, &svid->svid);
-	if (rc != CODE_OK && rc != CODE_CANCELLED && repeat_find(call, who, pb_span(csr), &repeat))
+	if (rc == CODE_OK || rc == CODE_CANCELLED)
+		return rc;
+	if (repeat_find(call, who, pb_span(csr), &repeat))
 		return renew_lost_svid(call, &repeat, csr, who, svid);
-	return rc;
+	return renew_returning(call, rc, csr, who, svid);
 }
 
 enum code agent_attest(struct call *call)
@@ -476,7 +510,7 @@ enum code agent_renew(struct call *call, const void *request, void *reply)
 		       alone ? leaderless_tag(&record) : 0, &svid));
 	svid_command(&svid.svid, &written);
 	rc = alone ? replay_note_renewal(call, &record, &written)
-		   : write_renewal(call, call->caller->id, call->caller->serial, &written);
+		   : write_renewal(call, &record, call->caller->serial, &written);
 	if (rc != CODE_OK && rc != CODE_CANCELLED && rc != CODE_PERMISSION_DENIED)
 		metric_count(&failures, NAME "_svid_rotation_failures_total", METRIC_LABELS({ "kind", "agent" }));
 	TRY(rc);

@@ -11,12 +11,14 @@
 #include "base/id.h"
 #include "base/limits.h"
 #include "bundle/bundle_conv.h"
+#include "bundle/ca_handover.h"
 #include "federation/emptied.h"
 #include "grpc/metadata.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
 #include "server/server.h"
 #include "store/read_cache.h"
+#include "store/record.h"
 #include "store/role.h"
 #include "store/served_bundle.h"
 
@@ -117,6 +119,26 @@ enum code bundle_get_own(struct call *call, const void *request, void *reply __a
 
 	CALL_AUDIT_ADD(call, KV("trust_domain_id", call->server->td));
 	return reply_bundle(call, call->server->td, req->output_mask);
+}
+
+/* A root without a handover is no error, because a client asks for each of its roots. The reply is then empty. */
+enum code bundle_get_ca_handover(struct call *call, const void *request, void *reply)
+{
+	const ProtobufCBinaryData pin = ((const Pb__CaHandoverRequest *)request)->signer_sha256;
+	OWN_STRUCT(view) view = NULL;
+	Pb__CaHandover *handover;
+	enum code rc;
+
+	TRY(call_limit(call, LIMITER_CA_HANDOVER, 1, "rejecting request due to CA handover rate limiting"));
+	if (pin.len != CA_PIN_LEN)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "signer_sha256 must have %d bytes", CA_PIN_LEN);
+	if (call->server->config->max_absence_s == 0)
+		return CODE_OK;
+	TRY(call_view(call, &view));
+	rc = view_ca_handover(view, pin.data, call->arena, &handover, call->err);
+	if (rc == CODE_OK)
+		*(Pb__CaHandover *)reply = *handover;
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
 }
 
 /* Agents read the whole bundle, and stop where it is too large for them. It is for who asks here alone: this server's

@@ -160,9 +160,11 @@ static enum code self_sign(struct rotation *r, const struct key *key, int64_t no
 			   Pb__X509Certificate **root, struct x509_authority **out, struct err *err)
 {
 	const struct config *config = r->server->config;
-	const struct x509_ca_subject subject = compose_ca_subject(config);
+	struct x509_ca_subject subject = compose_ca_subject(config);
 	struct x509_svid cert;
 
+	/* A signer is trusted less, so its CA may sign no handover. */
+	subject.key_outlives_s = replica_is_signer(r->server->replica) ? 0 : config->max_absence_s;
 	TRY(x509_self_sign(key, &subject, r->server->td, config->ca_ttl_s, now_s, arena, &cert, err));
 	if (trust_check_cert(cert.cert, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT,
@@ -292,8 +294,10 @@ static enum code prepare(struct rotation *r, struct slots *slots, struct slot *s
 	struct err late = { 0 };
 	enum code rc;
 
-	if (x509)
-		rotate_link(r);      /* before the revoked key is replaced */
+	if (x509) { /* before the slot's key is replaced */
+		rotate_link(r);
+		rotate_hand_over(r);
+	}
 	slot_change(slot, SLOT_OLD); /* the key file keeps its former key until the state has the new one */
 	rc = x509 ? make_x509(r, slot, arena, &minted, err) : make_jwt(r, slot, err);
 	rc = rc ?: rotate_check_requester(r, err);
@@ -317,8 +321,10 @@ static enum code prepare(struct rotation *r, struct slots *slots, struct slot *s
 	replica_view(r->server->replica, &view);
 	slot->published = view.applied;
 	log_authority(x509 ? "X509 CA prepared" : "JWT key prepared", slots, slot, true);
-	if (x509)
+	if (x509) {
+		rotate_hand_over(r); /* before the new CA signs, which it does at once after an outage */
 		rotate_warn_of_expiry(r);
+	}
 	return CODE_OK;
 }
 

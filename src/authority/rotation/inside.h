@@ -191,6 +191,10 @@ enum code rotate_mirror_additions(struct rotation *r, const Pb__Bundle *theirs, 
 void rotate_load_links(struct rotation *r);
 void rotate_link(struct rotation *r); /* signs a missing link, and drops outdated ones */
 
+/* --- ca_handovers.c --- */
+
+void rotate_hand_over(struct rotation *r); /* a failure blocks nothing, and the next call repeats the work */
+
 /* --- admit.c --- */
 
 /* Refuses a request with SPIRE's text. Sets *orphan if the answer is about an authority that no slot holds. */

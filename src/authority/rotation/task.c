@@ -242,8 +242,10 @@ static void look(struct rotation *r)
 	}
 	if (is_distrusted && (mirrors || r->checked_version != r->bundle_version))
 		check_schedule(r);
-	if (r->checked_version != r->bundle_version)
+	if (r->checked_version != r->bundle_version) {
 		rotate_link(r);
+		rotate_hand_over(r);
+	}
 	r->checked_version = r->bundle_version;
 	if (mirrors)
 		rotate_mirror(r);
@@ -319,6 +321,7 @@ static void run(void *arg)
 		{ check_schedule, check_every_ms(r, CHECK_AUTHORITIES_MS) },
 		{ rotate_check_server_svid, check_every_ms(r, CHECK_SERVER_SVID_MS) },
 		{ rotate_link, CHECK_AUTHORITIES_MS },
+		{ rotate_hand_over, CHECK_AUTHORITIES_MS },
 		{ prune, fault_number("rotate.prune_ms", CHECK_PRUNE_MS) },
 	};
 	const size_t n = sizeof timers / sizeof timers[0];
