@@ -35,7 +35,7 @@ static const struct {
 	{ ENTRY_READERS " " AGENT_READERS " " FEDERATION_READERS " cluster:read", "HistoryChanges HistoryRecords" },
 	{ EVERY_ROLE, "ApiAddresses ChangeCounts CallerRoles" },
 	{ "logins", "LoginRevoke" }, /* with any role, to log out */
-	{ "anyone", "AttestAgent GetBundle CreateCertificate Led LoginHello LoginRedeem" },
+	{ "anyone", "AttestAgent GetBundle GetCaHandover CreateCertificate Led LoginHello LoginRedeem" },
 	{ "", "RenewAgent PostStatus GetAuthorizedEntries SyncAuthorizedEntries BatchNewX509SVID NewJWTSVID Await Sync "
 	      "AppendBundle PublishJWTAuthority NewDownstreamX509CA PrepareJWTAuthority ActivateJWTAuthority "
 	      "TaintJWTAuthority RevokeJWTAuthority PrepareX509Authority ActivateX509Authority TaintX509Authority "
