@@ -86,7 +86,7 @@ def waits(w):
     table = Terminal(n1, "status").visible_text().partition("Warning")[0]
     check(max(map(len, table.splitlines())) <= 80 and "n3" not in table and "Removed members not shown: 1" in table,
           table)
-    has("a pipe", n1.cli("status"), "API ADDRESS", "n3")
+    has("a pipe", n1.cli("status", "-all"), "API ADDRESS", "n3")
 
     n1.freeze()
     Terminal(n1, "snapshot", "save", w.dir + "/f.snap").shows("Taking a snapshot (").ctrl_c()
