@@ -349,7 +349,7 @@ def signers(w):
     leader = c.leader()
     fails(n1, "demote", leader.name, want=["'%s' is the leader: transfer leadership first" % leader.name])
     victim = next(n for n in c.nodes if n is not leader)
-    has("demoted", n1.cli("cluster", "demote", victim.name), "NAME", "%-16s signer " % victim.name)
+    has("demoted", " ".join(n1.cli("cluster", "demote", victim.name).split()), "NAME", victim.name + " signer ")
     until("all know", lambda: all(n.status()["voters"] == 2 for n in c.nodes), 10)
     load.goes_on()
     victim.stop()
