@@ -316,7 +316,7 @@ groups:
             Run `trefoil status` to see each node's error. Fix the cause, and run `trefoil snapshot backup`.
 
       # Fires when the newest backup of a `backup` block has had less than a quarter of its usable time left, or none,
-      # for 5 minutes. Afterward, a restore can lock out agents.
+      # for 5 minutes. If the cluster is lost after that time, a restore can lock out agents.
       - alert: BackupBecomesUnusable
         expr: |
           max by (job, name) (label_replace(

@@ -6,9 +6,12 @@
 #include "authority/slots.h"
 #include "authority/upstream_chain.h"
 #include "base/clock.h"
+#include "bundle/ca_handover.h"
 #include "ca/x509.h"
+#include "proto/pb.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 /* A member that is this late in preparing its next CA is down, or has no quorum. */
 enum { PREPARE_LATE_S = 60 };
@@ -131,6 +134,11 @@ static int64_t unknown_ca_s(const struct snapshot_authorities *a, const char *no
 	return slot_activate_after_s(&slot) <= a->head->taken_at ? INT64_MAX : slot_activate_after_s(&slot);
 }
 
+static int64_t hands_over_until_s(const struct snapshot_authorities *a, const Pb__Journal__X509Authority *ca)
+{
+	return ca_handover_until_s(pb_span(ca->certificate), a->head->trust_domain);
+}
+
 static int64_t earlier(int64_t a, int64_t b)
 {
 	return a < b ? a : b;
@@ -149,6 +157,7 @@ struct validity validity_without_upstream(const struct snapshot_authorities *aut
 		/* After ca_ttl was lowered, the prepared CA can expire before the active one. */
 		if (journal->x509[i]->not_after > v.ca_expires_s)
 			v.ca_expires_s = journal->x509[i]->not_after;
+		v.hands_over_until_s = MAX(v.hands_over_until_s, hands_over_until_s(authorities, journal->x509[i]));
 	}
 	for (size_t i = 0; journal != NULL && i < journal->n_jwt; i++)
 		if (jwt_counts(authorities, journal, i) && journal->jwt[i]->not_after > v.jwt_expires_s)
@@ -170,6 +179,7 @@ struct validity validity_of(const struct snapshot_authorities *authorities, cons
 	v.upstream = ca != NULL && ca->n_upstream_chain > 0;
 	if (!v.upstream)
 		return v;
+	v.hands_over_until_s = 0;
 	v.expires_s = root_expiry_s(authorities->bundle, ca);
 	v.usable_until_s = upstream_is_nested(ca) ? earlier(v.usable_until_s, v.expires_s) : v.expires_s;
 	return v;

@@ -25,11 +25,11 @@ enum code validity_read(const char *path, struct arena *arena, struct snapshot_a
 
 /* In Unix seconds. Both times are 0 if the node has no CA in the snapshot. */
 struct validity {
-	/* After this time a restored node has no CA that agents trust, so every agent needs a new bootstrap bundle. */
+	/* After this time a restored node has no CA that agents trust. They need a CA handover or a new bundle. */
 	int64_t expires_s;
 	/* Not later than expires_s. If the cluster runs beyond this time, it activates CAs that the snapshot lacks. A
-	 * restored node rejects their SVIDs, so agents that used a join token need a new one. A manual rotation or a
-	 * new member can make this happen earlier. */
+	 * restored node rejects their SVIDs, and agents soon refuse its CA handovers. So this limits the time of the
+	 * loss. A manual rotation or a new member can make this happen earlier. */
 	int64_t usable_until_s;
 	/* The node's CA is signed by an upstream CA. Both times are then the expiry of the root, and a restore needs
 	 * the upstream CA instead of the node's keys. A nested server adopts no SVIDs from CAs that the snapshot lacks
@@ -38,6 +38,8 @@ struct validity {
 	/* When the node's own CAs and JWT authorities have all expired; 0: it has none. */
 	int64_t ca_expires_s, jwt_expires_s;
 	int64_t begins_s; /* when the oldest of those CAs was issued */
+	/* Until when one of them may sign CA handovers, which limits the time of the restore. 0: none ever may. */
+	int64_t hands_over_until_s;
 };
 
 /* `node_id` is the node whose place a restore takes: head->node_id, unless the user chose another member. */

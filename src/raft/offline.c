@@ -29,7 +29,18 @@ OWNABLE_STRUCT(store, store_close)
 OWNABLE_STRUCT(reader, reader_close)
 OWNABLE_STRUCT(checkpointer, checkpointer_close)
 
+enum { FRESH_S = 60 }; /* a snapshot that was just taken is restored unchanged */
+
 static const uint64_t no_wal_limit = UINT64_MAX;
+
+/* The lost members may have changed the trust bundle since `known_s`, and neither partners nor the CA handovers accept a
+ * sequence number that goes down. No cluster makes a change every second, so the number grows by the seconds since
+ * then. It also reaches the current time, so that a second attempt from other data exceeds the first. */
+static void raise_sequence(struct restore_place *place, int64_t known_s)
+{
+	place->sequence_step = known_s > 0 && known_s < place->now_s ? (uint64_t)(place->now_s - known_s) : 1;
+	place->sequence_min = (uint64_t)place->now_s;
+}
 
 /* --- a directory that is there --- */
 
@@ -273,6 +284,7 @@ static enum code recover_copy(const struct directory *dir, const char *copy, str
 	place->member = dir->place.id;
 	place->index = store_applied(store) + 1;
 	place->conf = (struct span){ conf.data, conf.len };
+	raise_sequence(place, store_stamp_ms(store) / 1000);
 	TRY(store_recover(store, place, report, err));
 	return settle(copy, &store, err);
 }
@@ -436,16 +448,6 @@ static enum code make_raft(const char *data_dir, const char *owner, const struct
 	return CODE_OK;
 }
 
-/* The lost cluster may have changed its trust bundle after the snapshot, and federated servers reject a sequence number
- * that goes down. No cluster makes a change every second. A snapshot that was just taken is restored unchanged. */
-static uint64_t sequence_step(const Pb__SnapshotHead *head)
-{
-	enum { FRESH_S = 60 };
-	int64_t now_s = clock_wall_s();
-
-	return head->taken_at > 0 && head->taken_at < now_s - FRESH_S ? (uint64_t)(now_s - head->taken_at) : 0;
-}
-
 static enum code make_data(const char *data_dir, struct node *node, const struct record_source *source, const Pb__Member *member,
 			   struct arena *arena, struct offline_restored *out, struct err *err)
 {
@@ -459,7 +461,8 @@ static enum code make_data(const char *data_dir, struct node *node, const struct
 	place.index = out->revision = out->snapshot.head->revision + 1;
 	place.term = out->snapshot.head->term + 1;
 	place.member = member->id;
-	place.sequence_step = sequence_step(out->snapshot.head);
+	if (out->snapshot.head->taken_at > 0 && out->snapshot.head->taken_at < place.now_s - FRESH_S)
+		raise_sequence(&place, out->snapshot.head->taken_at);
 	TRY(conf_of_one(member->id, &conf, err));
 	place.conf = (struct span){ conf.data, conf.len };
 	out->name = arena_strdup(arena, member->name);

@@ -38,6 +38,11 @@ static enum code record_restore(struct store *store, const struct restore_place 
 	return row_replace(store, TABLE_JOURNAL, CELLS(TEXT(RECORD_OF_RESTORE), BLOB(blob)), err);
 }
 
+static void raise_sequence(Pb__Bundle *bundle, const struct restore_place *place)
+{
+	bundle->sequence_number = MAX(bundle->sequence_number + place->sequence_step, place->sequence_min);
+}
+
 static struct store_step step_at(const struct store *store, const struct restore_place *place)
 {
 	return (struct store_step){
@@ -93,6 +98,17 @@ static enum code drop_all(struct store *store, enum table table, const char *nam
 	}
 }
 
+static enum code recover_bundle(struct store *store, const struct restore_place *place, struct err *err)
+{
+	Pb__Bundle *bundle;
+
+	TRY(bundle_get(store->db, store->trust_domain, store->arena, &bundle, err));
+	if (bundle == NULL)
+		return CODE_OK;
+	raise_sequence(bundle, place);
+	return bundle_put(store, bundle, err);
+}
+
 static enum code recover(struct store *store, void *ctx, struct err *err)
 {
 	struct recovery *r = ctx;
@@ -104,6 +120,7 @@ static enum code recover(struct store *store, void *ctx, struct err *err)
 	TRY(drop_all(store, TABLE_JOIN, "join_secret", &joins, err));
 	TRY(logins_drop_unused(store, err));
 	TRY(agents_bring_back(store, &r->report->marked, err));
+	TRY(recover_bundle(store, r->place, err));
 	TRY(record_restore(store, r->place, err));
 	r->report->entries = store->numbers[N_ENTRIES];
 	r->report->agents = store->numbers[N_AGENTS];
@@ -173,7 +190,7 @@ static enum code bring_journal(struct store *store, const Pb__SnapshotJournal *i
 static enum code bring_bundle(struct store *store, Pb__Bundle *bundle, const struct restoring *r, struct err *err)
 {
 	if (strcmp(bundle->trust_domain, store->trust_domain) == 0)
-		bundle->sequence_number += r->place->sequence_step;
+		raise_sequence(bundle, r->place);
 	return bundle_put(store, bundle, err);
 }
 

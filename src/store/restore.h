@@ -20,7 +20,8 @@ struct restore_place { /* where the new state stands */
 	struct span conf;     /* a cluster of one: */
 	uint64_t member;      /* this one */
 	int64_t now_s;
-	uint64_t sequence_step; /* store_restore adds it to the sequence number of the local trust bundle */
+	/* The sequence number of the local trust bundle grows by the step, and to at least the minimum. */
+	uint64_t sequence_step, sequence_min;
 };
 
 struct restore_report {

@@ -225,7 +225,7 @@ TEST(a_backup_past_its_usable_time_is_reported)
 	block->usable_until = NOW + 20;
 	CHECK_STR(codes(arena, overview), "");
 	block->usable_until = NOW + 10;
-	shows(arena, overview, "is usable only until 2001-09-09T01:46:50Z; after a later restore");
+	shows(arena, overview, "is usable only until 2001-09-09T01:46:50Z; after a later loss");
 	block->usable_until = NOW;
 	CHECK_STR(codes(arena, overview), "backup_unusable");
 	shows(arena, overview, "Backup           : 1m ago by n1, unusable since 2001-09-09T01:46:40Z\n");

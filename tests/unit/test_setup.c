@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/file.h"
 #include "base/string_list.h"
+#include "cmd/cluster/snapshot_assess.h"
 #include "cmd/setup/first_start.h"
 #include "cmd/setup/node_address.h"
 #include "cmd/setup/node_config.h"
@@ -230,16 +231,17 @@ TEST(the_deadline_is_the_expiry_of_an_online_agent_that_needs_a_token)
 	Pb__AgentSvid svid = { .serial = "1", .not_before = 1000, .not_after = 2000 };
 	Pb__SnapshotAgent agent = { .svid = &svid };
 
-	CHECK_NUM(node_restore_agent_deadline(&agent, 1550), 2000);
-	CHECK_NUM(node_restore_agent_deadline(&agent, 1900), RESTORE_NO_DEADLINE);
-	CHECK_NUM(node_restore_agent_deadline(&agent, 2100), RESTORE_NO_DEADLINE);
+	CHECK_NUM(assessment_agent_deadline(&agent, 1550, 0), 2000);
+	CHECK_NUM(assessment_agent_deadline(&agent, 1900, 0), RESTORE_NO_DEADLINE);
+	CHECK_NUM(assessment_agent_deadline(&agent, 2100, 0), RESTORE_NO_DEADLINE);
 	agent.renewed = &(Pb__AgentSvid){ .serial = "2", .not_before = 1500, .not_after = 2500 };
-	CHECK_NUM(node_restore_agent_deadline(&agent, 1550), 2500);
+	CHECK_NUM(assessment_agent_deadline(&agent, 1550, 0), 2500);
+	CHECK_NUM(assessment_agent_deadline(&agent, 1550, 9000), 9000); /* it can return */
 	agent.can_reattest = true;
-	CHECK_NUM(node_restore_agent_deadline(&agent, 1550), RESTORE_NO_DEADLINE);
+	CHECK_NUM(assessment_agent_deadline(&agent, 1550, 0), RESTORE_NO_DEADLINE);
 	agent.can_reattest = false;
 	svid.serial = ""; /* banned */
-	CHECK_NUM(node_restore_agent_deadline(&agent, 1550), RESTORE_NO_DEADLINE);
+	CHECK_NUM(assessment_agent_deadline(&agent, 1550, 0), RESTORE_NO_DEADLINE);
 }
 
 /* Fails if deploy/cluster.conf loses a line that node_config.c fills in. */

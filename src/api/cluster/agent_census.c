@@ -331,7 +331,7 @@ struct agent_census agent_census_last(void)
 }
 
 /* Machines are replaced and scaled down all the time, so only the loss of almost all agents degrades a cluster. A
- * machine that was enrolled by name is meant to stay, and needs a new token once its SVID has expired. */
+ * machine that was enrolled by name is meant to stay. */
 static bool is_unusual(const struct agent_census *census)
 {
 	return (census->enrolled >= 2 && 10 * census->enrolled >= census->expected) ||
@@ -359,7 +359,8 @@ void agent_census_report(struct agent_census census, struct arena *arena, Pb__Cl
 		problem.text = arena_printf(arena, "%s; %" PRIu64 " %s expired", problem.text, census.expired,
 					    census.expired == 1 ? "agent's SVID has" : "agents' SVIDs have");
 		check = arena_printf(arena,
-				     "%s An expired agent must attest again "
+				     "%s An expired " NAME "-agent returns automatically within max_absence. Other "
+				     "agents must attest again "
 				     "(docs/incidents/agents-after-outage.md).",
 				     check);
 	}

@@ -97,7 +97,7 @@ static void check_usable(struct arena *arena, Pb__ClusterStatus *status, const s
 	if (newest->expires_at > status->backups->now)
 		effect = "agents that used a join token may need a new token";
 	problem.text = arena_printf(arena, "the newest backup \"%s\" %s; after a %srestore, %s", group->name, state,
-				    left_s > 0 ? "later " : "", effect);
+				    left_s > 0 ? "later loss and a " : "", effect);
 	problem.remedy = retry_remedy(arena, status->backups, group->name);
 	cluster_add_problem(arena, status, &problem);
 }

@@ -282,7 +282,7 @@ static enum code collect(struct call *call, const Pb__AgentContactsRequest *in, 
 }
 
 /* Unlike GetAgent, this call logs no ID, so the ID may contain an unused join token. */
-static enum code find_record(struct call *call, const char *id)
+static enum code find_record(struct call *call, const char *id, int64_t *return_until_s)
 {
 	OWN_STRUCT(view) view = NULL;
 	struct agent_record record;
@@ -294,6 +294,8 @@ static enum code find_record(struct call *call, const char *id)
 	do
 		rc = view_agent(view, id, call->arena, &record, NULL);
 	while (rc == CODE_NOT_FOUND && call_look_again(call, &view, &rc));
+	if (rc == CODE_OK)
+		*return_until_s = agent_return_until(&record, call->server->config->max_absence_s);
 	return rc;
 }
 
@@ -301,8 +303,9 @@ enum code cluster_agent_contacts(struct call *call, const void *request, void *r
 {
 	const Pb__AgentContactsRequest *in = request;
 	Pb__AgentContacts *out = reply;
-	enum code rc = in->id[0] != '\0' ? find_record(call, in->id) : CODE_UNKNOWN;
+	enum code rc = in->id[0] != '\0' ? find_record(call, in->id, &out->return_until_s) : CODE_UNKNOWN;
 
+	out->max_absence_s = call->server->config->max_absence_s;
 	out->has_record = rc == CODE_OK;
 	out->lacks_record = rc == CODE_NOT_FOUND;
 	return collect(call, in, out, NULL);

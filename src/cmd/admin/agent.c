@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* agent list, count, show, ban, evict. agent_purge.c has the rest. */
+#include "base/clock.h"
 #include "base/gotime.h"
 #include "base/id.h"
 #include "cli/cli.h"
 #include "cli/listing.h"
 #include "cli/print.h"
+#include "cli/print_json.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/agent_contacts.h"
@@ -18,6 +20,7 @@
 #include "base/gotext.h"
 #include "store/codec.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -146,36 +149,62 @@ static enum code get_id(const struct id_options *o, struct arena *arena, Pb__SPI
 	return convert_id(o->spiffe_id, arena, out, err);
 }
 
-/* NULL: the agent has reported nothing. */
-static const Pb__AgentFacts *fetch_facts(struct cli *cli, const Pb__Agent *agent)
+/* NULL: the server does not say, or the output must be SPIRE's. */
+static const Pb__AgentContacts *fetch_contacts(struct cli *cli, const char *id)
 {
 	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
-	const Pb__AgentContact *contact = NULL;
 	Pb__AgentContacts *contacts;
 
-	if (flags_are_spires() || agent->id == NULL)
+	if (flags_are_spires())
 		return NULL;
-	request.id = id_join(agent->id->trust_domain, agent->id->path, cli->arena);
-	if (agent_contacts_query(cli, &request, &contacts, &(struct err){ 0 }) == CODE_OK)
-		contact = agent_contacts_find(contacts, request.id);
-	return contact != NULL ? contact->facts : NULL;
+	request.id = id;
+	return agent_contacts_query(cli, &request, &contacts, &(struct err){ 0 }) == CODE_OK ? contacts : NULL;
+}
+
+/* Adds a member to the message's object. It is a string, like the other 64-bit numbers there. */
+static void print_agent_json(const Pb__Agent *agent, int64_t return_until_s)
+{
+	OWN_BUF text = { 0 };
+
+	print_json(&text, &agent->base);
+	printf("%.*s,\"can_return_until\":\"%" PRId64 "\"}\n", (int)text.len - 1, buf_text(&text), return_until_s);
+}
+
+static void print_return(int64_t until_s)
+{
+	char time[GO_TIME_MAX];
+
+	printf("Can return until  : %s%s\n", go_time_local(until_s, time),
+	       until_s <= clock_wall_s() ? " (this time has passed)" : "");
 }
 
 static enum code run_show(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
+	const Pb__AgentContacts *contacts;
+	const Pb__AgentContact *contact;
 	const Pb__AgentFacts *facts;
 	Pb__Agent *agent;
+	const char *id;
 
 	TRY(get_id(options, cli->arena, &request.id, err));
 	TRY(cli_call(cli, RPC(GetAgent, &request, &agent), err));
-	if (cli_json(cli))
+	id = spiffe_id_text(request.id, cli->arena);
+	contacts = fetch_contacts(cli, id);
+	if (cli_json(cli) && (contacts == NULL || contacts->return_until_s == 0))
 		return cli_print_json(agent, err);
-	facts = fetch_facts(cli, agent);
+	if (cli_json(cli)) {
+		print_agent_json(agent, contacts->return_until_s);
+		return CODE_OK;
+	}
+	contact = agent_contacts_find(contacts, id);
+	facts = contact != NULL ? contact->facts : NULL;
 	if (facts != NULL)
 		agent->agent_version = facts->version;
 	printf("Found an attested agent given its SPIFFE ID\n\n");
 	print_agent(stdout, agent, flags_are_spires() ? "" : agent_name(cli, agent));
+	if (contacts != NULL && contacts->return_until_s != 0)
+		print_return(contacts->return_until_s);
 	for (size_t i = 0; i < agent->n_selectors; i++)
 		printf("Selectors         : %s:%s\n", printable(agent->selectors[i]->type),
 		       printable(agent->selectors[i]->value));

@@ -51,7 +51,8 @@ void advise_against_activating(struct cli *cli, const char *authority_id)
 	for (size_t i = 0; i < status->n_waiting_authorities; i++)
 		if (strcmp(status->waiting_authorities[i]->authority_id, authority_id) == 0)
 			terminal_say("Warning: authority %s may not reach all agents until %s. An agent that has not "
-				     "synced since the authority was prepared will need a new trust bundle",
+				     "synced since the authority was prepared will need a new trust bundle, unless it "
+				     "can follow a CA handover",
 				     printable(authority_id),
 				     go_time_utc(status->waiting_authorities[i]->ripe_at, when));
 }

@@ -138,6 +138,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	TRY(check_credentials(cli, &plan, err));
 	plan.n_problems = authorities_member_problems(cli, &plan.problems);
 	TRY(rotation_agents_fetch(cli, all->now, NULL, &plan.agents, err));
+	policy.has_handovers = rotation_has_handovers(cli, &plan.agents, all->now);
 	rotation_policy_update(&policy, all, cli->arena);
 	if ((plan.kinds[true] || policy.exchange_ttl_s != 0) && !o->emergency)
 		TRY(rotation_longest_ttls(cli, &policy.jwt_ttl_s, &policy.exchange_ttl_s, err));
@@ -159,10 +160,10 @@ static const struct flag flags[] = {
 	FLAG_BOOL(struct rotate_options, yes, "yes", "Do not ask for confirmation"),
 	FLAG_BOOL(struct rotate_options, restart, "restart",
 		  "Do not continue an unfinished rotation, but also replace the keys that it has created"),
-	FLAG_BOOL(
-		struct rotate_options, emergency, "emergency",
-		"After a compromise: wait only briefly, and only for agents, and also revoke upstream roots that no "
-		"member uses. Offline agents, JWT-SVIDs in use and federated trust domains can fail. Implies -restart"),
+	FLAG_BOOL(struct rotate_options, emergency, "emergency",
+		  "After a compromise: wait only briefly, and only for agents, and also revoke upstream roots that no "
+		  "member uses. JWT-SVIDs in use, federated trust domains and SPIRE's offline agents can fail. "
+		  "Implies -restart"),
 	FLAG_BOOL(struct rotate_options, foreign, "foreign",
 		  "Also revoke authorities that no node is known to have created, such as the JWT keys of nested "
 		  "servers. Implies -restart"),

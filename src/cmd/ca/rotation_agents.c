@@ -2,14 +2,19 @@
 #include "cmd/ca/rotation_agents.h"
 
 #include "base/clock.h"
+#include "base/span_text.h"
+#include "bundle/ca_handover.h"
 #include "cli/listing.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
 #include "cmd/history_client.h"
 #include "config/oidc.h"
+#include "proto/pb.h"
 #include "store/author.h"
+#include "store/view.h"
 
 #include "agent.pb-c.h"
+#include "bundle.pb-c.h"
 #include "cluster.pb-c.h"
 #include "entry.pb-c.h"
 
@@ -28,6 +33,8 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const ch
 {
 	const char *id = arena_printf(arena, "spiffe://%s%s", agent->id->trust_domain, agent->id->path);
 	const Pb__AgentContact *contact = agent_contacts_find(contacts, id);
+	bool is_in_time = contacts->max_absence_s > 0 &&
+			  agent->x509svid_expires_at > (now_s ?: clock_wall_s()) - contacts->max_absence_s;
 	const struct rotation_agent item = { id,
 					     agent->x509svid_serial_number,
 					     agent->x509svid_expires_at,
@@ -35,11 +42,16 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const ch
 					     contact != NULL && contact->connected,
 					     contact,
 					     name[0] != '\0' ? name : NULL,
-					     agent->can_reattest };
+					     agent->can_reattest,
+					     is_in_time && text_after(agent->agent_version, RETURNING_AGENT) != NULL };
 
-	if (agent->banned || !rotation_agent_counts(&item, now_s))
+	if (agent->banned)
 		return;
-	ARENA_PUSH(arena, agents->items, agents->n, item);
+	/* The record of an agent that attests again does not show which program it runs. */
+	if (!item.connected && (item.can_return || (item.can_reattest && is_in_time)))
+		ARENA_PUSH(arena, agents->away, agents->n_away, item);
+	if (rotation_agent_counts(&item, now_s))
+		ARENA_PUSH(arena, agents->items, agents->n, item);
 }
 
 static int by_id(const void *a, const void *b)
@@ -85,6 +97,7 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
 
 	TRY(agent_contacts_fetch(cli, &contacts, err));
 	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = mask.can_reattest = true;
+	mask.agent_version = true;
 	mask.selectors = mask.attestation_type = earlier == NULL;
 	request.output_mask = &mask;
 	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
@@ -101,8 +114,23 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
 
 		agents.items[i].name = known != NULL ? known->name : NULL;
 	}
+	agents.max_absence_s = contacts->max_absence_s;
 	*out = agents;
 	return CODE_OK;
+}
+
+bool rotation_has_handovers(struct cli *cli, const struct rotation_agents *agents, int64_t now_s)
+{
+	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	const Pb__Bundle *bundle;
+
+	if (agents->max_absence_s == 0 ||
+	    cli_call(cli, RPC(GetBundle, &request, &bundle), &(struct err){ 0 }) != CODE_OK)
+		return false;
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+		if (ca_handover_until_s(pb_span(bundle->x509_authorities[i]->asn1), bundle->trust_domain) > now_s)
+			return true;
+	return false;
 }
 
 enum code rotation_longest_ttls(struct cli *cli, int64_t *jwt_s, int64_t *exchange_s, struct err *err)

@@ -15,11 +15,16 @@ struct rotation_agent {
 	const Pb__AgentContact *contact; /* NULL: it has not called any member that answers */
 	const char *name;                /* NULL: none is known */
 	bool can_reattest;
+	bool can_return; /* with its keys, if its SVID expires or is rejected */
 };
 
 struct rotation_agents {
 	struct rotation_agent *items;
 	size_t n;
+	/* Those that are not connected and may follow CA handovers, whether they count or not. */
+	struct rotation_agent *away;
+	size_t n_away;
+	int64_t max_absence_s;
 };
 
 /* Whether the agent can still call a server with its SVID. */
@@ -31,6 +36,9 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, const struct rot
 				struct rotation_agents *out, struct err *err);
 
 const struct rotation_agent *rotation_agents_find(const struct rotation_agents *agents, const char *id); /* or NULL */
+
+/* Whether the trust bundle has a CA that may sign CA handovers. False if that is unknown. */
+bool rotation_has_handovers(struct cli *cli, const struct rotation_agents *agents, int64_t now_s);
 
 /* Raises *jwt_s to the longest JWT TTL of any entry, and *exchange_s, unless it is 0, to the longest X.509 TTL of an
  * entry for the token exchange. */

@@ -273,6 +273,39 @@ static void warn_of_partners(struct lines *warnings, const struct rotation_plan 
 				   "`bundle show` with each partner's `bundle list`");
 }
 
+bool rotation_exposes_absent(const struct rotation_plan *plan)
+{
+	return plan->policy->emergency && plan->kinds[false] && plan->policy->has_handovers;
+}
+
+static void warn_of_absent(struct lines *warnings, const struct rotation_plan *plan,
+			   const struct rotation_agents *agents)
+{
+	struct name_list names = { 0 };
+
+	for (size_t i = 0; i < agents->n_away && rotation_exposes_absent(plan); i++)
+		name_list_add(&names, agents->away[i].name ?: agents->away[i].id, warnings->arena);
+	if (names.n > 0)
+		ADD_LINE(
+			warnings,
+			"these agents are away, and can return: %s. Until such an agent has reached the cluster, a thief "
+			"of the old CA keys can pose as the cluster on its network path. Start these agents on a network "
+			"that you trust, and evict those that are retired",
+			name_list_text(&names, warnings->arena));
+}
+
+static void warn_of_agent_wait(struct lines *warnings, const struct rotation_plan *plan)
+{
+	bool all_return = plan->policy->has_handovers;
+
+	for (size_t i = 0; i < plan->agents.n; i++)
+		all_return &= plan->agents.items[i].can_return;
+	if (plan->policy->agent_wait_s != 0 && !all_return)
+		ADD_LINE(warnings, "an agent that does not sync within %s will need a new trust bundle and token%s",
+			 duration_rounded(plan->policy->agent_wait_s, warnings->arena),
+			 plan->policy->has_handovers ? ", unless it runs this release of " NAME "-agent" : "");
+}
+
 static struct lines list_warnings(const struct rotation_plan *plan, struct arena *arena)
 {
 	struct lines warnings = { .arena = arena };
@@ -280,9 +313,8 @@ static struct lines list_warnings(const struct rotation_plan *plan, struct arena
 	warn_of_remainder(&warnings, plan);
 	warn_of_delays(&warnings, plan);
 	warn_of_partners(&warnings, plan);
-	if (plan->policy->agent_wait_s != 0)
-		ADD_LINE(&warnings, "an agent that does not sync within %s will need a new trust bundle and token",
-			 duration_rounded(plan->policy->agent_wait_s, arena));
+	warn_of_agent_wait(&warnings, plan);
+	warn_of_absent(&warnings, plan, &plan->agents);
 	if (plan->policy->emergency)
 		ADD_LINE(&warnings,
 			 "with -emergency, JWT-SVIDs that are in use become invalid. Federated trust domains, "
@@ -397,22 +429,25 @@ void rotation_print_result(const struct rotation_plan *plan, const struct rotati
 {
 	const Pb__Authorities *after = result->after;
 	struct lines warnings = { .arena = arena };
-	OWN_BUF replaced = { 0 }, authorities = { 0 };
+	OWN_BUF replaced = { 0 }, authorities = { 0 }, away = { 0 };
 
 	warn_of_remainder(&warnings, plan);
 	warn_of_adoptions(&warnings, &result->adopted);
-	if (result->skipped != NULL)
+	warn_of_absent(&warnings, plan, &result->agents);
+	if (result->stranded != NULL)
 		ADD_LINE(&warnings, "these agents did not sync in time, and may need a new trust bundle and token: %s",
-			 result->skipped);
+			 result->stranded);
 	if (json) {
 		put_replaced(&replaced, plan);
 		for (size_t i = 0; i < after->n_authorities; i++)
 			authority_put_json(&authorities, after->authorities[i]);
+		for (size_t i = 0; i < result->agents.n_away && rotation_exposes_absent(plan); i++)
+			json_write(&away, J_STR(NULL, result->agents.away[i].id));
 		print_object(stdout, J_BOOL("dry_run", false), J_BOOL("resumed", plan->resumes),
 			     J_NUM("elapsed_s", result->elapsed_s), J_ARRAY("replaced", J_FROM(&replaced)),
 			     J_ARRAY("authorities", J_FROM(&authorities)),
 			     J_STRINGS("adopted_agents", result->adopted.ids, result->adopted.n),
-			     J_STRINGS("warnings", warnings.items, warnings.n));
+			     J_ARRAY("away_agents", J_FROM(&away)), J_STRINGS("warnings", warnings.items, warnings.n));
 		return;
 	}
 	printf("Rotated %s in %s.\n", subject(plan, arena), duration_rounded(result->elapsed_s, arena));
@@ -420,6 +455,7 @@ void rotation_print_result(const struct rotation_plan *plan, const struct rotati
 	       "Without that block, run `" NAME " snapshot save`.\n");
 	if (revokes_cas(plan))
 		printf("Replace bootstrap bundles, unused tokens that pin the old CAs, and SVIDs from `" NAME
-		       " x509 mint`.\nAgents whose SVID had already expired need a new trust bundle.\n");
+		       " x509 mint`.\n%s whose SVID had already expired need a new trust bundle.\n",
+		       plan->policy->has_handovers ? "SPIRE's agents" : "Agents");
 	print_warnings(&warnings);
 }

@@ -20,14 +20,18 @@ struct rotation_plan {
 /* Only the new CAs show whether the members still use an upstream root. */
 bool rotation_may_revoke_roots(const struct rotation_plan *plan);
 
+/* Whether the CA keys count as stolen, and agents that are away would accept their CA handovers. */
+bool rotation_exposes_absent(const struct rotation_plan *plan);
+
 void rotation_print_plan(const struct rotation_plan *plan, FILE *out, struct arena *arena);
 void rotation_print_plan_json(const struct rotation_plan *plan, struct arena *arena);
 
 struct rotation_result {
 	const Pb__Authorities *after;
 	int64_t elapsed_s;
-	const char *skipped;           /* the agents that the rotation did not wait for, or NULL */
+	const char *stranded;          /* the agents that it did not wait for, and that may not return; or NULL */
 	struct adopted_agents adopted; /* only after an emergency rotation of the CAs */
+	struct rotation_agents agents; /* at the end, if rotation_exposes_absent */
 };
 void rotation_print_result(const struct rotation_plan *plan, const struct rotation_result *result, bool json,
 			   struct arena *arena);

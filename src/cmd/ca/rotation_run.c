@@ -37,7 +37,7 @@ struct run {
 	int64_t began_ms;
 	struct rotation_progress progress[2];
 	struct announcement waits[2], retry;
-	const char *skipped;
+	const char *stranded;
 	bool is_held_up;        /* this round has announced a wait that an unhealthy member can cause */
 	struct buf failed_step; /* the step that `failures` counts */
 	unsigned failures, restarts;
@@ -249,7 +249,8 @@ static enum code advance(struct run *run, struct round *round, bool jwt, struct 
 	wait = rotation_check(policy, progress, &step, round->all, &round->agents, arena);
 	if (wait.skipped != NULL) {
 		say(run, rotation_kind_label(jwt), arena_printf(arena, "No longer waiting for %s", wait.skipped));
-		run->skipped = arena_strdup(run->cli->arena, wait.skipped);
+		if (wait.stranded != NULL)
+			run->stranded = arena_strdup(run->cli->arena, wait.stranded);
 	}
 	if (wait.reason != WAIT_NOTHING) {
 		announce(run, &run->waits[jwt], rotation_kind_label(jwt), &wait);
@@ -397,10 +398,13 @@ static void note_revoked_roots(const struct rotation_plan *plan, const Pb__Autho
 static void print_result(const struct run *run, const Pb__Authorities *after)
 {
 	const struct rotation_plan *plan = run->plan;
-	struct rotation_result result = { after, (clock_mono_ms() - run->began_ms) / 1000, run->skipped };
+	struct rotation_result result = { after, (clock_mono_ms() - run->began_ms) / 1000, run->stranded };
 
 	if (plan->policy->emergency && plan->kinds[false])
 		result.adopted = rotation_adopted_agents(run->cli, after->now);
+	if (!rotation_exposes_absent(plan) ||
+	    rotation_agents_fetch(run->cli, after->now, NULL, &result.agents, &(struct err){ 0 }) != CODE_OK)
+		result.agents = plan->agents;
 	note_revoked_roots(plan, after);
 	rotation_print_result(plan, &result, cli_json(run->cli), run->cli->arena);
 }

@@ -199,7 +199,7 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 	bool renews = step->action == ACTION_REVOKE && !step->targets[0]->jwt;
 	int64_t limit_s = policy->agent_wait_s != 0 ? progress->began_at_s + policy->agent_wait_s : INT64_MAX;
 	int64_t until_s = 0;
-	struct name_list late = { 0 };
+	struct name_list late = { 0 }, stranded = { 0 };
 
 	for (size_t i = 0; i < agents->n; i++) {
 		const struct rotation_agent *agent = &agents->items[i];
@@ -209,13 +209,17 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 
 		if (!lacks_bundle && !lacks_svid)
 			continue;
-		name_list_add(&late, agent->connected ? name : arena_printf(arena, "%s (not connected)", name), arena);
+		name = agent->connected ? name : arena_printf(arena, "%s (not connected)", name);
+		name_list_add(&late, name, arena);
+		if (!agent->can_return || !policy->has_handovers)
+			name_list_add(&stranded, name, arena);
 		until_s = MAX(until_s, agent->expires_at_s);
 	}
 	progress->has_agents = agents->n > 0;
 	if (late.n == 0 || all->now >= limit_s) {
 		progress->agents_ready_at_s = all->now;
-		return (struct rotation_wait){ .skipped = name_list_text(&late, arena) };
+		return (struct rotation_wait){ .skipped = name_list_text(&late, arena),
+					       .stranded = name_list_text(&stranded, arena) };
 	}
 	return (struct rotation_wait){
 		WAIT_AGENTS,

@@ -23,6 +23,7 @@ struct rotation_policy {
 	int64_t svid_wait_s;   /* for workloads to get and load new X509-SVIDs */
 	bool emergency;        /* wait only for agents and their workloads */
 	bool has_downstream;
+	bool has_handovers;              /* so agents that can return need no help if they miss the rotation */
 	struct name_list bundle_readers; /* the kinds of clients, other than agents, that get the trust bundle */
 	int64_t spread_s;                /* how long such clients need to receive a change */
 	int64_t istio_ttl_s;             /* 0: Istio is not served */
@@ -67,6 +68,7 @@ struct rotation_wait {
 	const char *names;   /* the agents or members that hold it up; NULL: none */
 	const char *skipped; /* agents for which it has just stopped waiting; NULL: none */
 	size_t n_agents;     /* that hold it up */
+	const char *stranded; /* those of `skipped` that may not return by themselves; NULL: none */
 };
 
 /* Starts the waits again if the step has a new action or a new target. `arena` must live as long as `progress`. */

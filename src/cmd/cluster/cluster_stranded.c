@@ -76,7 +76,7 @@ static bool warn_of_revocation(struct cli *cli, const struct rotation_agents *ag
 	struct agent_group absent = { 0 };
 
 	for (const struct rotation_agent *agent = agents->items; agent < agents->items + agents->n; agent++)
-		if (!agent->connected && !agent->can_reattest && agent->expires_at_s > lost_s)
+		if (!agent->connected && !agent->can_reattest && !agent->can_return && agent->expires_at_s > lost_s)
 			add(&absent, agent);
 	print_group(&absent, arena_printf(cli->arena,
 					  is_lost ? "may have renewed at %s while it was cut off"

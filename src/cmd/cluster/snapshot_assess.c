@@ -4,17 +4,41 @@
 #include "authority/slots.h"
 #include "authority/upstream.h"
 #include "base/clock.h"
+#include "base/gotext.h"
 #include "base/gotime.h"
 #include "cli/terminal.h"
 #include "config/settings.h"
+#include "store/view.h"
 
+#include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 
 #define NEW_CA                                                                                                         \
 	"a restored server creates a new CA, so every agent needs a new bootstrap bundle, and agents that attested "   \
 	"with a join token need a new token"
 
+enum { DEFAULT_MAX_ABSENCE_S = 90 * 24 * 3600 };
+
 /* --- assessing --- */
+
+static int64_t max_absence_s(const struct snapshot_file *file, struct arena *arena)
+{
+	struct settings settings;
+	int64_t ns;
+
+	if (file->config != NULL)
+		return file->config->max_absence_s;
+	settings = settings_split(file->about.head->node_settings, arena);
+	for (const struct shared_setting *at = settings.items; at < settings.items + settings.n; at++) {
+		const char *value = at->value + (at->value[0] == '"');
+
+		if (strcmp(at->key, "server.max_absence") == 0 &&
+		    go_parse_duration(arena_strndup(arena, value, strcspn(value, "\"")), &ns, NULL) == CODE_OK)
+			return ns / GO_SECOND;
+	}
+	return DEFAULT_MAX_ABSENCE_S;
+}
 
 static void choose_node(struct assessment *a, const struct restore_node *node)
 {
@@ -24,12 +48,14 @@ static void choose_node(struct assessment *a, const struct restore_node *node)
 	a->node = node;
 	a->validity = a->ignores_upstream ? validity_without_upstream(authorities, node->id)
 					  : validity_of(authorities, node->id);
+	if (a->max_absence_s == 0)
+		a->validity.hands_over_until_s = 0;
 	if (a->validity.expires_s == 0)
 		a->ca = CA_NONE;
 	else if (now_s + BEGINS_SOON_S < a->validity.begins_s)
 		a->ca = CA_FUTURE;
 	else if (now_s >= a->validity.expires_s)
-		a->ca = CA_EXPIRED;
+		a->ca = now_s < a->validity.hands_over_until_s ? CA_LATE : CA_EXPIRED;
 	else
 		a->ca = now_s >= a->validity.usable_until_s ? CA_OUTDATED : CA_USABLE;
 }
@@ -76,6 +102,7 @@ enum code assessment_make(const struct snapshot_file *file, const char *as, stru
 {
 	struct assessment a = { .file = file, .arena = arena, .keys = KEYS_NOT_INCLUDED };
 
+	a.max_absence_s = max_absence_s(file, arena);
 	list_candidates(&a, as);
 	if (a.n_candidates == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the snapshot has no member named '%s'", as);
@@ -127,6 +154,81 @@ const char *assessment_as(const struct assessment *a)
 	return strcmp(a->node->id, a->file->about.head->node_id) == 0 ? NULL : a->node->name;
 }
 
+/* --- agents --- */
+
+static const Pb__AgentSvid *newest_svid(const Pb__SnapshotAgent *agent)
+{
+	return agent->renewed != NULL && agent->renewed->serial[0] != '\0' ? agent->renewed : agent->svid;
+}
+
+static bool depends_on_token(const Pb__SnapshotAgent *agent)
+{
+	return !agent->can_reattest && agent->svid != NULL && agent->svid->serial[0] != '\0';
+}
+
+/* Until when the restored node accepts the agent's return, and the agent can verify that node. 0: it cannot return. */
+static int64_t return_until_s(const struct assessment *a, const Pb__SnapshotAgent *agent)
+{
+	const struct agent_record record = { .agent_version = agent->agent_version,
+					     .serial = agent->svid->serial,
+					     .not_after = newest_svid(agent)->not_after };
+
+	return MIN(agent_return_until(&record, a->max_absence_s),
+		   MAX(a->validity.expires_s, a->validity.hands_over_until_s));
+}
+
+/* An agent that had missed its renewal was already offline. It may be retired, so it sets no deadline. */
+int64_t assessment_agent_deadline(const Pb__SnapshotAgent *agent, int64_t taken_at, int64_t until_s)
+{
+	const Pb__AgentSvid *svid = newest_svid(agent);
+
+	if (!depends_on_token(agent) || svid->not_after <= taken_at)
+		return 0;
+	if (svid->not_before > 0 && taken_at > 0 &&
+	    svid->not_after - taken_at < (svid->not_after - svid->not_before) / 4)
+		return 0;
+	return MAX(svid->not_after, until_s);
+}
+
+static void add_agent(const struct assessment *a, const Pb__SnapshotAgent *agent, bool new_ca,
+		      struct restored_agents *out)
+{
+	int64_t until_s = new_ca ? 0 : return_until_s(a, agent);
+	int64_t deadline_s = assessment_agent_deadline(agent, a->file->about.head->taken_at, until_s);
+
+	out->cannot_return += until_s <= clock_wall_s();
+	if (deadline_s != 0 && (out->deadline_s == 0 || deadline_s < out->deadline_s))
+		out->deadline_s = deadline_s;
+}
+
+enum code assessment_read_agents(const struct assessment *a, bool new_ca, struct restored_agents *out, struct err *err)
+{
+	OWN_STRUCT(snapshot) in = NULL;
+	enum snapshot_kind kind;
+
+	*out = (struct restored_agents){ 0 };
+	TRY(snapshot_open(a->file->path, &in, err));
+	do {
+		OWN_STRUCT(arena) arena = arena_new();
+		const Pb__SnapshotAgent *agent;
+		struct span bytes;
+
+		TRY(snapshot_next(in, &kind, &bytes, err));
+		agent = kind == SNAPSHOT_AGENT ? snapshot_message(kind, bytes, arena) : NULL;
+		if (agent != NULL && depends_on_token(agent))
+			add_agent(a, agent, new_ca, out);
+	} while (kind != SNAPSHOT_END);
+	return CODE_OK;
+}
+
+const char *assessment_agents_text(const struct restored_agents *agents, struct arena *arena)
+{
+	if (agents->cannot_return == 0)
+		return "0 agents";
+	return arena_printf(arena, "%" PRIu64 " %s (such an agent needs a new token once its SVID has expired)",
+			    agents->cannot_return, cli_plural(agents->cannot_return, "agent", "agents"));
+}
+
 /* --- errors and warnings --- */
 
 static const char *time_text(const struct assessment *a, int64_t time_s)
@@ -157,6 +259,9 @@ enum code assessment_check(const struct assessment *a, bool needs_keys, struct e
 			       "the root CA in this backup expired at %s: agents that do not already trust the "
 			       "upstream CA's current root need a new bootstrap bundle",
 			       time_text(a, a->validity.expires_s));
+	if (a->ca == CA_EXPIRED && a->validity.hands_over_until_s != 0)
+		return err_set(err, rc, "the CAs in this backup expired at %s, and max_absence ended at %s: " NEW_CA,
+			       time_text(a, a->validity.expires_s), time_text(a, a->validity.hands_over_until_s));
 	if (a->ca == CA_EXPIRED)
 		return err_set(err, rc, "the CAs in this backup expired at %s: " NEW_CA,
 			       time_text(a, a->validity.expires_s));
@@ -213,11 +318,16 @@ enum code assessment_check_upstream(const struct assessment *a, const struct con
 void assessment_warn_outdated(const struct assessment *a)
 {
 	if (a->ca == CA_OUTDATED)
+		terminal_say("Warning: this backup was usable until %s. If the cluster ran beyond that time, it "
+			     "activated CAs that the backup lacks, and agents may need a new token after a restore. In "
+			     "that case, prefer a newer backup",
+			     time_text(a, a->validity.usable_until_s));
+	if (a->ca == CA_LATE)
 		terminal_say(
-			"Warning: this backup was usable until %s. If the cluster ran beyond that time, it "
-			"activated CAs that the backup lacks, and after a restore agents that attested with a join "
-			"token may need a new token. Prefer a newer backup",
-			time_text(a, a->validity.usable_until_s));
+			"Warning: the CAs in this backup expired at %s, so a restored server creates a new CA. If "
+			"the cluster was lost before %s, " NAME "-agent and Trefoil partners follow automatically. "
+			"Otherwise, use a newer backup. SPIRE's agents and all other clients need the new trust bundle",
+			time_text(a, a->validity.expires_s), time_text(a, a->validity.usable_until_s));
 }
 
 void assessment_warn(const struct assessment *a)
@@ -242,7 +352,9 @@ static const char *usable_text(const struct assessment *a)
 
 	if (a->ca == CA_NONE)
 		return "never (the node had no CA)";
-	if (a->ca == CA_OUTDATED || a->ca == CA_EXPIRED)
+	if (a->ca >= CA_OUTDATED && clock_wall_s() < a->validity.hands_over_until_s)
+		return arena_printf(a->arena, "%s (the cluster must have been lost by then)", time);
+	if (a->ca >= CA_OUTDATED)
 		return arena_printf(a->arena, "%s (this time has passed)", time);
 	return arena_printf(a->arena, "%s (restores without bootstrapping agents again%s)", time, condition);
 }
@@ -299,6 +411,8 @@ void assessment_print(const struct assessment *a, FILE *out)
 	if (a->ca != CA_NONE)
 		fprintf(out, "CA expiry        : %s%s\n", time_text(a, a->validity.expires_s),
 			a->validity.upstream ? " (the upstream root CA)" : "");
+	if (a->validity.hands_over_until_s != 0)
+		fprintf(out, "Restore before   : %s\n", time_text(a, a->validity.hands_over_until_s));
 	print_files(needed_files(a, true), "required", out);
 	print_files(needed_files(a, false), "without it, a feature stays off", out);
 	for (size_t i = 0; i < a->file->about.head->n_unshared; i++)
@@ -324,13 +438,13 @@ const char *assessment_json(const struct assessment *a)
 					    [KEYS_IN_KEY_MANAGER] = "key_manager",
 					    [KEYS_MISMATCH] = "mismatch",
 					    [KEYS_MATCH] = "match" };
-	static const char *const states[] = { [CA_NONE] = "no_ca",
-					      [CA_FUTURE] = "not_yet_valid",
-					      [CA_USABLE] = "usable",
-					      [CA_OUTDATED] = "outdated",
-					      [CA_EXPIRED] = "expired" };
+	static const char *const states[] = {
+		[CA_NONE] = "no_ca", [CA_FUTURE] = "not_yet_valid", [CA_USABLE] = "usable", [CA_OUTDATED] = "outdated",
+		[CA_LATE] = "late",  [CA_EXPIRED] = "expired"
+	};
 	const struct strings required = needed_files(a, true), optional = needed_files(a, false);
 	const Pb__SnapshotHead *head = a->file->about.head;
+	int64_t before_s = MAX(a->validity.expires_s, a->validity.hands_over_until_s);
 	bool has_ca = a->ca != CA_NONE;
 
 	return json_text(
@@ -338,7 +452,8 @@ const char *assessment_json(const struct assessment *a)
 		J_STR("key_manager", a->key_manager != NULL ? a->key_manager : ""), J_STR("validity", states[a->ca]),
 		J_STR("usable_until", has_ca ? time_text(a, a->validity.usable_until_s) : ""),
 		J_STR("expires_at", has_ca ? time_text(a, a->validity.expires_s) : ""),
-		J_BOOL("upstream", a->validity.upstream), J_STRINGS("required_files", required.items, required.n),
+		J_STR("restore_before", has_ca ? time_text(a, before_s) : ""), J_BOOL("upstream", a->validity.upstream),
+		J_STRINGS("required_files", required.items, required.n),
 		J_STRINGS("optional_files", optional.items, optional.n),
 		J_STRINGS("unshared_settings", head->unshared, head->n_unshared));
 }

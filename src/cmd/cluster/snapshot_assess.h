@@ -19,6 +19,7 @@ enum ca_state {
 	CA_FUTURE,   /* before begins_s, so a clock is wrong */
 	CA_USABLE,   /* before usable_until_s */
 	CA_OUTDATED, /* before expires_s */
+	CA_LATE,     /* expired, but before hands_over_until_s: agents follow CA handovers to a new CA */
 	CA_EXPIRED,
 };
 
@@ -32,6 +33,7 @@ struct assessment {
 	bool ignores_upstream;
 	bool skips_keys;          /* the restore writes only the state */
 	struct validity validity; /* of that node */
+	int64_t max_absence_s;    /* of the restored node */
 	enum ca_state ca;
 	enum keys_state keys;
 	enum key_coverage coverage;
@@ -62,10 +64,22 @@ enum code assessment_check(const struct assessment *assessment, bool needs_keys,
  * cannot be read. Does nothing unless both the snapshot and the configuration have an upstream CA. */
 enum code assessment_check_upstream(const struct assessment *assessment, const struct config *config, struct err *err);
 
-/* Warns on standard error if the backup is past usable_until_s, but has not expired. */
+/* Warns on standard error if the backup is past usable_until_s, but can still be restored. */
 void assessment_warn_outdated(const struct assessment *assessment);
 /* The same, and also warns of what assessment_check finds. */
 void assessment_warn(const struct assessment *assessment);
+
+/* What a restore means for the agents that are not banned, and cannot attest again by themselves. */
+struct restored_agents {
+	uint64_t cannot_return; /* those that need a new token if their SVID expires, or has expired */
+	int64_t deadline_s;     /* when the first agent that was online needs a new token; 0: never */
+};
+/* Reads the whole snapshot. `new_ca`: the restored node has no CA that agents trust. */
+enum code assessment_read_agents(const struct assessment *assessment, bool new_ca, struct restored_agents *out,
+				 struct err *err);
+/* The same for one agent: the deadline, or 0. */
+int64_t assessment_agent_deadline(const Pb__SnapshotAgent *agent, int64_t taken_at, int64_t return_until_s);
+const char *assessment_agents_text(const struct restored_agents *agents, struct arena *arena); /* of cannot_return */
 
 /* The `Key : value` lines, and the same as members of a JSON object, for J_RAW. */
 void assessment_print(const struct assessment *assessment, FILE *out);

@@ -42,6 +42,7 @@ struct rebuild {
 	struct missing_keys missing; /* of the assessment's node */
 	bool writes_keys;
 	bool new_ca; /* -newCA has overridden a refusal */
+	struct restored_agents agents;
 	const char *data_dir;
 	struct offline_restored made;
 };
@@ -214,6 +215,9 @@ static const char *remedy(const struct rebuild *r)
 		return "Correct the clock";
 	if (a->ignores_upstream && validity_of(&r->file->authorities, a->node->id).upstream)
 		return "This backup was taken with an upstream CA, so add its UpstreamAuthority to the configuration";
+	if (a->ca == CA_EXPIRED && a->max_absence_s == 0 &&
+	    clock_wall_s() < validity_of(&r->file->authorities, a->node->id).hands_over_until_s)
+		return "Restore a newer backup, or use a configuration whose max_absence is not 0";
 	if (a->ca == CA_NONE || a->ca == CA_EXPIRED)
 		return "Restore a newer backup";
 	if (a->validity.upstream)
@@ -416,7 +420,7 @@ static void print_next_steps(const struct rebuild *r)
 		printf("  %u. Give each agent that cannot reconnect a new bootstrap bundle from `" NAME
 		       " bundle show`.\n",
 		       ++step);
-	printf("  %u. Help the agents that must attest again, for example because their SVID has expired "
+	printf("  %u. Enroll the agents again that cannot return, or that first enrolled after the backup "
 	       "(docs/incidents/agents-after-outage.md).\n",
 	       ++step);
 	if (config != NULL ? config->cluster.enabled && !is_pod : r->file->authorities.n_members > 0)
@@ -441,7 +445,8 @@ static void print_made(const struct rebuild *r, const char *data_dir, const stru
 			     J_NUM("relationships", report->relationships), J_NUM("roles", made->snapshot.end->roles),
 			     J_NUM("members_removed", report->members), J_STR("digest", digest),
 			     J_STR("file", r->file->name), J_RAW(NULL, assessment_json(&r->assessment)),
-			     J_STR("keys_path", keys_path(r)), J_BOOL("new_ca", r->new_ca));
+			     J_STR("keys_path", keys_path(r)), J_BOOL("new_ca", r->new_ca),
+			     J_NUM("agents_cannot_return", r->agents.cannot_return));
 		return;
 	}
 	printf("Restored         : %s, cluster %s, epoch %" PRIu64 ", revision %" PRIu64 "\n", data_dir,
@@ -451,6 +456,7 @@ static void print_made(const struct rebuild *r, const char *data_dir, const stru
 	printf("Entries          : %" PRIu64 "\n", report->entries);
 	printf("Agents           : %" PRIu64 " (%" PRIu64 " may present one SVID that is newer than the snapshot)\n",
 	       report->agents, report->marked);
+	printf("Cannot return    : %s\n", assessment_agents_text(&r->agents, r->cli->arena));
 	printf("Federated bundles: %" PRIu64 "\n", made->snapshot.end->bundles);
 	printf("Relationships    : %" PRIu64 "\n", report->relationships);
 	if (made->snapshot.end->roles > 0)
@@ -475,15 +481,22 @@ static enum code dry_run(const struct rebuild *r, struct err *err)
 		print_object(stdout, J_BOOL("dry_run", true), J_STR("data_dir", data_dir),
 			     J_RAW(NULL, snapshot_json(r->file, r->cli->arena)),
 			     J_RAW(NULL, assessment_json(&r->assessment)), J_STR("keys_path", keys_path(r)),
-			     J_BOOL("new_ca", r->new_ca));
+			     J_BOOL("new_ca", r->new_ca), J_NUM("agents_cannot_return", r->agents.cannot_return));
 		return rc;
 	}
 	snapshot_print_summary(r->file, r->cli->arena, stdout);
 	assessment_print(&r->assessment, stdout);
+	printf("Cannot return    : %s\n", assessment_agents_text(&r->agents, r->cli->arena));
 	if (rc == CODE_OK)
 		printf("Would restore    : the state to %s%s%s\n", data_dir,
 		       keys_path(r)[0] != '\0' ? ", and the keys to " : "", keys_path(r));
 	return rc;
+}
+
+/* -newCA also overrides the lack of only one key, or of the JWT keys. */
+static bool keeps_a_ca(const struct assessment *a)
+{
+	return a->coverage >= COVERS_A_CA && a->ca != CA_FUTURE && !a->validity.upstream;
 }
 
 enum code snapshot_rebuild_check(struct cli *cli, const struct rebuild_options *options,
@@ -500,6 +513,7 @@ enum code snapshot_rebuild_check(struct cli *cli, const struct rebuild_options *
 		umask(umask(0) | 0027); /* as the server does */
 		TRY(check_with_config(r, err));
 	}
+	TRY(assessment_read_agents(&r->assessment, r->new_ca && !keeps_a_ca(&r->assessment), &r->agents, err));
 	TRY(partners_read(&partners, PARTNER_IN_FILE, file->path, err));
 	restore_warn_bundles(&partners, false);
 	*out = r;
@@ -509,6 +523,11 @@ enum code snapshot_rebuild_check(struct cli *cli, const struct rebuild_options *
 bool snapshot_rebuild_has_new_ca(const struct rebuild *r)
 {
 	return r->new_ca;
+}
+
+struct restored_agents snapshot_rebuild_agents(const struct rebuild *r)
+{
+	return r->agents;
 }
 
 enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *options, const struct snapshot_file *file,

@@ -30,6 +30,7 @@ struct rebuild;
 enum code snapshot_rebuild_check(struct cli *cli, const struct rebuild_options *options,
 				 const struct snapshot_file *file, struct rebuild **out, struct err *err);
 bool snapshot_rebuild_has_new_ca(const struct rebuild *rebuild); /* -newCA has overridden a refusal */
+struct restored_agents snapshot_rebuild_agents(const struct rebuild *rebuild);
 enum code snapshot_rebuild_write(struct rebuild *rebuild, struct err *err);
 
 /* Offers the assessment the keys that the KeyManager of the file's configuration already has. */

@@ -336,7 +336,7 @@ static const struct flag restore_flags[] = {
 		    "Offline: name of the member whose keys the restored node uses (default: the member whose keys "
 		    "match, or else the member that took the snapshot)"),
 	FLAG_BOOL(struct restore_options, new_ca, "newCA",
-		  "With -config: restore even if the keys are missing, do not match or have expired. Every agent then "
+		  "With -config: restore even if the keys are missing, do not match or are too old. Every agent then "
 		  "needs a new bootstrap bundle"),
 	FLAG_BOOL(struct restore_options, online, "online",
 		  "Restore into the running cluster, and use -config only to find the backup"),

@@ -441,7 +441,6 @@ const struct checklist_item checklist[] = {
 	  "approval_missing",
 	  .check_member = check_lifetimes },
 	{ "root-key", "The root key is offline, in two places", "deploy/upstream-ca.md" },
-	{ "agent-ttl", "agent_ttl covers the longest outage", "incidents/agents-after-outage.md" },
 	{ "max-staleness", "max_staleness and fail_closed fit your needs", "architecture.md#without-quorum" },
 
 	{ "key-encryption", "The CA keys are encrypted, or in an HSM or KMS", "deploy/key-storage.md",
@@ -472,8 +471,6 @@ const struct checklist_item checklist[] = {
 	{ "backup-storage", "Backups are off the cluster's machines", "operate/backup-restore.md#schedule-backups" },
 	{ "backup-key", "Two verified copies of the backup key exist", "operate/backup-restore.md#verify-a-backup" },
 	{ "other-copies", "You have copies of what a backup lacks", "deploy/production-checklist.md#backups" },
-	{ "restore-time", "You can restore while a backup is usable",
-	  "operate/backup-restore.md#how-old-a-backup-may-be" },
 	{ "volume-snapshots", "You do not rely on volume snapshots", "incidents/disaster-recovery.md" },
 
 	{ "metrics", "The metrics of every node are collected", "operate/monitoring.md#collect-metrics",
@@ -484,6 +481,11 @@ const struct checklist_item checklist[] = {
 	{ "drills", "You have run a failover and a restore drill", "operate/drills.md" },
 	{ "practice", "You have replaced a node, and upgraded", "incidents/replace-node.md" },
 	{ "on-call", "The people on call need no SVID", "incidents/disaster-recovery.md" },
+
+	{ "agent-ttl", "With SPIRE's agents: agent_ttl covers any outage",
+	  "deploy/production-checklist.md#with-spires-agents" },
+	{ "restore-time", "With SPIRE's agents: you can restore in time",
+	  "deploy/production-checklist.md#with-spires-agents" },
 };
 /* clang-format on */
 

@@ -178,7 +178,7 @@ static enum code check_other_cas(struct drill *drill, Pb__ClusterStatus *status,
 	go_time_utc(until_s, when);
 	if (drill->report.kind == DRILL_REPLACE)
 		terminal_say("Warning: %s has the only active CA until %s. Freezing it activates another CA early, "
-			     "which locks out agents that have not received that CA.",
+			     "which locks out SPIRE's agents that have not received that CA.",
 			     printable(drill->local), when);
 	drill_add_note(&drill->report, arena_printf(drill->arena,
 						    "%s had the only active CA, so signing paused while %s was down. "

@@ -3,8 +3,8 @@
  * is started on it, on a socket there and a free port of loopback, and what that serves is compared with the file. The
  * directory goes at the end, whatever came out; so does the server if this process is killed.
  *
- * If the keys match, the server starts with them and must sign with the backup's authorities. Its key file is encrypted
- * for a throwaway identity that exists only in memory. */
+ * If the keys match, the server starts with them and must sign with the backup's authorities, or hand over from
+ * them if they have expired. Its key file is encrypted for a throwaway identity that exists only in memory. */
 #include "cmd/cluster/snapshot_input.h"
 #include "cmd/cluster/snapshot_rebuild.h"
 #include "cmd/commands.h"
@@ -54,6 +54,7 @@ struct drill {
 	int64_t serve_ms;
 	struct snapshot_about before, after;
 	struct assessment assessment;
+	struct restored_agents agents;
 	int identity_fd; /* which the server inherits; -1: the server has no keys */
 	struct drill_signing signing;
 };
@@ -336,15 +337,17 @@ static void print_drill(const struct drill *drill)
 		       end->entries, end->agents, end->bundles, end->relationships);
 		printf("Digest           : sha256:%s\n", digest);
 		assessment_print(&drill->assessment, stdout);
+		printf("Cannot return    : %s\n", assessment_agents_text(&drill->agents, drill->cli->arena));
 		printf("Signing          : %s\n", drill->signing.summary);
 		return;
 	}
-	print_object(
-		stdout, J_BOOL("passed", true), J_STR("file", path), J_NUM("revision", drill->before.head->revision),
-		J_NUM("serve_ms", drill->serve_ms), J_NUM("entries", end->entries), J_NUM("agents", end->agents),
-		J_NUM("bundles", end->bundles), J_NUM("relationships", end->relationships), J_STR("digest", digest),
-		J_RAW(NULL, assessment_json(&drill->assessment)), J_BOOL("x509_svid_verified", drill->signing.x509),
-		J_BOOL("jwt_svid_verified", drill->signing.jwt));
+	print_object(stdout, J_BOOL("passed", true), J_STR("file", path),
+		     J_NUM("revision", drill->before.head->revision), J_NUM("serve_ms", drill->serve_ms),
+		     J_NUM("entries", end->entries), J_NUM("agents", end->agents), J_NUM("bundles", end->bundles),
+		     J_NUM("relationships", end->relationships), J_STR("digest", digest),
+		     J_RAW(NULL, assessment_json(&drill->assessment)),
+		     J_BOOL("x509_svid_verified", drill->signing.x509), J_BOOL("jwt_svid_verified", drill->signing.jwt),
+		     J_NUM("agents_cannot_return", drill->agents.cannot_return));
 }
 
 static enum code drill_all(struct drill *drill, const struct snapshot_file *file, struct err *err)
@@ -425,6 +428,7 @@ static enum code drill_file(struct cli *cli, const void *options, const struct s
 	log_set_level(LOG_ERROR); /* standard output is the report's */
 	TRY(assessment_make(file, "", cli->arena, &drill.assessment, err));
 	rc = check_usable(&drill.assessment, err);
+	rc = rc ?: assessment_read_agents(&drill.assessment, false, &drill.agents, err);
 	if (rc != CODE_OK)
 		return print_failure(&drill, rc, err);
 	interrupt_defer();

@@ -4,10 +4,13 @@
 #include "authority/slots.h"
 #include "base/clock.h"
 #include "base/secret.h"
+#include "bundle.pb-c.h"
+#include "bundle/ca_handover.h"
 #include "bundle/jws.h"
 #include "cli/client.h"
 #include "cmd/admin/csr.h"
 #include "cmd/input/convert.h"
+#include "proto/pb.h"
 #include "svid.pb-c.h"
 
 #include <string.h>
@@ -17,7 +20,7 @@ enum { CALL_MS = 60 * 1000, SVID_TTL_S = 60 };
 bool drill_signing_is_possible(const struct assessment *a)
 {
 	return a->keys == KEYS_MATCH && a->key_manager == NULL && a->ca != CA_FUTURE &&
-	       clock_wall_s() < a->validity.ca_expires_s;
+	       (a->ca == CA_LATE || clock_wall_s() < a->validity.ca_expires_s);
 }
 
 static enum code add_cert(struct certs *chain, const ProtobufCBinaryData *der, struct err *err)
@@ -25,9 +28,38 @@ static enum code add_cert(struct certs *chain, const ProtobufCBinaryData *der, s
 	return certs_parse(&(struct span){ der->data, der->len }, 1, chain, err);
 }
 
+static enum code fetch_handover(void *client, const uint8_t pin[CA_PIN_LEN], struct arena *arena, Pb__CaHandover **out,
+				struct err *err)
+{
+	Pb__CaHandoverRequest request = PB__CA_HANDOVER_REQUEST__INIT;
+
+	request.signer_sha256 = pb_bytes((struct span){ pin, CA_PIN_LEN });
+	TRY(client_call(client, "/" NAME ".agent.v1.News/GetCaHandover", &request, &pb__ca_handover__descriptor, arena,
+			(void **)out, err));
+	return (*out)->content.len > 0 ? CODE_OK : CODE_NOT_FOUND;
+}
+
+/* Does what an agent with the backup's trust bundle would do. */
+static enum code follow_handovers(const struct assessment *a, struct client *client, const Pb__Bundle **bundle,
+				  struct err *err)
+{
+	const Pb__SnapshotHead *head = a->file->about.head;
+	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	Pb__Bundle *offered;
+	struct ca_walk walk;
+
+	if (!ca_walk_begin(&walk, *bundle, head->trust_domain, 0, clock_wall_s(), a->arena))
+		return err_set(err, CODE_FAILED_PRECONDITION, "no CA handover can follow that bundle");
+	TRY(client_rpc(client, RPC(GetBundle, &request, &offered), a->arena, err));
+	TRY(ca_walk_to(walk, offered, fetch_handover, client, err));
+	*bundle = offered;
+	return CODE_OK;
+}
+
 static enum code check_x509(const struct assessment *a, struct client *client, const char *id, struct err *err)
 {
 	Pb__MintX509SVIDRequest request = PB__MINT_X509_SVIDREQUEST__INIT;
+	struct snapshot_authorities trusted = a->file->authorities;
 	const Pb__X509SVID *svid;
 	OWN_CERTS chain = { 0 };
 	OWN_SECRET key = { 0 };
@@ -43,7 +75,9 @@ static enum code check_x509(const struct assessment *a, struct client *client, c
 		return err_set(err, CODE_INTERNAL, "the response has no certificate");
 	for (size_t i = 0; i < svid->n_cert_chain; i++)
 		TRY(add_cert(&chain, &svid->cert_chain[i], err));
-	return validity_verify_chain(&a->file->authorities, &chain, clock_wall_s(), err);
+	if (a->ca == CA_LATE)
+		TRY(follow_handovers(a, client, &trusted.bundle, err));
+	return validity_verify_chain(&trusted, &chain, clock_wall_s(), err);
 }
 
 static enum code check_jwt(const struct assessment *a, struct client *client, const char *id, struct err *err)
@@ -84,7 +118,9 @@ static enum code check_svids(const struct assessment *a, const char *socket, str
 			"the restored server did not sign an X509-SVID that the backup's trust bundle verifies");
 	out->x509 = true;
 	out->summary = "an X509-SVID verifies against the backup's trust bundle; the backup has no valid JWT authority";
-	if (clock_wall_s() >= a->validity.jwt_expires_s)
+	if (a->ca == CA_LATE)
+		out->summary = "CA handovers lead from the backup's trust bundle to the CA of a new X509-SVID";
+	if (a->ca == CA_LATE || clock_wall_s() >= a->validity.jwt_expires_s)
 		return CODE_OK;
 	if (check_jwt(a, client, id, err) != CODE_OK)
 		return err_wrap(err, CODE_FAILED_PRECONDITION,

@@ -83,7 +83,7 @@ static void check_agent(struct chain *chain, const Pb__Agent *agent)
 			       ? " with a new join token, generated with the same -spiffeID as before"
 			       : "");
 	} else if (agent->x509svid_expires_at <= clock_wall_s()) {
-		SAY(chain, LINK_BROKEN, "agent %s must attest again: its SVID expired at %s", name,
+		SAY(chain, LINK_BROKEN, "agent %s has no valid SVID: it expired at %s", name,
 		    go_time_utc(agent->x509svid_expires_at, time));
 		LABEL(chain, "agent expired");
 		ADVISE(chain, "check that the agent is running, and read its log");

@@ -159,10 +159,9 @@ static const struct flag init_flags[] = {
 		    "With -restore: region of the S3 bucket (default: $AWS_REGION)"),
 	FLAG_STRING(struct init_options, restore.endpoint, "endpoint", "",
 		    "With -restore: URL of an S3-compatible service"),
-	FLAG_BOOL(
-		struct init_options, restore.new_ca, "newCA",
-		"With -restore: continue even if the keys are missing, do not match or have expired. Every agent then "
-		"needs a new bootstrap bundle"),
+	FLAG_BOOL(struct init_options, restore.new_ca, "newCA",
+		  "With -restore: continue even if the keys are missing, do not match or are too old. Every agent then "
+		  "needs a new bootstrap bundle"),
 	FLAG_INT(struct init_options, uses, "uses", 2, "Number of nodes that can join with the printed token"),
 	FLAG_DURATION(struct init_options, ttl_ns, "ttl", 600 * GO_SECOND, "How long the printed token is valid"),
 	FLAG_END,

@@ -122,45 +122,6 @@ static enum code find_input(struct restore *r, struct snapshot_input *input, str
 	return CODE_OK;
 }
 
-/* --- the deadline --- */
-
-/* An agent that cannot attest again needs a token once its SVID expires. One that had missed its renewal was already
- * offline, so no restore would be in time for it. */
-int64_t node_restore_agent_deadline(const Pb__SnapshotAgent *agent, int64_t taken_at)
-{
-	const Pb__AgentSvid *svid = agent->svid;
-
-	if (agent->can_reattest || svid == NULL || svid->serial[0] == '\0')
-		return RESTORE_NO_DEADLINE;
-	if (agent->renewed != NULL && agent->renewed->serial[0] != '\0')
-		svid = agent->renewed;
-	if (svid->not_after <= taken_at || (svid->not_before > 0 && taken_at > 0 &&
-					    svid->not_after - taken_at < (svid->not_after - svid->not_before) / 4))
-		return RESTORE_NO_DEADLINE;
-	return svid->not_after;
-}
-
-static enum code find_deadline(const struct snapshot_file *file, int64_t *out, struct err *err)
-{
-	OWN_STRUCT(snapshot) in = NULL;
-	enum snapshot_kind kind;
-
-	TRY(snapshot_open(file->path, &in, err));
-	do {
-		OWN_STRUCT(arena) arena = arena_new();
-		const Pb__SnapshotAgent *agent;
-		struct span bytes;
-		int64_t deadline_s;
-
-		TRY(snapshot_next(in, &kind, &bytes, err));
-		agent = kind == SNAPSHOT_AGENT ? snapshot_message(kind, bytes, arena) : NULL;
-		deadline_s = agent != NULL ? node_restore_agent_deadline(agent, file->about.head->taken_at) : 0;
-		if (deadline_s > 0 && (*out == RESTORE_NO_DEADLINE || deadline_s < *out))
-			*out = deadline_s;
-	} while (kind != SNAPSHOT_END);
-	return CODE_OK;
-}
-
 /* --- the configuration --- */
 
 static bool service_can_write(const struct node_plan *plan, const char *directory)
@@ -295,6 +256,7 @@ static enum code restore_file(struct cli *cli, const void *restore, const struct
 	struct node_options *options = arena_memdup(r->arena, plan->options, sizeof *options);
 	struct rebuild_options writing = { "", "", .new_ca = r->flags->new_ca };
 	struct snapshot_file file = *input;
+	struct restored_agents agents;
 	struct rebuild *rebuild;
 	char time[GO_TIME_MAX];
 
@@ -314,18 +276,21 @@ static enum code restore_file(struct cli *cli, const void *restore, const struct
 	TRY(snapshot_rebuild_check_target(&plan->config, err));
 	file.config = &plan->config;
 	TRY(snapshot_rebuild_check(cli, &writing, &file, &rebuild, err));
-	*r->out = (struct node_restored){ arena_strdup(r->arena, printable(file.name)) };
-	TRY(find_deadline(&file, &r->out->deadline_s, err));
+	agents = snapshot_rebuild_agents(rebuild);
+	*r->out = (struct node_restored){ arena_strdup(r->arena, printable(file.name)), agents.deadline_s,
+					  agents.cannot_return };
 	if (snapshot_rebuild_has_new_ca(rebuild))
 		r->out->deadline_s = RESTORE_NEW_CA;
 
 	setup_say(&plan->setup,
 		  "Backup       : %s\nTaken at     : %s (later changes are lost)\nEntries      : %" PRIu64
-		  "\nAgents       : %" PRIu64,
-		  r->out->file, go_time_rfc3339(head->taken_at, time), file.about.end->entries, file.about.end->agents);
+		  "\nAgents       : %" PRIu64 "\nCannot return: %s",
+		  r->out->file, go_time_rfc3339(head->taken_at, time), file.about.end->entries, file.about.end->agents,
+		  assessment_agents_text(&agents, r->arena));
 	TRY(node_write_config(plan, err));
 	writing.settings = plan->settings;
-	writing.record = arena_printf(r->arena, "%s%" PRId64 " %s", r->request, r->out->deadline_s, r->out->file);
+	writing.record = arena_printf(r->arena, "%s%" PRId64 ",%" PRIu64 " %s", r->request, r->out->deadline_s,
+				      r->out->cannot_return, r->out->file);
 	TRY(stop_service(plan, err));
 	if (!plan->setup.dry_run)
 		TRY(snapshot_rebuild_write(rebuild, err));
@@ -349,6 +314,7 @@ static enum code recognize_data(const struct restore *r, const char *data_dir, s
 			       "`%s`; to restore entries into a running cluster, use `" NAME " snapshot restore`",
 			       data_dir, node_reset_command(r->plan));
 	r->out->deadline_s = strtoll((const char *)record.data + strlen(r->request), &rest, 10);
+	r->out->cannot_return = *rest == ',' ? strtoull(rest + 1, &rest, 10) : 0;
 	r->out->file = arena_strdup(r->arena, printable(rest + (*rest == ' ')));
 	r->plan->restores = false;
 	setup_say(&r->plan->setup,
@@ -411,5 +377,6 @@ void node_restore_put(struct buf *out, const struct node_restored *restored)
 
 	json_write(
 		out, J_STR("restored_from", restored->file), J_BOOL("new_ca", restored->deadline_s == RESTORE_NEW_CA),
-		J_STR("agents_deadline", restored->deadline_s > 0 ? go_time_rfc3339(restored->deadline_s, time) : ""));
+		J_STR("agents_deadline", restored->deadline_s > 0 ? go_time_rfc3339(restored->deadline_s, time) : ""),
+		J_NUM("agents_cannot_return", restored->cannot_return));
 }

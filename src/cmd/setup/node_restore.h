@@ -17,15 +17,13 @@ enum { RESTORE_NO_DEADLINE = 0, RESTORE_NEW_CA = -1 };
 struct node_restored {
 	const char *file;
 	int64_t deadline_s; /* when the first agents need a new token, or one of the values above */
+	uint64_t cannot_return; /* agents */
 };
 
 /* Runs after node_plan_examine, in place of node_plan_make and node_write_config. All checks come before the first
  * change. If an earlier run has finished the same restore, only clears plan->restores. */
 enum code node_restore(struct node_plan *plan, struct cli *cli, const struct restore_flags *flags,
 		       struct node_restored *out, struct err *err);
-
-/* When this agent needs a new token unless it has reached a server, or RESTORE_NO_DEADLINE. */
-int64_t node_restore_agent_deadline(const Pb__SnapshotAgent *agent, int64_t taken_at);
 
 void node_restore_print(const struct node_restored *restored);
 void node_restore_put(struct buf *out, const struct node_restored *restored); /* as members of a JSON object */

@@ -212,8 +212,9 @@ def old_keys(w):
 
 @test("restore-expired", slow=True)
 def expired(w):
-    """A backup whose CAs have really expired: every command says so, and a restore with -config is refused."""
-    s = w.server(server='ca_ttl = "12s"').start()
+    """Expired CAs that may sign no CA handover, like those of 0.6.0: every command says so, and a restore with -config
+    is refused."""
+    s = w.server(server='ca_ttl = "12s" max_absence = "0"').start()
     saved = json.loads(s.cli("snapshot", "save", w.dir + "/state.snap", "-output", "json"))
     s.kill()
     snapshot, keys = w.dir + "/state.snap", shutil.copy(s.data + "/keys.json", w.dir)
@@ -230,6 +231,7 @@ def expired(w):
     restore = ["snapshot", "restore", snapshot, "-keys", keys, "-config", s.conf]
     refused(restore, cause, NEW_CA, "Restore a newer backup", "-newCA")
     refused(restore + ["-dry-run"], cause)
+    refused(restore[:-1] + [edited(w, s, "default.conf", ' max_absence = "0"', "")], cause, "Restore a newer backup")
     same("-newCA", report(*restore, "-newCA")["new_ca"], True)
     s.start().serves()
 

@@ -147,7 +147,7 @@ def all_users(w):
                 "agent count": "2 attested" in says("agent", "count", "-expiresBefore", soon),
                 "agent purge": "1 expired agent" in says("agent", "purge", "-expiredFor", "0s", "-dryRun"),
                 "agent token": "name is in use" not in says("agent", "token", "-spiffeID", ID + "/host/token"),
-                "explain": "must attest again" in says("explain", ID + "/web"),
+                "explain": "has no valid SVID" in says("explain", ID + "/web"),
                 "status": "must attest again" in says("status"),
                 "the census": "Agents returned" not in says("status"),
                 "ca rotate": "not connected" not in says("ca", "rotate", "-dry-run")}

@@ -79,7 +79,7 @@ def from_directory(w):
         (w.dir + "/nowhere", key, "cannot open"),
         (w.dir + "/hung", [*key, "-timeout", "1s"], "cannot read the backup within 1 s"),
         (w.dir + "/state.snap", [], "-keys"),
-        (aged(w, w.dir + "/state.snap", 30), ["-keys", n1.data + "/keys.json"], "expired at"),
+        (aged(w, w.dir + "/state.snap", -2), ["-keys", n1.data + "/keys.json"], "not valid before"),
         ("s3://bucket", key, "-region"),
     ]:
         has(source, restore(new, source, *words, code=1, env={**os.environ, **QUIET}), message)
@@ -98,7 +98,7 @@ def from_directory(w):
     check("-bootstrap" not in printed and "Warning" not in new.stderr, printed + new.stderr)
     again = json.loads(restore(new.start(printed), backups, "-output", "json"))
     same("the node", (again["peer_address"], seconds(again["agents_deadline"]), "join_command" in again),
-         (n1.peer, int(record["x509svid_expires_at"]), True))
+         (n1.peer, int(record["x509svid_expires_at"]) + 90 * 24 * 3600, True))
     same("the trust bundle", new.ask("bundle", "show"), bundle)
 
     new.ask("snapshot", "backup")
