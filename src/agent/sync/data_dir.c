@@ -242,6 +242,7 @@ enum code data_dir_load(struct agent *agent, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *dir = agent->config->data_dir;
 	struct stored_data stored;
+	bool is_withdrawn;
 
 	TRY(make_directories((void *)agent->config, err));
 	if (access(dir, W_OK) != 0)
@@ -249,8 +250,9 @@ enum code data_dir_load(struct agent *agent, struct err *err)
 	TRY(svid_key_load(agent, err));
 	TRY(read_data(dir, arena, &stored, err));
 	former_keys_load(agent);
+	is_withdrawn = stored.is_denied && agent->former_keys.n == 0; /* see own_svid_deny */
 	restore(agent, &stored, arena);
-	if (agent->own.arena == NULL) /* whoever has removed the SVID wants a new agent */
+	if (agent->own.arena == NULL || is_withdrawn) /* whoever has removed the SVID wants a new agent */
 		former_keys_forget(agent);
 	/* Any other stored key has had an SVID, and may be the reason for a ban. */
 	if (agent->own.not_after_s <= clock_wall_s() && svid_key_spare(agent) != NULL)

@@ -98,6 +98,16 @@ static struct rotation_decision follow_clock(const struct rotation_facts *f)
 
 /* --- the schedule --- */
 
+/* The current authority had expired at the restore, so the lost cluster may have activated the prepared one. Agents then
+ * accept a CA handover only from that key. */
+static bool next_may_have_signed(const struct rotation_facts *f, bool has_failed)
+{
+	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[1 - f->current];
+
+	return f->restored_s != 0 && next->status == SLOT_PREPARED && next->issued_at_s <= f->restored_s &&
+	       (has_failed || (current->not_after_s <= f->restored_s && current->not_after_s < next->not_after_s));
+}
+
 /* The current authority is missing, distrusted, expired or not valid yet. */
 static struct rotation_decision replace(const struct rotation_facts *f)
 {
@@ -116,7 +126,7 @@ static struct rotation_decision replace(const struct rotation_facts *f)
 			    DO_ACTIVATE, other);
 	if ((has_failed || (has_key(current) && !is_distrusted)) && may_return(next) && is_valid(next, f->now_s))
 		return when(f->is_due, DO_REVIVE, other);
-	if (must_keep_next(f))
+	if (must_keep_next(f) || next_may_have_signed(f, has_failed))
 		return when(f->may_prepare, DO_PREPARE, f->current);
 	return when(f->may_prepare, DO_PREPARE,
 		    current->status == SLOT_UNKNOWN || (spares_next && !is_distrusted) ? f->current : other);

@@ -60,6 +60,7 @@ struct rotation_facts {
 
 	int64_t now_s, steady_s, ttl_s; /* the second one ignores a recent jump */
 	int64_t agents_s;               /* see rotate_agents_time; 0: unknown */
+	int64_t restored_s;             /* of the last restore or recovery; 0: none, or unknown */
 	bool clocks_are_split;
 
 	bool has_leader, is_starting;

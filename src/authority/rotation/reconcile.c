@@ -74,7 +74,18 @@ static enum code perform(struct rotation *r, struct slots *slots, const struct r
 	return CODE_OK;
 }
 
-/* Only a preparation depends on the agents' time, which is costly to read. */
+static enum code read_restore_time(struct rotation *r, int64_t *out_s, struct err *err)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_validity validity;
+
+	TRY(view_open(r->reader, &view, err));
+	TRY(view_agent_validity(view, 0, &validity, err));
+	*out_s = validity.restored_s;
+	return CODE_OK;
+}
+
+/* Only a preparation depends on the time of a restore, and on the agents' time, which is costly to read. */
 static enum code decide(struct rotation *r, struct slots *slots, struct rotation_facts *facts,
 			struct rotation_decision *out, struct err *err)
 {
@@ -83,9 +94,12 @@ static enum code decide(struct rotation *r, struct slots *slots, struct rotation
 	TRY(rotate_collect(r, slots, facts, err));
 	*out = rotation_decide(facts);
 	next = &facts->slots[1 - facts->current];
-	if (out->verb != DO_PREPARE || out->answers_request || next->status == SLOT_UNKNOWN || !next->may_revive)
+	if (out->verb != DO_PREPARE || out->answers_request || next->status == SLOT_UNKNOWN)
 		return CODE_OK;
-	TRY(rotate_agents_time(r, &facts->agents_s, err));
+	if (slots->kind == AUTHORITY_X509 && next->status == SLOT_PREPARED)
+		TRY(read_restore_time(r, &facts->restored_s, err));
+	if (next->may_revive)
+		TRY(rotate_agents_time(r, &facts->agents_s, err));
 	*out = rotation_decide(facts);
 	return CODE_OK;
 }

@@ -18,8 +18,8 @@ LATE = "Warning: the CAs in this backup expired at"
 
 @test("return-late-restore", slow=True)
 def late_restore(w):
-    """The agents have renewed since the backup. One keeps running, one starts after the restore, and one starts when
-    the backup's CAs are pruned. Banned agents stay out."""
+    """The cluster is lost just before `Usable until`, and the agents have new keys by then. One keeps running, one starts
+    after the restore, and one starts when the backup's CAs are pruned. Banned agents stay out."""
     site = BackedUp(w)
     running, off, last, banned, banned_later = (site.enroll(name) for name in ("running", "off", "last", "ban1", "ban2"))
     banned.agent.kill()
@@ -29,7 +29,8 @@ def late_restore(w):
     backup, old_ca = site.back_up(), site.cli("bundle", "show").split("-----")[2]
     site.cli("agent", "ban", "ban2")
     until("the agent learns of its ban", lambda: not banned_later.agent.alive(), 30)
-    site.resume_at(18 * HOUR, running, off, last)
+    site.resume_at(31 * HOUR, running, off, last)
+    until("the agent has a CA that the backup lacks", lambda: len(stored_bundle(off)[1]) == 3, 60)
     site.lose_server()
     off.agent.kill()
     last.agent.kill()
@@ -106,9 +107,9 @@ def late_recovery(w):
     """The survivor has missed changes of the bundle, so its sequence number is below the agent's."""
     site = Installation(w, 3)
     host = site.enroll()
-    survivor = site.nodes[0]
+    survivor = site.nodes[2]
     known = int(json.loads(survivor.ask("bundle", "show", "-output", "json"))["sequence_number"])
-    survivor.server.stop()
+    survivor.server.kill()
     for _ in range(6):
         site.cli("localauthority", "jwt", "prepare")
     until("the agent has the changes", lambda: stored_bundle(host)[0] >= known + 6, 60)
