@@ -73,10 +73,12 @@ static bool warn_of_revocation(struct cli *cli, const struct rotation_agents *ag
 			       bool is_lost)
 {
 	int64_t lost_s = leaving->last_contact_ms < 0 ? 0 : clock_wall_s() - leaving->last_contact_ms / 1000;
+	bool has_handovers = rotation_has_handovers(cli, agents, clock_wall_s());
 	struct agent_group absent = { 0 };
 
 	for (const struct rotation_agent *agent = agents->items; agent < agents->items + agents->n; agent++)
-		if (!agent->connected && !agent->can_reattest && !agent->can_return && agent->expires_at_s > lost_s)
+		if (!agent->connected && !agent->can_reattest && agent->expires_at_s > lost_s &&
+		    !(agent->can_return && has_handovers))
 			add(&absent, agent);
 	print_group(&absent, arena_printf(cli->arena,
 					  is_lost ? "may have renewed at %s while it was cut off"

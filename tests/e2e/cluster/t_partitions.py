@@ -71,7 +71,7 @@ def lost_site(w):
     comes_back("stock")
     status, _, warnings = leader.cli("cluster", "remove", lost.name, "-revoke", "-renewIn", "0s", "-yes", code=None)
     same("the removal", status, 0)
-    has("the warning", warnings, "1 agent may have renewed at %s while it was cut off:\n  own" % lost.name)
+    check("may have renewed" not in warnings, "an agent that can return draws a warning: " + warnings)
     comes_back("own")
     until("it replaces the revoked SVID", lambda: rotations(agents["own"]) > 1, 30)
 
