@@ -33,7 +33,7 @@ enum { FRESH_S = 60 }; /* a snapshot that was just taken is restored unchanged *
 
 static const uint64_t no_wal_limit = UINT64_MAX;
 
-/* The lost members may have changed the trust bundle since `known_s`, and neither partners nor the CA handovers accept a
+/* The lost members may have changed the trust bundle since `known_s`, and neither partners nor CA handovers accept a
  * sequence number that goes down. No cluster makes a change every second, so the number grows by the seconds since
  * then. It also reaches the current time, so that a second attempt from other data exceeds the first. */
 static void raise_sequence(struct restore_place *place, int64_t known_s)

@@ -98,8 +98,8 @@ static struct rotation_decision follow_clock(const struct rotation_facts *f)
 
 /* --- the schedule --- */
 
-/* The current authority had expired at the restore, so the lost cluster may have activated the prepared one. Agents then
- * accept a CA handover only from that key. */
+/* The current authority had expired at the restore, so the lost cluster may have activated the prepared one. Agents
+ * then accept a CA handover only from that key. */
 static bool next_may_have_signed(const struct rotation_facts *f, bool has_failed)
 {
 	const struct slot_facts *current = &f->slots[f->current], *next = &f->slots[1 - f->current];

@@ -286,12 +286,11 @@ static void warn_of_absent(struct lines *warnings, const struct rotation_plan *p
 	for (size_t i = 0; i < agents->n_away && rotation_exposes_absent(plan); i++)
 		name_list_add(&names, agents->away[i].name ?: agents->away[i].id, warnings->arena);
 	if (names.n > 0)
-		ADD_LINE(
-			warnings,
-			"these agents are away, and can return: %s. Until such an agent has reached the cluster, a thief "
-			"of the old CA keys can pose as the cluster on its network path. Start these agents on a network "
-			"that you trust, and evict those that are retired",
-			name_list_text(&names, warnings->arena));
+		ADD_LINE(warnings,
+			 "these agents are offline, and can return: %s. Until such an agent has reached the cluster, "
+			 "a thief of the old CA keys can pose as the cluster on its network path. Start these agents "
+			 "on a network that you trust, and evict those that are retired",
+			 name_list_text(&names, warnings->arena));
 }
 
 static void warn_of_agent_wait(struct lines *warnings, const struct rotation_plan *plan)
@@ -447,7 +446,8 @@ void rotation_print_result(const struct rotation_plan *plan, const struct rotati
 			     J_NUM("elapsed_s", result->elapsed_s), J_ARRAY("replaced", J_FROM(&replaced)),
 			     J_ARRAY("authorities", J_FROM(&authorities)),
 			     J_STRINGS("adopted_agents", result->adopted.ids, result->adopted.n),
-			     J_ARRAY("away_agents", J_FROM(&away)), J_STRINGS("warnings", warnings.items, warnings.n));
+			     J_ARRAY("offline_agents", J_FROM(&away)),
+			     J_STRINGS("warnings", warnings.items, warnings.n));
 		return;
 	}
 	printf("Rotated %s in %s.\n", subject(plan, arena), duration_rounded(result->elapsed_s, arena));

@@ -20,7 +20,7 @@ struct rotation_plan {
 /* Only the new CAs show whether the members still use an upstream root. */
 bool rotation_may_revoke_roots(const struct rotation_plan *plan);
 
-/* Whether the CA keys count as stolen, and agents that are away would accept their CA handovers. */
+/* Whether the CA keys count as stolen, and agents that are offline would accept their CA handovers. */
 bool rotation_exposes_absent(const struct rotation_plan *plan);
 
 void rotation_print_plan(const struct rotation_plan *plan, FILE *out, struct arena *arena);

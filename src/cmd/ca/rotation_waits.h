@@ -68,7 +68,7 @@ struct rotation_wait {
 	const char *names;   /* the agents or members that hold it up; NULL: none */
 	const char *skipped; /* agents for which it has just stopped waiting; NULL: none */
 	size_t n_agents;     /* that hold it up */
-	const char *stranded; /* those of `skipped` that may not return by themselves; NULL: none */
+	const char *stranded; /* those of `skipped` that may not return automatically; NULL: none */
 };
 
 /* Starts the waits again if the step has a new action or a new target. `arena` must live as long as `progress`. */

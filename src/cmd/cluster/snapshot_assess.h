@@ -69,7 +69,7 @@ void assessment_warn_outdated(const struct assessment *assessment);
 /* The same, and also warns of what assessment_check finds. */
 void assessment_warn(const struct assessment *assessment);
 
-/* What a restore means for the agents that are not banned, and cannot attest again by themselves. */
+/* What a restore means for the agents that are not banned, and cannot attest again. */
 struct restored_agents {
 	uint64_t cannot_return; /* those that need a new token if their SVID expires, or has expired */
 	int64_t deadline_s;     /* when the first agent that was online needs a new token; 0: never */

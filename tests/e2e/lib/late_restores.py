@@ -8,7 +8,7 @@ import shutil
 from backup_restores import block, keygen
 from enrollment import Host
 from installation import Installation
-from lib import has, until
+from lib import SERVER, Process, has, until
 
 
 class BackedUp(Installation):
@@ -40,6 +40,15 @@ class BackedUp(Installation):
         self.start_servers()
         self.bring_back(*hosts)
 
+    def resume_pruning_at(self, seconds):
+        """The server alone starts again, and prunes without its usual delay."""
+        self.cut_power()
+        self.clock.set(seconds)
+        self.node.server = Process(self.w, self.node.name, [SERVER, "run", "-config", str(self.node.conf)],
+                                   {**self.clock.env, "TREFOIL_SET": "rotate.prune_ms=200"}).spawn()
+        self.w.servers.append(self.node.server)
+        self.await_health(self.node)
+
     def bring_back(self, *hosts):
         for host in hosts:
             self.start_agent(host)
@@ -70,7 +79,7 @@ class BackedUp(Installation):
     def is_refused(self, host):
         log = host.agent.log() if hasattr(host, "agent") else ""
         agent = self.start_agent(host)
-        until(host.name + " exits", lambda: not agent.alive(), 60, (lambda: False, agent.log))
+        until(host.name + " exits", lambda: not agent.alive(), 60)
         has("the log of " + host.name, agent.log()[len(log):], "the servers do not let this agent return")
 
 

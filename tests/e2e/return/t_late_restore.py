@@ -43,6 +43,10 @@ def late_restore(w):
          ["late", True, 0])
     has("inspect", site.node.run("snapshot", "inspect", backup, "-identity", site.identity), "Restore before   : 2",
         "(the cluster must have been lost by then)")
+    offline = "snapshot", "restore", backup, "-identity", site.identity, "-dry-run", "-config"
+    has("snapshot restore", site.node.run(*offline, str(site.node.conf)), "Cannot return    : 0 agents")
+    no_returns = w.write("off.conf", site.node.conf.read_text().replace('# max_absence = "2160h"', 'max_absence = "0"'))
+    has("without returns", site.node.run(*offline, no_returns, code=1), "whose max_absence is not 0")
     said = site.restore_and_start(backup)
     has("the restore", said, LATE, "Cannot return: 0 agents", "Deadline for agents")
     check("has passed" not in said, said)
@@ -51,7 +55,7 @@ def late_restore(w):
     site.is_refused(banned)
     site.is_refused(banned_later)
 
-    site.resume_at(33 * DAY, running)
+    site.resume_pruning_at(33 * DAY)
     until("the backup's CAs are pruned", lambda: old_ca not in site.cli("bundle", "show"), 30)
     site.bring_back(last)
     check("handover" not in site.cli("ca", "list", "-output", "json") + site.cli("status", "-all"), "a record is listed")
@@ -157,7 +161,7 @@ def pkcs11(w):
 
 @test("return-after-emergency-rotation", slow=True)
 def emergency_rotation(w):
-    """The reports name the agent that is away, and advise no new token."""
+    """The reports name the agent that is offline, and advise no new token."""
     site = Installation(w)
     host = site.enroll("away")
     site.cut_power()
@@ -169,9 +173,9 @@ def emergency_rotation(w):
         time.strftime("Can return until  : %Y-%m-%d %H:%M:%S", time.localtime(int(agent["can_return_until"]))))
     result = json.loads(site.cli("ca", "rotate", "-emergency", "-yes", "-bundleWait", "1s", "-svidWait", "1s",
                                  "-output", "json"))
-    same("the agents that are away", result["away_agents"], ["spiffe://%(trust_domain)s%(path)s" % agent["id"]])
+    same("the agents that are offline", result["offline_agents"], ["spiffe://%(trust_domain)s%(path)s" % agent["id"]])
     warnings = "\n".join(result["warnings"]) + site.nodes[0].stderr
-    same("the plan and the result name it", warnings.count("these agents are away, and can return: away."), 2)
+    same("the plan and the result name it", warnings.count("these agents are offline, and can return: away."), 2)
     check("and token" not in warnings, warnings)
     site.start_agent(host)
     site.serves(host)
