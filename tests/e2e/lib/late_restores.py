@@ -45,9 +45,11 @@ class BackedUp(Installation):
         self.cut_power()
         self.clock.set(seconds)
         self.node.server = Process(self.w, self.node.name, [SERVER, "run", "-config", str(self.node.conf)],
-                                   {**self.clock.env, "TREFOIL_SET": "rotate.prune_ms=200"}).spawn()
+                                   dict(self.clock.env, FAULTCLOCK_SUSPENDS="1",
+                                        TREFOIL_SET="rotate.prune_ms=200")).spawn()
         self.w.servers.append(self.node.server)
         self.await_health(self.node)
+        self.clock.set(seconds + 11 * 60)  # until then, the server doubts its clock
 
     def bring_back(self, *hosts):
         for host in hosts:
