@@ -8,6 +8,7 @@
 
 #include "availability/availability.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/gotext.h"
 #include "base/job.h"
 #include "base/json_writer.h"
@@ -174,7 +175,8 @@ static bool exceeds_handover_limit(struct endpoint *e, const struct ip_port *fro
 	if (e->counted_s != clock_mono_ms() / 1000)
 		memset(e->handover_requests, 0, sizeof e->handover_requests);
 	e->counted_s = clock_mono_ms() / 1000;
-	return ++e->handover_requests[hash % HANDOVER_COUNTERS] > HANDOVERS_PER_S;
+	return ++e->handover_requests[hash % HANDOVER_COUNTERS] >
+	       fault_number("federation.handovers_per_s", HANDOVERS_PER_S);
 }
 
 /* A node without a leader serves it too, because the client checks the sequence number. */

@@ -92,6 +92,10 @@ static const char *remedy(const Pb__ClusterFederation *d, struct arena *arena)
 	const char *refresh = arena_printf(arena, "run `" NAME " federation refresh -id %s`", d->trust_domain);
 	const char *show = arena_printf(arena, "`" NAME " federation show -trustDomain %s`", d->trust_domain);
 	const char *url = arena_printf(arena, "the URL in %s", d->configured ? "federates_with" : show);
+	const char *new_file = arena_printf(arena,
+					    "a current file from the partner over a trusted channel, and run `" NAME
+					    " federation add %s FILE`. For a plain bundle, use `bundle set`",
+					    d->trust_domain);
 
 	if (d->failed_at != 0 && d->other_server)
 		return arena_printf(arena,
@@ -114,10 +118,13 @@ static const char *remedy(const Pb__ClusterFederation *d, struct arena *arena)
 	if (d->is_web || strcmp(d->state, "failing") == 0)
 		return arena_printf(arena, "Check the partner's endpoint at %s, and %s. If the URL is wrong, %s", url,
 				    refresh, url_remedy(d, arena));
-	return arena_printf(arena,
-			    "Get a current file from the partner over a trusted channel, and run `" NAME
-			    " federation add %s FILE`. For a plain bundle, use `bundle set`",
-			    d->trust_domain);
+	/* Only an endpoint that answers shows whether CA handovers lead to its bundle. */
+	if (strcmp(d->state, "expired") == 0 && d->related && !d->untrusted)
+		return arena_printf(arena,
+				    "Check the partner's endpoint at %s. Once it answers, a Trefoil partner returns "
+				    "automatically, within its max_absence. For any other partner, get %s",
+				    url, new_file);
+	return arena_printf(arena, "Get %s", new_file);
 }
 
 void federation_assess(Pb__ClusterFederation *domain, int64_t now_s, struct arena *arena)

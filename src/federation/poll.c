@@ -10,13 +10,12 @@
 #include "base/span_text.h"
 #include "base/string_list.h"
 #include "base/text_file.h"
-#include "base/url.h"
 #include "bundle/bundle_conv.h"
 #include "bundle/bundle_facts.h"
 #include "bundle/bundle_filter.h"
-#include "bundle/ca_handover.h"
 #include "bundle/consul.h"
 #include "ca/svid.h"
+#include "federation/handover_client.h"
 #include "proto/pb.h"
 #include "raft/replica.h"
 
@@ -210,19 +209,26 @@ static enum code explain_failure(const struct poll *poll, const struct fetch_ans
 	return err_wrap(err, rc, "failed to fetch bundle");
 }
 
-static enum code get_document(const struct poll *poll, const char *url, struct svid_trust *trust, const char *address,
-			      struct fetch_answer *answer, struct err *err)
+static struct fetch_request request_of(const struct poll *poll, struct svid_trust *trust, const char *address)
 {
-	const struct fetch_request request = {
-		.url = url,
+	const struct fetch_tls tls = { .dial = address != NULL && address[0] != '\0' ? address : NULL };
+
+	return (struct fetch_request){
+		.url = poll->facts.url,
 		.verify = poll->facts.endpoint_id == NULL ? NULL : svid_verify_peer,
 		.ctx = trust,
 		.max = DOCUMENT_MAX,
 		.timeout_ms = fault_number("federation.fetch_ms", FETCH_MS),
 		.connect_ms = CONNECT_MS,
-		.tls = &(struct fetch_tls){ .dial = address },
+		.tls = arena_memdup(poll->arena, &tls, sizeof tls),
 		.anywhere = follows_redirects(poll),
 	};
+}
+
+static enum code get_document(const struct poll *poll, struct svid_trust *trust, const char *address,
+			      struct fetch_answer *answer, struct err *err)
+{
+	const struct fetch_request request = request_of(poll, trust, address);
 
 	if (fetch(poll->fetcher, &request, answer, err) != CODE_OK)
 		return explain_failure(poll, answer, err);
@@ -344,7 +350,7 @@ static void warn_of_foreign_roots(const struct poll *poll, const Pb__Bundle *bun
 }
 
 struct attempt {
-	const char *address; /* NULL: whichever accepts first, which is then stored here */
+	const char *address; /* NULL: whichever accepts first, which is then stored here; "": none, or a proxy */
 	bool has_connected;
 	enum poll_distrust distrust;
 };
@@ -363,7 +369,7 @@ static enum code fetch_verified(struct poll *poll, struct svid_trust *trust, str
 				struct err *err)
 {
 	OWN_FETCH_ANSWER answer = { 0 };
-	enum code rc = get_document(poll, poll->facts.url, trust, attempt->address, &answer, err);
+	enum code rc = get_document(poll, trust, attempt->address, &answer, err);
 
 	attempt->address = attempt->address ?: arena_strdup(poll->arena, answer.peer);
 	attempt->has_connected = answer.peer[0] != '\0';
@@ -371,68 +377,48 @@ static enum code fetch_verified(struct poll *poll, struct svid_trust *trust, str
 	return rc ?: read_document(poll, &answer, &attempt->distrust, out, err);
 }
 
-/* --- following CA handovers --- */
-
-struct unverified {
-	const struct poll *poll;
-	const char *address;
-	struct svid_trust trust;
-};
-
-static enum code fetch_handover(void *ctx, const uint8_t pin[CA_PIN_LEN], struct arena *arena, Pb__CaHandover **out,
-				struct err *err)
+/* *out gets the roots to which the partner's CA handovers lead. Nothing else of the unverified responses is used, and
+ * an error does not quote them. */
+static enum code find_current_roots(const struct poll *poll, struct ca_walk walk, const char *address, Pb__Bundle **out,
+				    struct err *err)
 {
-	const char *path = arena_printf(arena, CA_HANDOVER_PATH "%s", arena_hex(arena, pin, CA_PIN_LEN));
-	struct unverified *server = ctx;
-	OWN_FETCH_ANSWER answer = { 0 };
-	struct url base, url;
-	enum code rc;
-
-	TRY(url_parse(server->poll->facts.url, arena, &base, err));
-	TRY(url_resolve(&base, path, arena, &url, err));
-	rc = get_document(server->poll, url_text(&url, arena), &server->trust, server->address, &answer, err);
-	if (rc != CODE_OK)
-		return answer.status == 404 ? CODE_NOT_FOUND : rc;
-	return pb_parse(&pb__ca_handover__descriptor, buf_span(&answer.body), arena, (void **)out, err);
-}
-
-/* *out gets the roots to which the partner's handovers lead from the stored bundle. */
-static enum code find_current_roots(const struct poll *poll, struct ca_walk walk, struct unverified *server,
-				    Pb__Bundle **out, struct err *err)
-{
+	struct svid_trust any_server = { .id = poll->facts.endpoint_id, .insecure = true };
+	const struct fetch_request request = request_of(poll, &any_server, address);
+	struct jwks_passed skipped = { .why = "", .warnings = "" };
 	OWN_FETCH_ANSWER answer = { 0 };
 
-	TRY(get_document(poll, poll->facts.url, &server->trust, server->address, &answer, err));
-	TRY(decode_document(poll, &answer, &(struct jwks_passed){ .why = "", .warnings = "" }, out, err));
-	return ca_walk_to(walk, *out, fetch_handover, server, err);
+	TRY(fetch(poll->fetcher, &request, &answer, err));
+	if (answer.status >= 500)
+		return err_set(err, CODE_UNAVAILABLE, "the endpoint responds with status %d", answer.status);
+	if (answer.status != 200 || decode_document(poll, &answer, &skipped, out, err) != CODE_OK)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the endpoint serves no bundle");
+	return handover_client_walk(poll->fetcher, &request, walk, *out, err);
 }
 
-/* An endpoint of a third trust domain is verified with that domain's bundle, which has its own relationship. */
+/* If the stored bundle no longer verifies the endpoint, the partner's CA handovers may lead to roots that do. An
+ * endpoint of a third trust domain is verified with that domain's bundle, which has its own relationship. */
 static enum code fetch_at(struct poll *poll, struct svid_trust *trust, struct attempt *attempt, Pb__Bundle **out,
 			  struct err *err)
 {
-	enum code rc = fetch_verified(poll, trust, attempt, out, err);
-	struct unverified server = { poll,
-				     attempt->address[0] != '\0' ? attempt->address : NULL,
-				     { .id = trust->id, .insecure = true } };
+	enum code rc = fetch_verified(poll, trust, attempt, out, err), walked;
 	const struct poll_facts *facts = &poll->facts;
-	struct err why = { 0 };
+	struct err *why = arena_zalloc(poll->arena, sizeof *why);
+	Pb__Bundle *roots = NULL;
 	struct ca_walk walk;
-	Pb__Bundle *roots;
 
 	if (attempt->distrust != DISTRUST_CERTIFICATE || !same_text(facts->endpoint_td, facts->td) ||
 	    !ca_walk_begin(&walk, facts->endpoint_bundle, facts->td, poll->contact_s, clock_wall_s(), poll->arena))
 		return rc;
-	if (find_current_roots(poll, walk, &server, &roots, &why) != CODE_OK)
-		return err_set(err, why.code == CODE_CANCELLED ? why.code : rc, "%s; %s",
-			       arena_strdup(poll->arena, err->text), why.text);
-	attempt->address = server.address;
+	walked = find_current_roots(poll, walk, attempt->address, &roots, why);
+	if (walked == CODE_UNAVAILABLE || walked == CODE_DEADLINE_EXCEEDED) /* the operator needs no new file */
+		attempt->distrust = DISTRUST_NONE;
+	if (walked != CODE_OK)
+		return err_set(err, walked == CODE_CANCELLED ? walked : rc, "%s; %s",
+			       arena_strdup(poll->arena, err->text), why->text);
 	TRY(fetch_verified(poll, &(struct svid_trust){ .id = trust->id, .bundle = roots }, attempt, out, err));
 	log_info("Followed the partner's CA handovers to its current bundle", SUBSYSTEM, KV("trust_domain", facts->td));
 	return CODE_OK;
 }
-
-/* --- all addresses --- */
 
 /* One node of the partner may be frozen, outdated or too new. The error is that of the first node that connects. */
 static enum code fetch_bundle(struct poll *poll, struct svid_trust *trust, Pb__Bundle **out, struct err *err)

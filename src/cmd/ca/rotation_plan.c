@@ -264,10 +264,10 @@ static void warn_of_partners(struct lines *warnings, const struct rotation_plan 
 			until_s = MIN(until_s, a->expires_at);
 	}
 	if (has_links && !has_upstream && until_s != INT64_MAX)
-		ADD_LINE(
-			warnings,
-			"a federated partner that does not refresh by %s will need a new file from `federation export`",
-			go_time_rfc3339(until_s, when));
+		ADD_LINE(warnings,
+			 "a federated partner that does not refresh by %s will need a new file from `federation "
+			 "export`, unless it follows CA handovers, as Trefoil does by default",
+			 go_time_rfc3339(until_s, when));
 	if (has_links && plan->policy->emergency)
 		ADD_LINE(warnings, "a thief of the old keys can give a partner a forged bundle. Afterward, compare "
 				   "`bundle show` with each partner's `bundle list`");

@@ -612,16 +612,16 @@ class World:
             shutil.copy(preloads.library(name), library)
         return library
 
-    def pop_authority(self):
+    def pop_authority(self, days=2):
         """pop-ca.pem, a CA for x509pop, and its key."""
         key, out = self.dir + "/pop-ca.key", self.dir + "/pop-ca.pem"
-        tool("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=pop-ca",
+        tool("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", str(days), "-subj", "/CN=pop-ca",
              "-keyout", key, "-out", out, "-addext", "keyUsage=critical,keyCertSign")
         return out
 
-    def pop_certificate(self, name):
+    def pop_certificate(self, name, days=2):
         key, out = "%s/%s.key" % (self.dir, name), "%s/%s.pem" % (self.dir, name)
-        tool("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=" + name,
+        tool("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", str(days), "-subj", "/CN=" + name,
              "-keyout", key, "-out", out, "-CA", self.dir + "/pop-ca.pem", "-CAkey", self.dir + "/pop-ca.key",
              "-addext", "keyUsage=critical,digitalSignature", "-addext", "basicConstraints=CA:FALSE",
              "-addext", "subjectAltName=URI:x509pop://%s/name/%s" % (TD, name))

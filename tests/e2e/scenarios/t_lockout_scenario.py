@@ -2,10 +2,14 @@
 """The promise itself: no sequence of ordinary events costs a machine its identity, or leaves access that was withdrawn.
 
 A seed draws an installation and a sequence of events. Each event heals its own fault, and the operator follows the
-manual. Nobody helps an agent: like systemd, the test only restarts one that has exited. All absences are shorter than
-an SVID's lifetime.
+manual. Nobody helps our agents or a partner: like systemd, the test only restarts an agent that has exited.
 
-LOCKOUT_SEEDS=100-299 registers those seeds. LOCKOUT_EVENTS=a,b replaces the drawn events. A failure prints the steps.
+Some seeds have a Trefoil partner, and absences of hours, days or weeks. SPIRE's agents cannot return after those, and
+they ignore the moved clock. So such a seed begins in the past, its last absence ends in the present, and the operator
+then enrolls SPIRE's agents.
+
+LOCKOUT_SEEDS=100-299 registers those seeds. LOCKOUT_EVENTS=a,b replaces the drawn events; an absence needs its hours,
+as in everything_is_off:720. A failure prints the steps.
 """
 import glob
 import json
@@ -18,19 +22,26 @@ import time
 from caller_rights import Clock
 from cluster import Node
 from fleet import Balancer
-from lib import OUR_AGENT, OWN_UID, SERVER, TD, Fail, Process, accepts, check, create_entry, test, tool, until
+from lib import (OUR_AGENT, OWN_UID, SERVER, TD, Fail, Process, accepts, check, create_entry, free_port, same, test,
+                 tool, until)
 from offline_root import Pki, bootstrapped, read
+from partners import states
 from rotations import Rotation, bundle_keys
+from sites import ENDPOINT, Address, Site as Partner
 from spire import Host
 from workloads import ask, names
 
-CI_SEEDS = "1-6"
+CI_SEEDS = "1-6"  # these draw each kind and each length of absence
 EVENTS_IN_A_RUN = 6
 HOUR, DAY = 3600, 24 * 3600
 ID = "spiffe://%s/" % TD
 SHORT_AGENT_TTL_S, SHORT_CA_TTL_S = 60, 150
 EXPOSURE_S = 3  # agents meet a faulty server for so long
-EVENTS = []
+ABSENCE_HOURS = 5, 3 * 24, 3 * 7 * 24  # all absences of a run together stay below max_absence
+POP_DAYS = 365
+OURS, STOCK = ("ours", "ours-spare", "ours-pop"), ("stock", "stock-spare")
+QUICK_POLLS = {"TREFOIL_SET": "federation.poll_ms=2000"}
+EVENTS, ABSENCES = [], []
 
 
 def event(weight, applies=lambda site: True):
@@ -38,6 +49,24 @@ def event(weight, applies=lambda site: True):
         EVENTS.append((function, weight, applies))
         return function
     return register
+
+
+def absence(function):
+    ABSENCES.append(function)
+    return function
+
+
+def draw_plan(seed, may_be_absent):
+    """Returns (function, hours) for each event. The function None stands for an event that is drawn at its turn."""
+    named = {function.__name__: function for function in ABSENCES + [row[0] for row in EVENTS]}
+    chosen = [name.partition(":") for name in os.environ.get("LOCKOUT_EVENTS", "").split(",") if name]
+    if chosen:
+        return [(named[name], int(hours or 0)) for name, _, hours in chosen if may_be_absent or not hours]
+    dice, plan = random.Random("absences %d" % seed), [(None, 0)] * EVENTS_IN_A_RUN
+    if may_be_absent and dice.random() < 0.6:
+        for i, function in zip(dice.sample(range(EVENTS_IN_A_RUN), 2), dice.sample(ABSENCES, 2)):
+            plan[i] = function, dice.choice(ABSENCE_HOURS)
+    return plan
 
 
 def replace_in(path, pattern, new):
@@ -62,10 +91,17 @@ class Site:
         self.w, self.dice, self.steps = w, random.Random(seed), []
         self.shape = self.dice.choice(["single"] * 2 + ["imported"] + ["cluster"] * 3 + ["short-ca"])
         self.is_cluster, self.is_short = self.shape in ("cluster", "short-ca"), self.shape == "short-ca"
+        self.plan = draw_plan(seed, self.shape in ("single", "cluster"))  # an imported CA signs no handovers
+        self.clock, self.agent_clock = Clock(w), Clock(w, "agent-clock")
+        self.true_clock, self.offset = Clock(w, "true-clock"), 0
+        self.advance(-HOUR * sum(hours for _, hours in self.plan))
+        os.environ.update(self.true_clock.env)  # for commands and the partner
+        self.partner = Partner(w, "partner", env=QUICK_POLLS) if self.offset else None
+        self.endpoints, self.is_partner_withdrawn = Balancer([]), False
+        self.server_env = self.clock.env | (QUICK_POLLS if self.partner else {})
         self.plugins = Pki(w).plugin if self.dice.random() < 0.5 and not self.is_short else ""
         self.has_old_backup = self.shape in ("single", "cluster") and self.dice.random() < 0.3
         self.steps.append("%s%s" % (self.shape, " with an upstream CA" if self.plugins else ""))
-        self.clock, self.agent_clock = Clock(w), Clock(w, "agent-clock")
         self.agents, self.agent_ids, self.started_at, self.away, self.withdrawn = {}, {}, {}, set(), {}
         self.entries, self.deleted, self.seen_gone = set(), set(), {}
         self.nodes, self.n_made, self.backup = [], 0, None
@@ -74,11 +110,13 @@ class Site:
     # --- the installation ---
 
     def install(self):
+        self.w.pop_authority(POP_DAYS)
         self.start_cluster() if self.is_cluster else self.start_single()
         self.balancer = Balancer(self.nodes)
-        self.w.write("bootstrap.pem", self.server().cli("bundle", "show"))
-        for name in "ours", "ours-spare", "ours-pop", "stock", "stock-spare":
+        for name in OURS:
             self.enroll(name)
+        if self.partner:
+            self.federate()
         self.converge()
         if self.shape == "imported":
             self.server().move()
@@ -88,6 +126,24 @@ class Site:
         if self.has_old_backup or self.is_cluster:
             self.use_defaults()
 
+    def advance(self, seconds):
+        self.offset += seconds
+        for clock in self.clock, self.agent_clock, self.true_clock:
+            clock.set(self.offset)
+
+    def new_endpoint(self):
+        if not self.partner:
+            return ""
+        self.endpoints.servers.append(Address("127.0.0.1", free_port()))
+        return "federation { %s }" % ENDPOINT % self.endpoints.servers[-1].port
+
+    def federate(self):
+        self.partner.start()
+        ours = self.operate("federation", "export", "-url", "https://127.0.0.1:%d" % self.endpoints.port)
+        theirs = self.partner.cli("federation", "export", "-url", self.partner.url)
+        self.operate("federation", "add", self.partner.td, self.w.write("theirs.json", theirs), "-yes")
+        self.partner.cli("federation", "add", TD, self.w.write("ours.json", ours), "-yes")
+
     def start_single(self):
         host = Host(self.w, "server", ttl="%ds" % SHORT_AGENT_TTL_S if self.has_old_backup else "1h",
                     plugins=self.plugins)
@@ -95,11 +151,12 @@ class Site:
         replace_in(host.conf, r' default_x509_svid_ttl = ".*?"', "")
         if self.shape == "imported":
             host.start(60)
-        host.env.update(self.clock.env)
+        replace_in(host.conf, r"(?m)^server \{", "server {\n" + self.new_endpoint())
+        host.env.update(self.server_env)
         self.nodes.append(host if host.alive() else host.runs(SERVER))
 
     def start_cluster(self):
-        self.plugins += '\nNodeAttestor "x509pop" { plugin_data { ca_bundle_path = "%s" } }' % self.w.pop_authority()
+        self.plugins += '\nNodeAttestor "x509pop" { plugin_data { ca_bundle_path = "%s/pop-ca.pem" } }' % self.w.dir
         self.settings = 'agent_ttl = "%ds"' % SHORT_AGENT_TTL_S if self.has_old_backup else ""
         if self.is_short:
             self.settings = 'ca_ttl = "%ds"' % SHORT_CA_TTL_S
@@ -111,8 +168,8 @@ class Site:
 
     def new_node(self):
         self.n_made += 1
-        return Node(self.w, "n%d" % self.n_made, server=self.settings, spread=self.spread, plugins=self.plugins,
-                    env=self.clock.env, log="INFO")
+        return Node(self.w, "n%d" % self.n_made, server=self.settings + "\n" + self.new_endpoint(), spread=self.spread,
+                    plugins=self.plugins, env=self.server_env, log="INFO")
 
     def fill_cluster(self):
         while len(self.nodes) < 3:
@@ -133,14 +190,14 @@ class Site:
             node.start()
         self.let_pass(SHORT_AGENT_TTL_S / 3 if self.has_old_backup else 0)
         self.wait("all agents have long SVIDs", lambda: all(
-            int(agent["x509svid_expires_at"]) > time.time() + HOUR / 2
+            int(agent["x509svid_expires_at"]) > time.time() + self.offset + HOUR / 2
             for agent in json.loads(self.operate("agent", "list", "-output", "json"))["agents"]), 60)
 
     def enroll(self, name):
         server, is_ours = self.server(), name.startswith("ours")
-        pop = self.w.pop_certificate(name) if name.endswith("pop") else None
-        agent = bootstrapped(self.w, self.balancer, self.w.dir + "/bootstrap.pem", name, OUR_AGENT if is_ours else None,
-                             pop=pop)
+        pop = self.w.pop_certificate(name, POP_DAYS) if name.endswith("pop") else None
+        bundle = self.w.write(name + "-bootstrap.pem", self.operate("bundle", "show"))
+        agent = bootstrapped(self.w, self.balancer, bundle, name, OUR_AGENT if is_ours else None, pop=pop)
         replace_in(agent.conf, "DEBUG", "INFO")
         replace_in(agent.conf, "experimental.*", "" if is_ours else 'experimental { sync_interval = "2s" }')
         agent.env.update(self.agent_clock.env if is_ours else {})
@@ -150,6 +207,7 @@ class Site:
         listed = json.loads(server.cli("agent", "list", "-output", "json"))["agents"]
         self.agent_ids[name], = {ID + a["id"]["path"][1:] for a in listed} - set(self.agent_ids.values())
         create_entry(server, "all", self.agent_ids[name], "unix:uid:4242")
+        self.backup = None  # the manual asks for a new one
 
     # --- the operator and systemd ---
 
@@ -209,6 +267,10 @@ class Site:
         self.operate("agent", verb, "-spiffeID", self.agent_ids[name], also_fine="not found")
         self.withdrawn[name] = verb
 
+    def withdraw_partner(self):
+        self.operate("federation", "delete", "-id", self.partner.td, also_fine="(?i)not ?found")
+        self.is_partner_withdrawn = True
+
     def create(self):
         self.n_made += 1
         name = "w%d" % self.n_made
@@ -237,12 +299,11 @@ class Site:
                 check(not served & gone, "%s serves %s again" % (name, served & gone))
                 gone |= self.deleted - served
 
-    def converge(self):
-        """A new entry reaches every agent, unless it is banned or evicted. Then it serves nothing."""
-        self.away.clear()
+    def check_agents(self):
+        """A new entry reaches every running agent, unless it is banned or evicted. Then it serves nothing."""
         self.create()
-        for name, agent in self.agents.items():
-            wanted, last = None if name in self.withdrawn else self.entries, []
+        for name in sorted(self.agents.keys() - self.away):
+            agent, wanted, last = self.agents[name], None if name in self.withdrawn else self.entries, []
 
             def is_right():
                 self.check_deletions()
@@ -253,16 +314,62 @@ class Site:
             except Fail as failure:
                 raise Fail("%s; it serves %s\n%s" % (failure, last, agent.log()[-1500:])) from None
 
+    def check_withdrawn_agent(self):
+        """A check of a stopped agent proves nothing, so this one tries to return until it gives up."""
+        agent = self.agents["ours-spare"]
+        agent.kill()
+        agent.spawn()
+        until("the withdrawn agent exits", lambda: same("what the withdrawn agent serves", identities(agent), None) or
+              not agent.alive() or time.sleep(0.2), 90)
+        listed = json.loads(self.operate("agent", "list", "-output", "json"))["agents"]
+        check(all(a["banned"] for a in listed if ID + a["id"]["path"][1:] == self.agent_ids["ours-spare"]),
+              "the withdrawn agent has a record again")
+
+    def check_partner(self):
+        """Each side gets the other's current roots by its own polls, unless it has withdrawn from the other."""
+        def roots(server, *words):
+            status, out, _ = server.cli("bundle", *words, "-output", "json", code=None)
+            return sorted(ca["asn1"] for ca in json.loads(out)["x509_authorities"]) if status == 0 else None
+
+        def follows(side, other, td):
+            return states(side) == {td: "ok"} and roots(side, "list", "-id", td) == roots(other, "show")
+
+        def await_bundle(side, other, td):
+            try:
+                self.wait("the bundle of %s is current" % td, lambda: follows(side, other, td) or time.sleep(0.3), 90)
+            except Fail as failure:
+                raise Fail("%s\n%s" % (failure, side.cli("federation", "status", code=None)[1])) from None
+
+        await_bundle(self.partner, self.server(), TD)
+        if self.is_partner_withdrawn:
+            same("the partner's state", states(self.server()), {self.partner.td: "withdrawn"})
+        else:
+            await_bundle(self.server(), self.partner, self.partner.td)
+
+    def converge(self):
+        self.away.clear()
+        if self.offset == 0 and STOCK[0] not in self.agents:
+            if self.partner:
+                self.check_agents()  # the servers sign again
+            for name in STOCK:
+                self.enroll(name)
+        self.check_agents()
+        if self.partner:
+            self.check_partner()
+        if self.partner and "ours-spare" in self.withdrawn:
+            self.check_withdrawn_agent()
+
     def run(self):
         self.install()
-        chosen = [name for name in os.environ.get("LOCKOUT_EVENTS", "").split(",") if name]
-        for i in range(len(chosen) or EVENTS_IN_A_RUN):
-            possible = [(f, weight) for f, weight, applies in EVENTS
-                        if applies(self) and (not chosen or f.__name__ == chosen[i])]
+        for planned, hours in self.plan:
+            possible = [(f, weight) for f, weight, applies in EVENTS if applies(self) and planned in (None, f)]
+            if hours:
+                self.steps.append("%s:%d" % (planned.__name__, hours))
+                planned(self, hours * HOUR)
             for function in self.dice.choices(*zip(*possible)) if possible else ():
                 self.steps.append(function.__name__)
                 function(self)
-            if self.dice.random() < 0.4 and not chosen:
+            if self.dice.random() < 0.4 and "LOCKOUT_EVENTS" not in os.environ:
                 self.steps.append("check")
                 self.converge()
         if self.is_short:
@@ -292,12 +399,16 @@ def freeze_a_server(site):
     node.resume()
 
 
-@event(1, has_default_lifetimes)
-def power_cut(site):
+def cut_power(site):
     for process in *site.nodes, *site.agents.values():
         process.kill()
     for cache in site.w.agent_caches():
         shutil.rmtree(cache)
+
+
+@event(1, has_default_lifetimes)
+def power_cut(site):
+    cut_power(site)
     site.start_nodes()
 
 
@@ -315,9 +426,9 @@ def boot_with_a_wrong_clock(site):
     site.steps.append("(%+d s)" % offset)
     for node in site.nodes:
         node.kill()
-    site.clock.set(offset)
+    site.clock.set(site.offset + offset)
     site.boot(site.nodes)
-    site.clock.set(0)
+    site.clock.set(site.offset)
     site.start_nodes()
 
 
@@ -325,9 +436,65 @@ def boot_with_a_wrong_clock(site):
 def step_a_clock(site):
     clock, offset = site.dice.choice([site.clock, site.agent_clock]), site.dice.choice([-6 * HOUR, 6 * HOUR, 2 * DAY])
     site.steps.append("(%s %+d s)" % ("servers" if clock is site.clock else "agents", offset))
-    clock.set(offset)
+    clock.set(site.offset + offset)
     site.let_pass(EXPOSURE_S)
-    clock.set(0)
+    clock.set(site.offset)
+
+
+# --- absences ---
+
+def withdraw_unnoticed(site):
+    """Sometimes, an agent is banned or evicted while it is off."""
+    if "ours-spare" not in site.withdrawn and site.dice.random() < 0.5:
+        site.agents["ours-spare"].kill()
+        site.away.add("ours-spare")
+        site.withdraw("ours-spare", site.dice.choice(["ban", "evict"]))
+        site.steps.append("(%s)" % site.withdrawn["ours-spare"])
+
+
+def run_for(site, seconds):
+    """Days pass in two steps, so that the servers replace the keys of both CA slots."""
+    n_steps = 2 if seconds > DAY else 1
+    for _ in range(n_steps):
+        site.advance(seconds // n_steps)
+        site.check_agents()
+
+
+@absence
+def an_agent_is_off(site, seconds):
+    """It returns at the next check."""
+    name = site.dice.choice(["ours", "ours-pop"])
+    site.agents[name].kill()
+    site.away.add(name)
+    withdraw_unnoticed(site)
+    run_for(site, seconds)
+
+
+@absence
+def the_partner_is_off(site, seconds):
+    site.partner.kill()
+    run_for(site, seconds)
+    site.partner.start()
+
+
+@absence
+def all_servers_are_off(site, seconds):
+    withdraw_unnoticed(site)
+    for node in site.nodes:
+        node.kill()
+    site.advance(seconds)
+    site.let_pass(EXPOSURE_S)
+    site.start_nodes()
+
+
+@absence
+def everything_is_off(site, seconds):
+    withdraw_unnoticed(site)
+    cut_power(site)
+    site.partner.kill()
+    site.advance(seconds)
+    site.start_nodes()
+    site.partner.start()
 
 
 # --- data that is missing ---
@@ -378,6 +545,8 @@ def restore(site):
     site.start_nodes()
     for name, verb in site.withdrawn.items():
         site.withdraw(name, verb)
+    if site.is_partner_withdrawn:
+        site.withdraw_partner()
     for name in sorted(saved & deleted):
         site.delete(name)
     for name in sorted(site.entries - saved):
@@ -443,8 +612,10 @@ def lose_a_site(site):
 
 @event(3, has_default_lifetimes)
 def rotate_the_cas(site):
-    """The pauses for workloads are shortened. JWT keys would wait for their tokens, and concern no agent."""
-    rotation, end = Rotation(site.w, site.server(), "x509", "-yes"), time.monotonic() + 8
+    """The pauses for workloads are shortened. JWT keys would wait for their tokens, and concern no agent. With a bundle
+    endpoint, a planned rotation would wait ten minutes for its clients."""
+    flags = ("-emergency", "-agentWait", "150s") if site.partner else ("x509",)
+    rotation, end = Rotation(site.w, site.server(), *flags, "-yes"), time.monotonic() + 8
     site.wait("the rotation waits", lambda: not rotation.alive() or not site.away or time.monotonic() > end, 30)
     site.away.clear()
     site.wait("the rotation exits", lambda: not rotation.alive(), 180)
@@ -457,10 +628,18 @@ def delete_an_entry(site):
     site.delete(site.dice.choice(sorted(site.entries)))
 
 
-@event(2, lambda site: len(site.withdrawn) < 2)
+def spare_agents(site):
+    return sorted(name for name in site.agents if name.endswith("spare") and name not in site.withdrawn)
+
+
+@event(2, spare_agents)
 def withdraw_an_agent(site):
-    name = site.dice.choice(sorted({"ours-spare", "stock-spare"} - site.withdrawn.keys()))
-    site.withdraw(name, site.dice.choice(["ban", "evict"]))
+    site.withdraw(site.dice.choice(spare_agents(site)), site.dice.choice(["ban", "evict"]))
+
+
+@event(2, lambda site: site.partner and not site.is_partner_withdrawn)
+def withdraw_the_partner(site):
+    site.withdraw_partner()
 
 
 @event(1, lambda site: site.is_cluster)

@@ -4,7 +4,7 @@ import json
 
 from consumers import (CONSUMERS, Library, awaits, awaits_current_identity, awaits_name, host_agent, key_id, mint_peer,
                        verdicts)
-from lib import check, same, test
+from lib import check, has, run, same, test
 from partners import add
 from rotations import Rotation
 from sites import Site
@@ -71,6 +71,9 @@ def register(name, start, needs):
         site.here = []  # with a bundle endpoint, a rotation would wait ten minutes for its clients
         site.configure()
         agent = host_agent(site.start(), "-x509SVIDTTL", "10", "-jwtSVIDTTL", "10")
+        # Consumers must ignore this rare extension. The tests with Envoy and SPIRE use such a Site too.
+        has("the CA", run(["openssl", "x509", "-noout", "-text"], stdin=site.cli("bundle", "show"))[1],
+            "Private Key Usage Period")
         consumer = start(w, agent, site.td)
         renewal(consumer, site)
         if isinstance(consumer, Library):
