@@ -314,6 +314,8 @@ static enum code prepare(struct rotation *r, struct slots *slots, struct slot *s
 		slot_change(slot, SLOT_OLD);
 		return rc;
 	}
+	if (x509) /* after a clock jump, clients may accept a handover only from the key that is being replaced */
+		rotate_hand_over(r);
 	if (key_manager_noted(r->keys, slot->key_id, &late) != CODE_OK)
 		log_warn("Failed to remove the previous key from the key file; it remains until the next key is "
 			 "generated",

@@ -17,13 +17,25 @@
 
 enum { SIGN_MS = 3000 };
 
-static const Pb__Journal__X509Authority *newest_of_slot(struct rotation *r, const struct slot *slot)
+/* The CA whose key the slot has. During a preparation, that is still the one before the newest. NULL: the key is gone,
+ * as it is after a restart with a KeyManager in memory. */
+static const Pb__Journal__X509Authority *ca_of_slot(struct rotation *r, const struct slot *slot, struct key **key)
 {
 	const Pb__Journal *journal = journal_message(r->journal);
+	struct x509_authority *authority = NULL;
+	struct err ignored;
 
-	for (size_t i = journal->n_x509; i-- > 0;)
-		if (strcmp(journal->x509[i]->slot, slot->name) == 0)
-			return journal->x509[i];
+	if (key_manager_get(r->keys, slot->key_id, key, &ignored) != CODE_OK)
+		return NULL;
+	for (size_t i = journal->n_x509; i-- > 0;) {
+		const Pb__Journal__X509Authority *ca = journal->x509[i];
+
+		if (ca->n_upstream_chain == 0 && strcmp(ca->slot, slot->name) == 0 &&
+		    x509_authority_new(*key, pb_span(ca->certificate), NULL, 0, &authority, &ignored) == CODE_OK) {
+			x509_authority_free(authority);
+			return ca;
+		}
+	}
 	return NULL;
 }
 
@@ -40,33 +52,19 @@ static bool is_stored(struct rotation *r, const char *name, struct span roots, s
 	       span_equal(pb_span(content->roots), roots);
 }
 
-/* NULL: the key is gone, as it is after a restart with a KeyManager in memory. */
-static struct key *key_of(struct rotation *r, const struct slot *slot, struct span cert)
-{
-	struct x509_authority *authority = NULL;
-	OWN_STRUCT(key) key = NULL;
-	struct err ignored;
-
-	if (key_manager_get(r->keys, slot->key_id, &key, &ignored) != CODE_OK ||
-	    x509_authority_new(key, cert, NULL, 0, &authority, &ignored) != CODE_OK)
-		return NULL;
-	x509_authority_free(authority);
-	return TAKE(key);
-}
-
 /* Leaves *out unchanged if the slot needs no new handover, or cannot sign one. */
 static enum code sign_for_slot(struct rotation *r, const struct slot *slot, Pb__CaHandoverContent content,
 			       struct arena *arena, Pb__Command **out, struct err *err)
 {
-	const Pb__Journal__X509Authority *ca = newest_of_slot(r, slot);
-	uint8_t pin[EVP_MAX_MD_SIZE];
 	OWN_STRUCT(key) key = NULL;
+	const Pb__Journal__X509Authority *ca = ca_of_slot(r, slot, &key);
+	uint8_t pin[EVP_MAX_MD_SIZE];
 	Pb__CaHandover *handover;
 	int64_t until_s, limit_ms;
 	const char *name;
 	enum code rc;
 
-	if (ca == NULL || ca->n_upstream_chain > 0)
+	if (ca == NULL)
 		return CODE_OK;
 	content.signer = ca->certificate;
 	digest_of(DIGEST_SHA256, content.signer.data, content.signer.len, pin);
@@ -74,7 +72,7 @@ static enum code sign_for_slot(struct rotation *r, const struct slot *slot, Pb__
 	if (is_stored(r, name, pb_span(content.roots), arena))
 		return CODE_OK;
 	until_s = ca_handover_until_s(pb_span(content.signer), r->server->td);
-	if (until_s <= rotate_now_s(r) || (key = key_of(r, slot, pb_span(content.signer))) == NULL)
+	if (until_s <= rotate_now_s(r))
 		return CODE_OK;
 	if (fault_at("rotate.handover"))
 		return err_set(err, CODE_INTERNAL, "fault rotate.handover");

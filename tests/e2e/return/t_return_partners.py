@@ -135,6 +135,16 @@ def rotations(w):
         same("the status for " + pin, http_get("%s/ca-handover/%s" % (a.url, pin))[0], 404)
 
 
+@test("return-partners-suspended", slow=True)
+def suspended(w):
+    """A server keeps its first CA after a clock jump. So at the second jump, it replaces the key of its newest CA."""
+    clock, a, b = federated_pair(w, limits=POLLS + ",rotate.check_ms=200")
+    for day in 2, 4:
+        clock.set(day * DAY)
+        a.follows(b)
+        b.follows(a)
+
+
 @test("return-partners-spire", cli=True)
 def spire_partner(w):
     """SPIRE signs no CA handovers, so a partner that misses its revocation needs a new bundle."""
