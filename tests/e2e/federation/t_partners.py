@@ -10,7 +10,7 @@ from clocks import OFTEN, jump, wrong_clocks
 from cluster import Cluster
 from lib import OUR_AGENT, SERVER, STOCK_SERVER, TD, Process, check, free_port, has, run, same, test, until
 from logins import Laptop
-from offline_root import rotate
+from offline_root import edit, rotate
 from page_text import PageText
 from partners import add, export, said, states, web_entry
 from problems import FAST, clears, shows
@@ -117,9 +117,10 @@ def warnings(w):
 
 @test("partners-lockout")
 def lockout(w):
-    """The partner's clock starts two days in the past, so its first CA has expired."""
-    a, b = Site(w, "a").start(), Site(w, "b", env=wrong_clocks(w)("b", -48 * HOUR) | OFTEN).start()
-    has("add", add(a, b, code=1), "ask the partner for a new file")
+    """The partner's clock starts two days in the past, so its first CA has expired. It signs no CA handovers."""
+    a, b = Site(w, "a").start(), Site(w, "b", env=wrong_clocks(w)("b", -48 * HOUR) | OFTEN)
+    edit(b, "log_level", 'max_absence = "0" log_level')
+    has("add", add(a, b.start(), code=1), "ask the partner for a new file")
     has("bundle set", said(a, "bundle", "set", "-id", b.td, "-path", b.save()), "have expired")
     relate(a, b.td, b.url, "spiffe://b.test/spire/server")
     web_entry(a, w.attest(a, "host")[1].replace(TD, a.td), "-federatesWith", b.td)

@@ -13,10 +13,10 @@ ENDPOINT = 'federation { bundle_endpoint { address = "127.0.0.1" port = %d profi
 
 
 class FederatedInstallation(Installation):
-    """The URL is that of a balancer for all nodes. limits: a value for TREFOIL_SET. settings: for the server block."""
+    """The URL is that of a load balancer for all nodes. limits: a value for TREFOIL_SET."""
 
-    def __init__(self, w, name, clock, n_nodes=1, td=None, limits="", settings=""):
-        self.td, self.limits, self.settings = td or name + ".test", limits, settings
+    def __init__(self, w, name, clock, n_nodes=1, td=None, limits=""):
+        self.td, self.limits = td or name + ".test", limits
         self.balancer = Balancer([])
         self.url = "https://127.0.0.1:%d" % self.balancer.port
         super().__init__(w, n_nodes, clock, ("-trustDomain", self.td), name)
@@ -24,7 +24,7 @@ class FederatedInstallation(Installation):
     def add(self, site, printed):
         """The nodes share an address, so each needs its own port instead of a shared setting."""
         port = free_port()
-        block = "\nserver {\n%s\n%s\n" % (ENDPOINT % port, self.settings)
+        block = "\nserver {\n%s\n" % (ENDPOINT % port)
         site.conf.write_text(("\n" + site.conf.read_text()).replace("\nserver {", block, 1))
         self.balancer.servers.append(Address("127.0.0.1", port))
         if self.limits:

@@ -114,7 +114,7 @@ def rotations(w):
     """A partner misses two emergency rotations, and the expiry of their links. Its walk meets the rate limit."""
     clock = Clock(w)
     a = FederatedInstallation(w, "a", clock)
-    b = FederatedInstallation(w, "b", clock, limits="federation.handovers_per_s=1")
+    b = FederatedInstallation(w, "b", clock, limits="federation.handovers_per_s=0")
     a.trust(b)
     revoked = {ca["asn1"] for ca in a.bundle_of(b)["x509_authorities"]}
     a.cut_power()
@@ -124,9 +124,16 @@ def rotations(w):
     clock.set(2 * DAY)
     b.start_servers()
     a.start_servers()
+    until("a poll gives up", lambda: "status 429" in a.status_of(b)["problem"], 60)
+    has("the remedy", a.status_of(b)["remedy"], "returns automatically")
+    a.cut_power()
+    b.cut_power()
+    mark, b.limits = len(a.log()), "federation.handovers_per_s=1"
+    b.start_servers()
+    a.start_servers()
     a.follows(b)
     has("the log", a.log(), FOLLOWED)
-    check("Error updating bundle" not in a.log(), "the first poll has failed")
+    check("Error updating bundle" not in a.log()[mark:], "the poll has not waited at the rate limit")
     same("the revoked CAs", revoked & {ca["asn1"] for ca in a.bundle_of(b)["x509_authorities"]}, set())
 
     until("the rate limit", lambda: http_get("%s/ca-handover/%s" % (b.url, "0" * 64))[0] == 429, 20)
