@@ -85,21 +85,27 @@ enum code ca_handover_sign(const struct key *key, const Pb__CaHandoverContent *c
 bool ca_walk_begin(struct ca_walk *walk, const Pb__Bundle *stored, const char *trust_domain, int64_t contact_s,
 		   int64_t now_s, struct arena *arena)
 {
+	int64_t expires_at_s = 0;
 	bool has_signer = false;
 
 	if (stored == NULL || stored->sequence_number == 0)
 		return false;
 	*walk = (struct ca_walk){ arena, trust_domain, now_s, .sequence_number = stored->sequence_number };
 	walk->pins = ca_pins_of(stored, arena);
-	walk->valid_at_s = contact_s <= now_s ? contact_s - EXPIRED_AT_CONTACT_S : 0;
 	for (size_t i = 0; i < stored->n_x509_authorities; i++) {
 		const struct span der = pb_span(stored->x509_authorities[i]->asn1);
 		struct x509_facts facts;
 
-		if (x509_read(der, arena, &facts, NULL) == CODE_OK && facts.not_before_s <= now_s)
+		if (x509_read(der, arena, &facts, NULL) != CODE_OK)
+			continue;
+		if (facts.not_before_s <= now_s)
 			walk->valid_at_s = MAX(walk->valid_at_s, facts.not_before_s);
+		expires_at_s = MAX(expires_at_s, facts.not_after_s);
 		has_signer = has_signer || ca_handover_until_s(der, trust_domain) >= now_s;
 	}
+	/* A contact needs a valid root. A later time is from a call during which the machine was suspended. */
+	if (contact_s <= now_s)
+		walk->valid_at_s = MAX(walk->valid_at_s, MIN(contact_s, expires_at_s) - EXPIRED_AT_CONTACT_S);
 	return has_signer;
 }
 
