@@ -139,10 +139,11 @@ class Site:
 
     def federate(self):
         self.partner.start()
-        own_file = self.operate("federation", "export", "-url", "https://127.0.0.1:%d" % self.endpoints.port)
+        url = "https://127.0.0.1:%d" % self.endpoints.port
+        own_file = self.w.write("own.json", self.operate("federation", "export", "-url", url))
         partner_file = self.partner.cli("federation", "export", "-url", self.partner.url)
         self.operate("federation", "add", self.partner.td, self.w.write("partner.json", partner_file), "-yes")
-        status, _, err = self.partner.cli("federation", "add", TD, self.w.write("own.json", own_file), "-yes", code=None)
+        status, _, err = self.partner.cli("federation", "add", TD, own_file, "-yes", code=None)
         check(status == 0 or "the server keeps trying" in err, err)  # as during an election
 
     def start_single(self):
