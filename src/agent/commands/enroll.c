@@ -97,8 +97,8 @@ static enum code check_replaceable(struct enrollment *e, const struct unit *unit
 	if (state.pid == 0 && !state.busy && (listens(e->old_socket) || listens(e->config.socket_path)))
 		return err_set(err, CODE_FAILED_PRECONDITION, "an agent is running at %s; stop it, and " ENROLL_AGAIN,
 			       listens(e->old_socket) ? e->old_socket : e->config.socket_path);
-	e->replaced_id = old.expires_s > clock_wall_s() ? old.spiffe_id : NULL;
-	if (!state.active || e->replaced_id == NULL || e->options->replace)
+	e->replaced_id = old.spiffe_id;
+	if (!state.active || old.spiffe_id == NULL || old.expires_s <= clock_wall_s() || e->options->replace)
 		return CODE_OK;
 	return err_set(err, CODE_ALREADY_EXISTS,
 		       "this machine already runs an enrolled agent, %s; pass -replace to give it the identity of this "
@@ -184,7 +184,7 @@ static void report(struct cli *cli, const struct enrollment *e)
 		       go_time_rfc3339(own.expires_s, when), shell_word(cli->arena, e->config_path));
 	}
 	if (e->replaced_id != NULL)
-		printf("The previous agent stays valid until its SVID expires, and delays a CA rotation.\n"
+		printf("The previous agent stays enrolled until you evict it, and can delay a CA rotation.\n"
 		       "Unless another machine uses that identity, run this on a server:\n\n"
 		       "    " NAME " agent evict -spiffeID %s\n\n",
 		       printable(e->replaced_id));
@@ -199,10 +199,7 @@ static enum code enroll(struct enrollment *e, struct unit *unit, struct err *err
 		agent_stored_identity(e->config.data_dir, e->config.agent->keys_path, e->setup.arena);
 	bool is_enrolled = enroll_is_own(e, own), config_changed;
 
-	if (is_enrolled && own.expires_s <= clock_wall_s())
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "the agent has already used this token, and its SVID has expired; " ENROLL_NEW_TOKEN);
-	if (is_enrolled) {
+	if (is_enrolled) { /* with an expired SVID, the agent returns when it starts */
 		setup_say(&e->setup, "The agent has already attested with this token");
 	} else {
 		TRY(check_replaceable(e, unit, err));

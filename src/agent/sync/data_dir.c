@@ -81,6 +81,8 @@ static enum code write_files(const struct agent *agent, bool is_probe, struct er
 	put_data(agent, svid, &text);
 	if (keys != NULL && (svid->n_chain > 0 || is_probe))
 		TRY(key_file_write(keys, &agent->keys, err));
+	if (!is_probe) /* first, because after a crash only this file would name the previous SVID's key */
+		TRY(former_keys_store(agent, svid, err));
 	buf_printf(&path, DATA_FILE "%s", agent->config->data_dir, is_probe ? ".tmp" : "");
 	TRY(file_replace(buf_text(&path), buf_span(&text), "agent", err));
 	buf_printf(&pending, PENDING_FILE, agent->config->data_dir);
@@ -90,7 +92,7 @@ static enum code write_files(const struct agent *agent, bool is_probe, struct er
 	}
 	if (svid != &agent->own || svid_key_pending(agent) == NULL)
 		file_remove_later(buf_text(&pending));
-	return former_keys_store(agent, err);
+	return CODE_OK;
 }
 
 enum code data_dir_store(const struct agent *agent, struct err *err)

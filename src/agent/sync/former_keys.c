@@ -35,12 +35,12 @@ void former_keys_load(struct agent *agent)
 		 KV("error", err.text));
 }
 
-enum code former_keys_store(const struct agent *agent, struct err *err)
+enum code former_keys_store(const struct agent *agent, const struct node_svid *svid, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *path = file_of(agent, arena);
 
-	if (path != NULL && agent->former_keys.n > 1) /* keys.json has the current key */
+	if (path != NULL && agent->former_keys.n > (svid == &agent->own ? 1 : 0)) /* keys.json has the key of `svid` */
 		return key_file_write(path, &agent->former_keys, err);
 	if (path != NULL)
 		file_remove_later(path);
@@ -72,16 +72,19 @@ void former_keys_add_current(struct agent *agent)
 		key_table_drop(table, arena_strdup(arena, table->entries[0].id));
 }
 
-enum code former_keys_prove(const struct agent *agent, const char *challenge, struct buf *out, struct err *err)
+enum code former_keys_prove(const struct agent *agent, const char *challenge, EVP_PKEY *key, struct buf *out,
+			    struct err *err)
 {
 	const struct x509_attributes attributes = { .subject = x509_default_subject };
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF new_key = { 0 };
 	const char *uri;
 
-	TRY(key_public_der(svid_key_pending(agent), &new_key, err));
+	TRY(key_public_der(key, &new_key, err));
 	uri = arena_printf(arena, "%s/%s", challenge, digest_hex(DIGEST_SHA256, new_key.data, new_key.len, arena));
 	for (size_t i = agent->former_keys.n; i-- > 0;)
 		TRY(x509_write_csr(agent->former_keys.entries[i].key, uri, &attributes, out, err));
+	if (svid_key_pending(agent) != NULL) /* the record names this key if the response to an attestation was lost */
+		TRY(x509_write_csr(svid_key_pending(agent), uri, &attributes, out, err));
 	return CODE_OK;
 }

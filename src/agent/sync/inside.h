@@ -22,7 +22,7 @@ enum code data_dir_probe(struct agent *agent, struct err *err);
 void persist_later(struct agent *agent, const char *failure); /* does not wait; logs `failure` once, and retries */
 /* Stores agent->own, or a renewed SVID that is to replace it. Waits for a few seconds at most, and then retries in the
  * background. UNAVAILABLE: the caller must discard the renewed SVID. */
-enum code persist_svid(struct agent *agent, const struct node_svid *svid, struct err *err);
+enum code persist_svid(struct agent *agent, const struct node_svid *svid, bool is_return, struct err *err);
 void persist_watch(struct agent *agent);           /* logs a write that fails or hangs */
 int64_t own_svid_due_s(const struct agent *agent); /* own.renew_at_s, or later while the disk fails */
 
@@ -35,11 +35,13 @@ enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 
 /* former_keys.c */
 void former_keys_load(struct agent *agent);
-enum code former_keys_store(const struct agent *agent, struct err *err); /* waits for the disk */
-void former_keys_add_current(struct agent *agent);                       /* the key of agent->own */
+/* Waits for the disk. `svid` is about to be stored. */
+enum code former_keys_store(const struct agent *agent, const struct node_svid *svid, struct err *err);
+void former_keys_add_current(struct agent *agent); /* the key of agent->own */
 void former_keys_forget(struct agent *agent);
-/* Appends the response to a RETURN_CHALLENGE, for an SVID with the pending key. */
-enum code former_keys_prove(const struct agent *agent, const char *challenge, struct buf *out, struct err *err);
+/* Appends the response to a RETURN_CHALLENGE, for an SVID with `key`. */
+enum code former_keys_prove(const struct agent *agent, const char *challenge, EVP_PKEY *key, struct buf *out,
+			    struct err *err);
 
 /* bootstrap.c */
 /* Fails if trust_bundle_path lacks the CA of this stored SVID. */
@@ -56,9 +58,9 @@ enum code follow_ca_handovers(struct agent *agent, struct err *err);
 
 /* own_svid.c */
 enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err);
-enum code own_svid_attest(struct agent *agent, const struct node_attestor *attestor, struct err *err);
-/* Like own_svid_attest with the configured attestor. An agent with a join token presents the one in its ID, unless it
- * has another. The servers refuse the spent token, and let the agent prove its return. */
+enum code own_svid_attest(struct agent *agent, struct err *err);
+/* Like own_svid_attest, but an agent with a join token presents the one in its ID, unless it has another.
+ * The servers refuse the spent token, and let the agent prove its return. */
 enum code own_svid_attest_or_return(struct agent *agent, struct err *err);
 enum code own_svid_renew(struct agent *agent, struct err *err);
 /* A renewal as part of a sync. The connection keeps the previous SVID until agent->switch_due_ms. */

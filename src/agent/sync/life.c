@@ -170,9 +170,10 @@ static enum code give_up(struct agent *agent, const char *why, const char *remed
 	return err->code;
 }
 
-#define UNVERIFIED_REMEDY                                                                                              \
-	"check this machine's clock; if the servers have a new CA, update the bootstrap bundle and empty data_dir, "   \
-	"or set rebootstrap_mode = \"auto\" (requires a NodeAttestor that supports re-attestation)"
+#define UNVERIFIED_REMEDY                                                                                               \
+	"check this machine's clock; if the servers have a new CA, enroll this machine again, or update the bootstrap " \
+	"bundle and empty data_dir, or set rebootstrap_mode = \"auto\" (requires a NodeAttestor that supports "         \
+	"re-attestation)"
 
 /* Will the agent read its bootstrap bundle again without a restart? */
 static bool will_bootstrap(const struct agent *agent)
@@ -182,24 +183,17 @@ static bool will_bootstrap(const struct agent *agent)
 	return !agent->has_cached_bundle || (agent->config->agent->rebootstrap != REBOOTSTRAP_NEVER && can_attest);
 }
 
-/* An agent that has another source of trust does not depend on old CA keys. If its SVID has expired, it has tried its
- * enrollment token already. */
-static enum code catch_up_with_cas(struct agent *agent)
+/* An agent that has another source of trust does not depend on old CA keys. */
+static enum code catch_up_with_cas(struct agent *agent, struct err *err)
 {
-	const struct config_agent *config = agent->config->agent;
-	struct err err = { 0 };
-	enum code rc;
+	enum code rc = will_bootstrap(agent) ? CODE_UNIMPLEMENTED : follow_ca_handovers(agent, err);
 
-	if (will_bootstrap(agent) || (!has_ended(agent) && node_has_enrollment_token(config) &&
-				      node_has_other_token(config, agent->own.spiffe_id)))
-		return CODE_UNIMPLEMENTED;
-	rc = follow_ca_handovers(agent, &err);
 	if (rc == CODE_OK) {
 		log_info("Followed the CA handovers to the current trust bundle", MANAGER);
 		agent->unverified_since_ms = 0;
 		agent->own_backoff = agent->sync_backoff = (struct backoff){ 0 };
 	} else if (rc != CODE_UNIMPLEMENTED && !task_cancelled()) {
-		log_warn("Cannot follow the CA handovers", MANAGER, KV("error", err.text));
+		log_warn("Cannot follow the CA handovers", MANAGER, KV("error", err->text));
 	}
 	return rc;
 }
@@ -251,9 +245,14 @@ static bool attests_anew(struct agent *agent, bool is_denial)
 /* Like the stock agent, it exits: a restart with an empty data_dir reads the bootstrap bundle again. */
 static enum code judge_unverified(struct agent *agent, enum code rc, const char *line, struct err *err)
 {
-	enum code walked = catch_up_with_cas(agent);
+	struct err why = { 0 };
+	enum code walked;
 	bool is_hopeless;
 
+	/* The pins of a new enrollment token go before old CA keys. An expired agent has tried its token already. */
+	if (!has_ended(agent) && node_has_enrollment_token(agent->config->agent) && attests_anew(agent, false))
+		return CODE_OK;
+	walked = catch_up_with_cas(agent, &why);
 	if (walked == CODE_OK)
 		return CODE_OK;
 	note_unverified(agent);
@@ -266,7 +265,7 @@ static enum code judge_unverified(struct agent *agent, enum code rc, const char 
 	}
 	log_error("Agent has no valid SVIDs and cannot verify the server; shutting down", MANAGER,
 		  KV("error", err->text), KV("remedy", UNVERIFIED_REMEDY));
-	return err_wrap(err, rc, "the agent's SVID has expired, and the agent cannot verify the server");
+	return err_wrap(err, rc, "the agent's SVID has expired, and the agent cannot verify the server (%s)", why.text);
 }
 
 /* The agent's record may still name one of its keys, as after a restore or the revocation of a CA. One attempt until

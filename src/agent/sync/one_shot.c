@@ -31,7 +31,7 @@ static enum code verify(struct attempt *attempt, struct err *err)
 static enum code attest(struct agent *agent, struct err *err)
 {
 	TRY(bootstrap(agent, err));
-	TRY(own_svid_attest(agent, &agent->attestor, err));
+	TRY(own_svid_attest(agent, err));
 	while (agent->persist.since_ms != 0 && may_wait_for_file(agent)) /* the token is spent */
 		TRY(condition_wait(&agent->progress, INT64_MAX));
 	if (agent_check_disk(agent, err) != CODE_OK)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's own SVID. A renewed SVID is stored before its first use, which makes the server refuse the previous SVID.
- * An attestation invalidates the previous SVID at once, so its result is used first. */
+/* The agent's own SVID. The SVID from a renewal or a return is stored before its first use, which makes the server
+ * forget the previous key. An attestation invalidates the previous SVID at once, so its result is used first. */
 #include "agent/sync/inside.h"
 
 #include "agent.pb-c.h"
@@ -22,7 +22,7 @@
 enum { REREAD_MS = 250, REREADS = 12 };
 enum { SWITCH_WITHIN_MS = 5 * 60 * 1000, SWITCH_AFTER_MAX_MS = 15 * 60 * 1000, SPREADS_IN_A_RETURN = 40 };
 
-enum origin { LOADED, ATTESTED, RENEWED };
+enum origin { LOADED, ATTESTED, RENEWED, RETURNED };
 
 static enum code set_svid(struct agent *agent, const struct span *chain, size_t n, bool can_reattest,
 			  enum origin origin, struct err *err)
@@ -49,8 +49,8 @@ static enum code set_svid(struct agent *agent, const struct span *chain, size_t 
 	own.chain = arena_alloc(arena, n * sizeof *own.chain);
 	for (size_t i = 0; i < n; i++)
 		own.chain[i] = (struct span){ arena_memdup(arena, chain[i].data, chain[i].len), chain[i].len };
-	if (origin == RENEWED)
-		TRY(persist_svid(agent, &own, err));
+	if (origin == RENEWED || origin == RETURNED)
+		TRY(persist_svid(agent, &own, origin == RETURNED, err));
 	key_table_find(&agent->keys, own.key_id)->known = false; /* it is spent */
 	own.arena = TAKE(arena);
 	arena_free(agent->own.arena);
@@ -96,7 +96,12 @@ static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool c
 	for (size_t i = 0; i < n; i++)
 		if (is_tainted(agent, chain[i])) /* a server below has not moved on yet */
 			agent->own.renew_at_s = 0;
-	return origin == ATTESTED ? persist_svid(agent, &agent->own, err) : CODE_OK;
+	return origin == ATTESTED ? persist_svid(agent, &agent->own, false, err) : CODE_OK;
+}
+
+static EVP_PKEY *current_key(const struct agent *agent)
+{
+	return key_table_find(&agent->keys, agent->own.key_id)->key;
 }
 
 /* `pair` NULL selects a new key. */
@@ -119,14 +124,22 @@ struct attesting {
 	struct attestation attestation; /* first */
 	struct agent *agent;
 	struct uplink_stream *stream;
+	EVP_PKEY *key; /* of the new SVID; NULL: `begin` selects a new one */
 	Pb__Bundle *bundle;
+	Pb__Bundle *cached; /* a copy of the cached bundle, if a token's pins have replaced it */
 	const Pb__AttestAgentResponse__Result *result;
+	bool has_spent_token; /* so only a return can succeed */
+	bool is_return;
 	uint64_t payload_sum; /* 0: the attestor has produced no payload */
 };
 
 /* The pins of an enrollment token replace the bootstrap bundle, and a cached bundle that verifies no server. */
-static enum code apply_pins(struct agent *agent, const struct enrollment_token *token, struct err *err)
+static enum code apply_pins(struct attesting *a, struct err *err)
 {
+	const struct enrollment_token *token = a->attestation.enrollment;
+	struct agent *agent = a->agent;
+	OWN_BUF cached = { 0 };
+
 	if (token == NULL && !agent->has_cached_bundle && agent->config->agent->needs_enrollment_token)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "cannot verify the servers: set trust_bundle_path, or use a token from `" NAME
@@ -138,6 +151,9 @@ static enum code apply_pins(struct agent *agent, const struct enrollment_token *
 
 		if (rc == CODE_OK || err->reason != REASON_UNVERIFIED)
 			return rc;
+		pb_encode(agent->trusted, &cached);
+		TRY(pb_parse(&pb__bundle__descriptor, buf_span(&cached), a->attestation.arena, (void **)&a->cached,
+			     err));
 	}
 	return trust_pinned_roots(agent, token, err);
 }
@@ -161,7 +177,7 @@ static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgent
 	struct arena *arena = a->attestation.arena;
 	struct agent *agent = a->agent;
 
-	TRY(apply_pins(agent, a->attestation.enrollment, err));
+	TRY(apply_pins(a, err));
 	if (!agent->has_cached_bundle) {
 		TRY(fetch_own_bundle(agent->stranger, arena, &a->bundle, err));
 		trust_bundle(agent, a->bundle);
@@ -171,8 +187,12 @@ static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgent
 	request->params->data = pb_new(&pb__attestation_data__descriptor, arena);
 	request->params->data->type = agent->attestor.name;
 	request->params->data->payload = pb_bytes(payload);
-	TRY(new_request(agent, NULL, arena, &request->params->params, err));
-	TRY(store_pending_key(agent, err));
+	if (a->key == NULL) {
+		TRY(svid_key_next(agent, &a->key, err));
+		if (!a->has_spent_token)
+			TRY(store_pending_key(agent, err));
+	}
+	TRY(new_request(agent, a->key, arena, &request->params->params, err));
 	return uplink_open(agent->stranger, &attest, &a->stream, err);
 }
 
@@ -200,17 +220,18 @@ static enum code exchange(struct attestation *attestation, struct span bytes, st
 /* The attestor does not see the challenges for a repeat and for a return (api/attest/repeat.h and return.h). */
 static enum code say(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err)
 {
-	const struct agent *agent = ((struct attesting *)attestation)->agent;
+	struct attesting *a = (struct attesting *)attestation;
 	const struct x509_attributes attributes = { .subject = x509_default_subject };
 	OWN_BUF proof = { 0 };
 	const char *uri;
 
 	TRY(exchange(attestation, bytes, challenge, err));
 	uri = challenge->len > 0 ? span_text(*challenge, attestation->arena) : NULL;
+	a->is_return = text_after(uri, RETURN_CHALLENGE) != NULL;
 	if (text_after(uri, REPEAT_CHALLENGE) != NULL)
-		TRY(x509_write_csr(svid_key_pending(agent), uri, &attributes, &proof, err));
-	else if (text_after(uri, RETURN_CHALLENGE) != NULL)
-		TRY(former_keys_prove(agent, uri, &proof, err));
+		TRY(x509_write_csr(a->key, uri, &attributes, &proof, err));
+	else if (a->is_return)
+		TRY(former_keys_prove(a->agent, uri, a->key, &proof, err));
 	else
 		return CODE_OK;
 	return exchange(attestation, buf_span(&proof), challenge, err);
@@ -256,30 +277,56 @@ static bool credentials_may_follow(const struct attesting *a, const struct err *
 	return credentials_change_soon(agent, a->payload_sum);
 }
 
-enum code own_svid_attest(struct agent *agent, const struct node_attestor *attestor, struct err *err)
+static enum code attest_once(struct attesting *a, const struct node_attestor *attestor, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	struct attesting a = { .attestation = { say, arena }, .agent = agent };
+	struct arena *arena = a->attestation.arena;
+	struct agent *agent = a->agent;
 	enum code rc;
 
-	a.attestation.is_repeat = !agent->own.can_reattest && svid_key_pending(agent) != NULL;
-	rc = attestor->attest(attestor, &a.attestation, err);
-	if (a.result != NULL) {
+	a->attestation.is_repeat = !agent->own.can_reattest && svid_key_pending(agent) != NULL;
+	rc = attestor->attest(attestor, &a->attestation, err);
+	a->is_return &= agent->own.arena != NULL;
+	if (a->result != NULL) {
 		agent->has_cached_bundle = true;
-		rc = take_svid(agent, a.result->svid, a.result->reattestable, ATTESTED, 0, arena, err);
-		uplink_finish(a.stream);
+		rc = take_svid(agent, a->result->svid, a->result->reattestable, a->is_return ? RETURNED : ATTESTED, 0,
+			       arena, err);
+		uplink_finish(a->stream);
 	} else if (rc == CODE_OK) {
 		rc = err_set(err, CODE_INTERNAL, "the server sent a challenge that NodeAttestor \"%s\" cannot answer",
 			     agent->attestor.name);
 	}
-	if (a.stream != NULL)
-		uplink_close(a.stream);
+	if (a->result == NULL && a->cached != NULL) { /* a token that fails must not cost the agent its bundle */
+		trust_bundle(agent, a->cached);
+		agent->has_cached_bundle = true;
+	}
+	if (a->stream != NULL)
+		uplink_close(a->stream);
 	channel_disconnect(uplink_channel(agent->stranger), CHANNEL_RECONNECT);
-	if (a.payload_sum != 0)
+	if (a->payload_sum != 0)
 		agent->file_wait_until_ms = 0;
-	if (a.result == NULL && is_final(rc) && credentials_may_follow(&a, err))
+	if (a->result == NULL && is_final(rc) && credentials_may_follow(a, err))
 		return err_because(err, CODE_UNAVAILABLE, 0, "%s", arena_strdup(arena, err->text));
 	return rc;
+}
+
+/* An agent that cannot store a new key returns with its current one, so that it can return again after a restart. */
+static enum code attest(struct agent *agent, const struct node_attestor *attestor, bool has_spent_token,
+			struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct attesting first = { .attestation = { say, arena }, .agent = agent, .has_spent_token = has_spent_token };
+	struct attesting second = first;
+	enum code rc = attest_once(&first, attestor, err);
+
+	if (rc == CODE_OK || !first.is_return || err->reason != REASON_FILE_ACCESS)
+		return rc;
+	second.key = current_key(agent);
+	return attest_once(&second, attestor, err);
+}
+
+enum code own_svid_attest(struct agent *agent, struct err *err)
+{
+	return attest(agent, &agent->attestor, false, err);
 }
 
 /* NULL: the agent has no SVID from a join token, or is to attest in another way now. */
@@ -300,20 +347,22 @@ enum code own_svid_attest_or_return(struct agent *agent, struct err *err)
 	enum code rc;
 
 	if (spent.keys == NULL)
-		return own_svid_attest(agent, &agent->attestor, err);
+		return own_svid_attest(agent, err);
 	/* Another token comes first. It may be a leftover that has expired, so its refusal is not the end. */
 	if (!agent->wants_return &&
 	    (config->join_token_is_pipe || node_has_other_token(config, agent->own.spiffe_id))) {
-		rc = own_svid_attest(agent, &agent->attestor, err);
+		rc = own_svid_attest(agent, err);
 		if (!is_final(rc))
 			return rc;
 		refusal = *err;
 	}
-	rc = own_svid_attest(agent, &spent, err);
+	rc = attest(agent, &spent, true, err);
 	if (is_final(rc) && refusal.code != CODE_OK)
 		*err = refusal;
 	else if (rc == CODE_INVALID_ARGUMENT)
-		err_wrap(err, rc, "the servers do not let this agent return, and may have banned or evicted it");
+		err_wrap(err, rc,
+			 "the agent cannot return, because it was banned or evicted, another copy has its identity, or "
+			 "the servers allow it no absence (max_absence)");
 	return rc == CODE_OK ? rc : err->code;
 }
 
@@ -326,7 +375,7 @@ static EVP_PKEY *key_to_keep(const struct agent *agent)
 	const struct node_svid *own = &agent->own;
 	bool is_late = 5 * (own->not_after_s - clock_wall_s()) < 2 * (own->not_after_s - own->not_before_s);
 
-	return is_late ? key_table_find(&agent->keys, own->key_id)->key : NULL;
+	return is_late ? current_key(agent) : NULL;
 }
 
 enum code own_svid_request(struct agent *agent, struct arena *arena, Pb__RenewAgentRequest **out, struct err *err)

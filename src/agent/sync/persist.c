@@ -7,6 +7,7 @@
 #include "agent/cache/kept.h"
 #include "base/clock.h"
 #include "base/reason.h"
+#include "base/span_text.h"
 #include "base/task.h"
 
 enum { RETRY_MS = 1000, HUNG_MS = 5000 };
@@ -91,8 +92,9 @@ int64_t own_svid_due_s(const struct agent *agent)
 	return until_s > agent->own.renew_at_s ? until_s : agent->own.renew_at_s;
 }
 
-enum code persist_svid(struct agent *agent, const struct node_svid *svid, struct err *err)
+enum code persist_svid(struct agent *agent, const struct node_svid *svid, bool is_return, struct err *err)
 {
+	bool keeps_key = svid != &agent->own && same_text(svid->key_id, agent->own.key_id);
 	struct persist *p = &agent->persist;
 
 	kept_set_owner(agent->cache, svid->chain[0]);
@@ -105,11 +107,12 @@ enum code persist_svid(struct agent *agent, const struct node_svid *svid, struct
 	persist_watch(agent);
 	if (p->since_ms == 0)
 		return CODE_OK;
-	if (svid == &agent->own || clock_wall_s() >= postpone_until_s(agent)) {
-		p->is_outdated = true;
+	if (is_return ? keeps_key : svid == &agent->own || clock_wall_s() >= postpone_until_s(agent)) {
+		p->is_outdated |= !keeps_key;
 		return CODE_OK;
 	}
 	kept_set_owner(agent->cache, agent->own.chain[0]);
 	p->has_changed = true; /* the write of the discarded SVID may still take effect */
-	return err_set(err, CODE_UNAVAILABLE, "the renewal is postponed because the agent cannot store the new SVID");
+	return err_because(err, CODE_UNAVAILABLE, REASON_FILE_ACCESS,
+			   "the renewal is postponed because the agent cannot store the new SVID");
 }

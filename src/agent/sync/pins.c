@@ -171,6 +171,19 @@ static enum code walk_and_store(void *ctx, struct channel *channel, const char *
 	return store_verified_bundle(walking->agent, offered, err);
 }
 
+static enum code explain_no_signer(const struct agent *agent, struct err *err)
+{
+	int64_t until_s = 0;
+
+	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
+		until_s = MAX(until_s, ca_handover_until_s(pb_span(agent->trusted->x509_authorities[i]->asn1),
+							   agent->config->trust_domain));
+	if (until_s != 0 && until_s < clock_wall_s())
+		return err_set(err, CODE_UNIMPLEMENTED,
+			       "by this machine's clock, it was away for longer than max_absence");
+	return err_set(err, CODE_UNIMPLEMENTED, "its cached CAs allow no CA handover, as with max_absence = \"0\"");
+}
+
 enum code follow_ca_handovers(struct agent *agent, struct err *err)
 {
 	int64_t contact_s = MAX(agent->own.not_before_s, agent_synced_at_s(agent));
@@ -179,6 +192,6 @@ enum code follow_ca_handovers(struct agent *agent, struct err *err)
 
 	if (!agent->has_cached_bundle || !ca_walk_begin(&walking.start, agent->trusted, agent->config->trust_domain,
 							contact_s, clock_wall_s(), arena))
-		return err_set(err, CODE_UNIMPLEMENTED, "no CA of the cached trust bundle may sign a handover");
+		return explain_no_signer(agent, err);
 	return ask_any(agent, members_dial_list(agent, arena), walk_and_store, &walking, err);
 }

@@ -129,7 +129,7 @@ static void revalidate_own(struct agent *agent, struct bundle *own)
 		agent->own.renew_at_s = 0;
 	} else if (!leads_to_root(buf_span(&chain), &leaf, own)) {
 		log_warn("The CA of the agent's SVID is not in the trust bundle; forcing rotation", MANAGER,
-			 KV("remedy", "if the rotation fails and the agent used a join token, give it a new token"));
+			 KV("remedy", "if the agent gets no new SVID and used a join token, give it a new token"));
 		agent->own.renew_at_s = 0;
 	}
 }

@@ -31,8 +31,8 @@
 enum { CLOCK_OFF_MS = 60 * 1000 };
 
 #define ATTESTED_BEFORE                                                                                                \
-	"nodeattestor(%s): this instance has already attested, and may attest only once; if its agent's SVID was "     \
-	"lost or has expired, run `" NAME " agent evict -spiffeID %s`; if another process took this ID, ban the "      \
+	"nodeattestor(%s): this instance has already attested, and may attest only once; if its agent has lost its "   \
+	"key or cannot return, run `" NAME " agent evict -spiffeID %s`; if another process took this ID, ban the "     \
 	"agent instead; if machines share this ID, correct the issuer's path"
 
 /* Not valid before `least_s`. */
@@ -152,12 +152,17 @@ static enum code run_attestor(struct call *call, const Pb__AttestationData *data
 		       "error getting node attestor: could not find node attestor type \"%s\"", data->type);
 }
 
-static bool may_have_record(struct call *call, const char *id)
+static enum code read_record(struct call *call, const char *id, struct agent_record *out)
 {
 	OWN_STRUCT(view) view = NULL;
-	struct agent_record record;
 
-	return call_view(call, &view) != CODE_OK || view_agent(view, id, call->arena, &record, NULL) != CODE_NOT_FOUND;
+	TRY(call_view(call, &view));
+	return view_agent(view, id, call->arena, out, NULL);
+}
+
+static bool may_have_record(struct call *call, const char *id)
+{
+	return read_record(call, id, &(struct agent_record){ 0 }) != CODE_NOT_FOUND;
 }
 
 /* Agents that have SVIDs to lose go first. Many of them renew by attesting again: only the attestor tells them from new ones. */
@@ -231,6 +236,9 @@ static enum code write_record(struct call *call, struct attested *who, const str
 	Pb__AgentAttest attest = PB__AGENT_ATTEST__INIT;
 	Pb__AgentSvid written;
 	Pb__Command command = PB__COMMAND__INIT;
+	struct agent_record previous;
+	bool has_previous =
+		!who->was_new && !who->can_reattest && read_record(call, who->id.text, &previous) == CODE_OK;
 	Pb__Outcome *outcome;
 	size_t kept = 0;
 	enum code rc;
@@ -246,7 +254,7 @@ static enum code write_record(struct call *call, struct attested *who, const str
 	attest.attestation_type = who->type;
 	attest.svid = &written;
 	attest.can_reattest = who->can_reattest;
-	attest.agent_version = who->can_reattest ? "" : return_agent_version(call, NULL);
+	attest.agent_version = who->can_reattest ? "" : return_agent_version(call, has_previous ? &previous : NULL);
 	/* An external plugin may trust on first use, and a late command must not replace a later attempt's record. */
 	attest.must_be_new = who->must_be_new || (who->was_new && !who->can_reattest && !who->by_token);
 	attest.n_selectors = kept;
