@@ -426,10 +426,14 @@ LIFE_TEST(an_agent_that_gives_up_its_identity_logs_the_cause_and_the_remedy)
 		{ PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED, "has banned" },
 		{ PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_MUST_REATTEST, "denied" },
 	};
+	const char *token = server.token;
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {
 		start("");
+		server.token = "another"; /* so a return is refused */
 		deny(rows[i].reason);
+		pass(SYNC_S);
+		server.token = token;
 		CHECK_HAS(exit_reason.text, rows[i].cause);
 		CHECK(logged(rows[i].cause));
 	}

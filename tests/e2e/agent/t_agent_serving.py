@@ -198,7 +198,7 @@ def denials(w, s):
     original, clone, clock = joined(w, s), w.agent(s, "clone", binary=OUR_AGENT), Clock(w)
     original.stop()
     shutil.copytree(w.dir + "/agent", w.dir + "/clone", dirs_exist_ok=True)
-    clock.set(40 * 60)
+    clock.set(34 * 60)  # a later renewal would keep the key, with which the clone could return
     original.env.update(clock.env)
     original.start().wait_log("Successfully rotated agent SVID", 30)
     same("the exit status", clone.spawn().exit_code(60), 1)

@@ -28,6 +28,11 @@ def trusted_cas(w, binary, root, external):
         same("%s runs" % name, fleet.agents[name].alive(), bool(binary))
         fleet.recovers(name)
     fleet.recovers("x509pop-stopped")
+    if binary:
+        for name in fleet.agents.keys() & {"join_token", "first_use"}:
+            same("%s runs" % name, fleet.agents[name].alive(), True)
+            fleet.recovers(name)
+        return
     fleet.exits("join_token")
     fleet.fails_to_restart("join_token", "join token")
     fleet.recovers("join_token", fleet.token("join_token"))

@@ -9,11 +9,11 @@ import signal
 import struct
 import time
 
-import wire
+from attest_calls import Attempt
 from cluster import Cluster
 from enrollment import NO_LIMIT, WEB1, Host, new_token
 from issuers import Issuer
-from lib import OUR_AGENT, OWN_UID, PATIENCE, TD, check, create_entry, descendants, has, same, test, tool, until
+from lib import OUR_AGENT, OWN_UID, TD, check, create_entry, descendants, has, same, test, tool, until
 from oidc_attestation import INSTANCE, attestor, await_keys, await_svid, new_agent
 from plugins import Plugin
 
@@ -21,7 +21,6 @@ REPEATED = "Agent repeated its attestation with the same key"
 USED = (3, "failed to attest: join token does not exist or has already been used")
 LOSE_RESPONSE = {"TREFOIL_FAULT": "attest.respond:1"}
 KILL_AGENT = "agent.rename:2:kill"  # the first write is the probe before the request, and the second has the SVID
-PATH, REQUEST, RESPONSE = wire.METHODS["Agent.AttestAgent"]
 
 
 def join_token(server):
@@ -30,41 +29,6 @@ def join_token(server):
 
 def agent_id(token):
     return "spiffe://%s/spire/agent/join_token/%s" % (TD, token)
-
-
-class Attempt:
-    """One AttestAgent call, step by step."""
-
-    def __init__(self, server, payload, csr, kind="join_token", metadata=(("trefoil-repeat", "1"),)):
-        self.link = server.link("tcp", 40 * PATIENCE)
-        self.stream = self.link.begin(PATH, metadata)
-        data = {"type": kind, "payload": base64.b64encode(payload.encode()).decode()}
-        self.send({"params": {"data": data, "params": {"csr": csr}}})
-
-    def send(self, request):
-        raw = wire.encode(REQUEST, request)
-        self.link.frame(0, 0, self.stream, struct.pack(">BI", 0, len(raw)) + raw)
-        return self
-
-    def next(self):
-        """Returns the next response, or the status code and its message."""
-        while True:
-            head = self.link.receive(9)
-            payload = self.link.receive(int.from_bytes(head[:3], "big"))
-            if head[3] == 0:
-                return wire.decode(RESPONSE, payload[5:])
-            headers = dict(self.link.hpack.read(payload)) if head[3] == 1 else {}
-            if "grpc-status" in headers:
-                return int(headers["grpc-status"]), headers.get("grpc-message", "")
-
-    def proof(self, key):
-        uri = base64.b64decode(self.next()["challenge"]).decode()
-        tool("openssl", "req", "-new", "-key", key, "-subj", "/O=test", "-addext", "subjectAltName=URI:" + uri,
-             "-outform", "DER", "-out", key + ".proof")
-        return pathlib.Path(key + ".proof").read_bytes()
-
-    def respond(self, proof):
-        return self.send({"challenge_response": base64.b64encode(proof).decode()}).next()
 
 
 def identity(w, response, key):

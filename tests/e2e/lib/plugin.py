@@ -248,7 +248,7 @@ class Plugin:
         call.send({"agent_attributes": {"spiffe_id": agent, "selector_values": selectors, "can_reattest": not once}})
 
     def AidAttestation(call):
-        call.send({"payload": "one"})
+        call.send({"payload": "two" if "second_instance" in Plugin.config.get("hcl_configuration", "") else "one"})
         call.send({"challenge_response": call.recv()["challenge"][::-1]})
         call.recv()
 
