@@ -37,7 +37,7 @@ struct persist {
 	const char *failure;          /* the message that is still to be logged if the write fails */
 	bool has_logged;
 	bool has_changed; /* since the running attempt began */
-	bool is_outdated; /* the agent uses a newer SVID than the stored one */
+	bool is_outdated; /* the agent uses a newer key than that of the stored SVID */
 };
 
 /* The members' API addresses that the agent has learned (members.c). */
@@ -82,7 +82,8 @@ struct agent {
 	bool rebootstraps;
 	bool must_attest;
 	bool wants_return;     /* a server has refused an SVID that has not expired; syncs continue meanwhile */
-	bool has_tried_return; /* since the last renewal */
+	bool has_tried_return; /* see tries_return */
+	bool has_fresh_key;    /* the SVID is from a return, and no earlier SVID had its key */
 	bool is_denied; /* its SVID, which it cannot replace, was denied; it serves nothing until a sync succeeds */
 	bool has_tried_anew;                    /* to replace such an SVID by an attestation */
 	bool replaces_agent;                    /* the data directory is from an agent that ordered entries by ID */

@@ -20,8 +20,8 @@ enum code data_dir_probe(struct agent *agent, struct err *err);
 
 /* persist.c */
 void persist_later(struct agent *agent, const char *failure); /* does not wait; logs `failure` once, and retries */
-/* Stores agent->own, or a renewed SVID that is to replace it. Waits for a few seconds at most, and then retries in the
- * background. UNAVAILABLE: the caller must discard the renewed SVID. */
+/* Stores agent->own, or the SVID from a renewal or a return that is to replace it. Waits for a few seconds at most, and
+ * then retries in the background. UNAVAILABLE with REASON_FILE_ACCESS: the caller must discard the new SVID. */
 enum code persist_svid(struct agent *agent, const struct node_svid *svid, bool is_return, struct err *err);
 void persist_watch(struct agent *agent);           /* logs a write that fails or hangs */
 int64_t own_svid_due_s(const struct agent *agent); /* own.renew_at_s, or later while the disk fails */

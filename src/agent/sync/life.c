@@ -268,8 +268,8 @@ static enum code judge_unverified(struct agent *agent, enum code rc, const char 
 	return err_wrap(err, rc, "the agent's SVID has expired, and the agent cannot verify the server (%s)", why.text);
 }
 
-/* The agent's record may still name one of its keys, as after a restore or the revocation of a CA. One attempt until
- * the next renewal keeps two clones from taking the identity from each other for ever. */
+/* The agent's record may still name one of its keys, as after a restore or the revocation of a CA. A second attempt
+ * needs a renewal, or a sync with a fresh key. Otherwise two clones could take the identity from each other forever. */
 static bool tries_return(struct agent *agent, const struct err *err)
 {
 	bool is_refused = err->reason == REASON_REJECTED ||
@@ -557,8 +557,10 @@ static enum code keep_in_sync(struct agent *agent, struct err *err)
 		agent->sync_due_ms = 0;
 	else
 		agent->unverified_since_ms = agent->sign_backoff.until_ms = 0;
-	if (rc == CODE_OK)
+	if (rc == CODE_OK) {
 		note_accepted(agent);
+		agent->has_tried_return &= !agent->has_fresh_key;
+	}
 	if (agent->cache->changes != before)
 		agent->sign_due_s = 0;
 	agent->is_failing = rc != CODE_OK && !is_superseded(agent, rc, err);

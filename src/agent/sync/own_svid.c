@@ -51,12 +51,13 @@ static enum code set_svid(struct agent *agent, const struct span *chain, size_t 
 		own.chain[i] = (struct span){ arena_memdup(arena, chain[i].data, chain[i].len), chain[i].len };
 	if (origin == RENEWED || origin == RETURNED)
 		TRY(persist_svid(agent, &own, origin == RETURNED, err));
+	agent->has_fresh_key = origin == RETURNED && !same_text(own.key_id, agent->own.key_id);
+	agent->has_tried_return &= origin != RENEWED;
 	key_table_find(&agent->keys, own.key_id)->known = false; /* it is spent */
 	own.arena = TAKE(arena);
 	arena_free(agent->own.arena);
 	agent->own = own;
 	former_keys_add_current(agent);
-	agent->has_tried_return &= origin != RENEWED;
 	warn_if_too_short(agent, own.spiffe_id, NULL, own.not_after_s - own.not_before_s);
 	agent->renews_alone = false;
 	uplink_set_next_identity(agent->uplink, identity);

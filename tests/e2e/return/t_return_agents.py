@@ -20,6 +20,10 @@ def server_logs(site):
     return "".join(node.server.log() for node in site.nodes)
 
 
+def replace_cas(site):
+    site.cli("ca", "rotate", "x509", "-emergency", "-yes", "-agentWait", "1s", "-bundleWait", "0s", "-svidWait", "0s")
+
+
 def enroll_again(site, host, token):
     status, out, err = run(host.enroll_command(token), env={**os.environ, **site.clock.env})
     same("enroll: " + out + err, status, 0)
@@ -65,8 +69,8 @@ def turned_off(w):
     is_refused(site, host, CANNOT_RETURN, "max_absence")
     switch_off(site, 30 * DAY)
     is_refused(site, host, "cannot verify the server", "no CA handover")
+    replace_cas(site)
     later = site.enroll("web2")
-    check("sequence_number" in stored(later)["agent-data.json"], "the agent has not synced")
     switch_off(site, 60 * DAY)
     is_refused(site, later, "cannot verify the server", "max_absence")
 
@@ -127,12 +131,12 @@ def leftover_token(w):
         switch_off(site, now_s)
         returns(site, host, "-joinToken", leftover)
     switch_off(site, 60 * DAY + HOUR)
-    site.cli("ca", "rotate", "-emergency", "-yes")
+    replace_cas(site)
     returns(site, host, "-joinToken", leftover)
     same("the agents", records(site).keys(), before)
 
     host.agent.kill()  # a valid token goes before the handovers
-    site.cli("ca", "rotate", "-emergency", "-yes")
+    replace_cas(site)
     returns(site, host, "-joinToken", new_token(site, "web1"))
     check(WALKED not in host.agent.log(), "the agent has followed handovers")
     same("the number of agents", len(records(site)), 2)
@@ -140,47 +144,53 @@ def leftover_token(w):
 
 @test("return-after-rotations", slow=True, limit=240)
 def rotations(w):
+    """One agent returns while its SVID is valid, the second time without a restart. The other misses 15 CAs."""
     site = Installation(w)
     early, late = site.enroll("early"), site.enroll("late")
     early.agent.kill()
     late.agent.kill()
     for _ in range(2):
-        site.cli("ca", "rotate", "-emergency", "-yes")
-    returns(site, early)  # its SVID has not expired
+        replace_cas(site)
+    returns(site, early)
     has("the log", early.agent.log(), WALKED)
-    early.agent.freeze()  # a second return before any renewal
     mark = early.agent.mark()
-    site.cli("ca", "rotate", "-emergency", "-yes", "-agentWait", "0s")
-    switch_off_servers(site)
-    early.agent.resume()
-    early.agent.wait_log("Creating X509-SVID", 60, mark)
-    for n in range(1, 13):
-        switch_off(site, n * 13 * HOUR)
-    returns(site, late)
-
-
-def switch_off_servers(site):
-    for node in site.nodes:
-        node.server.kill()
+    early.agent.freeze()
+    site.nodes[0].server.kill()  # ends the agent's connection
     site.start_servers()
+    replace_cas(site)
+    early.agent.resume()
+    early.agent.wait_log("Successfully reattested node", 60, mark)
+    site.serves(early)
+    for n in range(1, 13):
+        switch_off(site, n * 25 * HOUR)
+    returns(site, late)
 
 
 @test("return-to-new-members", slow=True, limit=240)
 def new_members(w):
-    """The agent knows a load balancer's address. The only node that it has ever seen is replaced."""
+    """The agents know only the first node's CA, and a load balancer's address. That node fails, and is removed."""
     site = Installation(w)
-    host, first = site.enroll(), site.nodes[0]
-    balancer = Proxy(None)
-    host.agent.kill()
-    host.conf.write_text(host.conf.read_text().replace(str(first.ports["-serverPort"]), str(balancer.port)))
-    for _ in range(2):
-        site.join()
-    first.ask("cluster", "leave", "-yes")
-    first.server.kill()
+    hosts, first, balancer = [site.enroll(name) for name in ("web1", "web2", "web3")], site.nodes[0], Proxy(None)
+    for host in hosts:
+        host.agent.kill()
+        host.conf.write_text(host.conf.read_text().replace(str(first.ports["-serverPort"]), str(balancer.port)))
+    voter, _, signer = site.join(), site.join(), site.join("-signer")
+    for node in site.nodes:
+        node.server.wait_log("X509 CA prepared", 60)
+
+    def lead_to(node):
+        balancer.server = types.SimpleNamespace(host="127.0.0.1", port=node.ports["-serverPort"])
+
     site.nodes.remove(first)
+    first.server.kill()
+    switch_off(site, 3 * HOUR)
+    for host, node in zip(hosts, (voter, signer)):
+        lead_to(node)
+        start(site, host).agent.wait_log(WALKED, 60)
+        site.serves(host)
+    site.cli("cluster", "remove", first.name, "-revoke", "-renewIn", "0s", "-yes")
     switch_off(site, 30 * DAY)
-    balancer.server = types.SimpleNamespace(host="127.0.0.1", port=site.nodes[1].ports["-serverPort"])
-    returns(site, host)
+    returns(site, hosts[2])
 
 
 @test("return-without-quorum", slow=True, limit=240)

@@ -1,18 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Many real agents behind one address return together, with the default rate limits."""
+import json
 import os
 import pathlib
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from absences import new_token
 from clocks import DAY
 from cluster import LONG
 from enrollment import NO_LIMIT, Host
 from installation import RETURNED, Installation
 from large_fleet import cpu_seconds
-from lib import OWN_UID, accepts, check, many_files, same, test, until
+from lib import OWN_UID, SERVER, accepts, check, many_files, same, test, tool, until
 from workloads import ask
 
 N_AGENTS = 1000 if LONG else 20
@@ -32,12 +32,23 @@ def enroll_all(w, site):
     node.conf.write_text(defaults.replace("server {", "server {\n" + NO_LIMIT, 1))
     site.start_servers()
     site.hosts = [Host(w, "h%d" % n) for n in range(N_AGENTS)]
-    tokens = [new_token(site, "web") for _ in site.hosts]
-    with ThreadPoolExecutor(4) as pool:
-        list(pool.map(Host.enroll, site.hosts, tokens))
+    command = [SERVER, "agent", "token", "-name", "web", "-output", "json", "-socketPath", node.sock]
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda host: host.enroll(json.loads(tool(*command))["token"]), site.hosts))
     site.cli("entry", "create", "-parentID", "web", "-spiffeID", "/web", "-selector", OWN_UID)
     node.server.kill()
     node.conf.write_text(defaults)
+
+
+def start_paused(site, hosts):
+    """Real agents have CPUs of their own. At the server's priority, they would leave it a thousandth of this one."""
+    for host in hosts:
+        site.start_agent(host)
+    for host in hosts:
+        until(host.name + " listens", lambda: accepts(host.sock), 30)
+        host.agent.child.send_signal(signal.SIGSTOP)
+        for thread in os.listdir("/proc/%d/task" % host.agent.child.pid):
+            os.setpriority(os.PRIO_PROCESS, int(thread), 19)
 
 
 @test("return-fleet", slow=True, limit=1200 if LONG else 120)
@@ -47,10 +58,8 @@ def fleet(w):
     site = Installation(w)
     enroll_all(w, site)
     site.clock.set(30 * DAY)
-    for host in site.hosts:
-        site.start_agent(host)
-        until(host.name + " listens", lambda: accepts(host.sock), 30)
-        host.agent.child.send_signal(signal.SIGSTOP)
+    for first in range(0, N_AGENTS, 10):
+        start_paused(site, site.hosts[first:first + 10])
     site.start_servers()
     server = site.nodes[0].server
     began, cpu_before = time.monotonic(), [sum(map(cpu_seconds, group)) for group in groups(site)]

@@ -100,9 +100,12 @@ def attestors(w):
     s = w.server(plugins=plugins, env=clock.env).start()
     await_keys(s, issuer, w.csr("probe")[0])
 
+    def write_token(name, instance):
+        now_s = int(time.time()) + int(pathlib.Path(clock.path).read_text())
+        return w.write(name + ".jwt", issuer.token(instance=instance, iat=now_s, exp=now_s + HOUR))
+
     def oidc_agent(name, instance):
-        token = issuer.token(instance=instance, exp=int(time.time()) + DAY)
-        return new_agent(w, s, name, token_path=w.write(name + ".jwt", token))
+        return new_agent(w, s, name, token_path=write_token(name, instance))
 
     def plugin_agent(name, instance):
         agent = w.agent(s, name, binary=OUR_AGENT)
@@ -119,6 +122,7 @@ def attestors(w):
     for path in before:
         create_entry(s, "web", "spiffe://" + TD + path, OWN_UID)
     restart_at(clock, 5 * HOUR, [s], originals)
+    write_token("oidc", 1)
     for (kind, make), original in zip(kinds.items(), originals):
         image, keyless = make(kind + "-image", 2), make(kind + "-keyless", 1)
         shutil.copytree("%s/%s" % (w.dir, kind), "%s/%s" % (w.dir, image.name), dirs_exist_ok=True)
