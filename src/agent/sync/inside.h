@@ -104,6 +104,7 @@ void log_missing_bundles(const struct agent *agent);
 enum code sync_once(struct agent *agent, struct extras *extras, struct err *err);
 
 /* news.c */
+enum { SPREADS_IN_A_HANDSHAKE = 4 };
 void await_news(void *agent);                              /* a task */
 void take_mark(struct agent *agent, const Pb__News *news); /* of a complete News.Sync; NULL: it had none */
 void set_reconnect_spread(struct agent *agent, uint32_t spread_ms);

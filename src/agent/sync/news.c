@@ -11,7 +11,7 @@
 
 enum { NEWS_PAUSE_MS = 100, NEWS_AGAIN_MS = 2000, NEWS_UNKNOWN_MS = 5 * 60 * 1000 };
 enum { ANSWER_MS = 15 * 1000, PINGS_IN_A_WAIT = 4 };
-enum { SPREAD_MAX_MS = 30 * 1000, SPREADS_IN_A_HANDSHAKE = 4 };
+enum { SPREAD_MAX_MS = 30 * 1000 };
 enum { HANDOVERS_MAX = 20 }; /* connections in about an hour */
 
 /* --- what the server has said --- */

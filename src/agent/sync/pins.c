@@ -53,6 +53,7 @@ static enum code ask_any(struct agent *agent, struct strings addresses, offer_fn
 	size_t tried = 0;
 
 	TRY(channel_new(&options, &channel, err));
+	channel_set_handshake_timeout(channel, SPREADS_IN_A_HANDSHAKE * (int64_t)agent->reconnect_spread_ms);
 	do {
 		enum code rc;
 
@@ -153,12 +154,15 @@ static enum code store_verified_bundle(struct agent *agent, const Pb__Bundle *ro
 	channel_disconnect(channel, CHANNEL_RECONNECT);
 	rc = fetch_own_bundle(agent->stranger, arena, &bundle, err);
 	uplink_set_bundle(agent->stranger, agent->trusted);
-	channel_disconnect(channel, CHANNEL_RECONNECT);
 	if (rc != CODE_OK)
-		return err_wrap(err, CODE_UNAVAILABLE, "the CA handovers are valid, but verify no server yet");
-	if (bundle->sequence_number <= agent->trusted->sequence_number)
-		return err_set(err, CODE_UNAVAILABLE, "the server's bundle is not newer than the cached one");
-	return store_own_bundle(agent, bundle, err);
+		rc = err_wrap(err, CODE_UNAVAILABLE, "the CA handovers are valid, but verify no server yet");
+	else if (bundle->sequence_number <= agent->trusted->sequence_number)
+		rc = err_set(err, CODE_UNAVAILABLE, "the server's bundle is not newer than the cached one");
+	else
+		rc = store_own_bundle(agent, bundle, err);
+	if (rc != CODE_OK || clock_wall_s() < agent->own.not_after_s) /* an expired agent attests on this connection */
+		channel_disconnect(channel, CHANNEL_RECONNECT);
+	return rc;
 }
 
 static enum code walk_and_store(void *ctx, struct channel *channel, const char *address, Pb__Bundle *offered,
