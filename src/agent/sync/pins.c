@@ -184,7 +184,7 @@ static enum code explain_no_signer(const struct agent *agent, struct err *err)
 							   agent->config->trust_domain));
 	if (until_s != 0 && until_s < clock_wall_s())
 		return err_set(err, CODE_UNIMPLEMENTED,
-			       "by this machine's clock, it was away for longer than max_absence");
+			       "by this machine's clock, it was down for longer than max_absence");
 	return err_set(err, CODE_UNIMPLEMENTED, "its cached CAs allow no CA handover, as with max_absence = \"0\"");
 }
 

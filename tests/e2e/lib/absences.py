@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Steps for tests in which agents of an Installation are away."""
+"""Steps for tests in which agents of an Installation are down."""
 import json
 import pathlib
 import re

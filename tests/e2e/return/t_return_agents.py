@@ -12,7 +12,7 @@ from clocks import DAY, HOUR
 from installation import WALKED, Installation
 from lib import check, has, run, same, test, until
 
-TOO_LONG = "away for longer than max_absence"
+TOO_LONG = "for longer than max_absence"
 CANNOT_RETURN = "the agent cannot return"
 
 
@@ -155,7 +155,7 @@ def rotations(w):
     has("the log", early.agent.log(), WALKED)
     mark = early.agent.mark()
     early.agent.freeze()
-    site.nodes[0].server.kill()  # ends the agent's connection
+    site.nodes[0].server.kill()  # closes the agent's connection
     site.start_servers()
     replace_cas(site)
     early.agent.resume()
