@@ -170,10 +170,10 @@ static enum code give_up(struct agent *agent, const char *why, const char *remed
 	return err->code;
 }
 
-#define UNVERIFIED_REMEDY                                                                                               \
-	"check this machine's clock; if the servers have a new CA, enroll this machine again, or update the bootstrap " \
-	"bundle and empty data_dir, or set rebootstrap_mode = \"auto\" (requires a NodeAttestor that supports "         \
-	"re-attestation)"
+#define UNVERIFIED_REMEDY                                                                                              \
+	"check this machine's clock; if the servers have a new CA, enroll this machine again, or update the "          \
+	"bootstrap bundle and empty data_dir, or set rebootstrap_mode = \"auto\" (requires a NodeAttestor that "       \
+	"supports re-attestation)"
 
 /* Will the agent read its bootstrap bundle again without a restart? */
 static bool will_bootstrap(const struct agent *agent)

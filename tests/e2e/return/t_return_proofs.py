@@ -28,7 +28,8 @@ ROTATED, REATTESTED = "Successfully rotated agent SVID", "Successfully reatteste
 
 
 def listed(server):
-    return {agent["id"]["path"]: agent for agent in json.loads(server.cli("agent", "list", "-output", "json"))["agents"]}
+    agents = json.loads(server.cli("agent", "list", "-output", "json"))["agents"]
+    return {agent["id"]["path"]: agent for agent in agents}
 
 
 def restart_at(clock, seconds, servers, agents):
