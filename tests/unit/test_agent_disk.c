@@ -74,7 +74,9 @@ LIFE_TEST(an_urgent_renewal_is_stored_by_a_retry_or_at_shutdown)
 		pass(DUE_S);
 		pass(URGENT_S - DUE_S);
 		CHECK_NUM(agent.own.not_after_s, now_s + TTL_S);
-		pass(DUE_S); /* the stored SVID is lost, so the next renewal does not wait */
+		pass(DUE_S); /* the stored key still allows a return, so the next renewal waits too */
+		CHECK_NUM(agent.own.not_after_s, now_s + TTL_S - DUE_S);
+		pass(URGENT_S - DUE_S);
 		CHECK_NUM(agent.own.not_after_s, now_s + TTL_S);
 		repair_disk(i / 2);
 		if (i % 2 == 0)

@@ -13,6 +13,7 @@ from installation import WALKED, Installation
 from lib import check, has, run, same, test, until
 
 TOO_LONG = "for longer than max_absence"
+ROTATED = "Successfully rotated agent SVID"
 CANNOT_RETURN = "the agent cannot return"
 
 
@@ -151,15 +152,16 @@ def rotations(w):
     late.agent.kill()
     for _ in range(2):
         replace_cas(site)
-    returns(site, early)
+    start(site, early).agent.wait_log(ROTATED, 60)  # the server accepts the key that the record names
     has("the log", early.agent.log(), WALKED)
+    site.serves(early)
     mark = early.agent.mark()
     early.agent.freeze()
     site.nodes[0].server.kill()  # closes the agent's connection
     site.start_servers()
     replace_cas(site)
     early.agent.resume()
-    early.agent.wait_log("Successfully reattested node", 60, mark)
+    early.agent.wait_log(ROTATED, 60, mark)
     site.serves(early)
     for n in range(1, 13):
         switch_off(site, n * 25 * HOUR)
@@ -246,7 +248,7 @@ def failing_disk(w):
     for n in 1, 2:
         mark = host.agent.mark()
         site.clock.set(30 * DAY + n * 200 * 60)  # the last quarter of agent_ttl
-        host.agent.wait_log("Successfully rotated agent SVID", 60, mark)
+        host.agent.wait_log(ROTATED, 60, mark)
         site.serves(host)
     same("the stored SVID", stored_svid(host), before)
     switch_off(site, 60 * DAY)
