@@ -67,8 +67,8 @@ def fleet(w):
         host.agent.child.send_signal(signal.SIGCONT)
     until("all have returned", lambda: pathlib.Path(server.path).read_text().count(RETURNED) >= N_AGENTS, 300)
     returned_s = time.monotonic() - began
-    for host in site.hosts:
-        until(host.name + " serves", lambda: serves(host), 120)
+    with ThreadPoolExecutor(50) as pool:  # one by one, the test would measure its own waits for the scheduler
+        list(pool.map(lambda host: until(host.name + " serves", lambda: serves(host), 120), site.hosts))
     served_s = time.monotonic() - began
     cpu = [sum(map(cpu_seconds, group)) - before for group, before in zip(groups(site), cpu_before)]
     check(all(host.agent.alive() for host in site.hosts), "an agent has exited")
