@@ -155,6 +155,15 @@ static bool oldest_entry_signs(const Pb__Journal *m, enum authority_kind kind)
 	return false;
 }
 
+/* The key of the other slot signs CA handovers, and is found through its newest entry. */
+static bool first_has_other_key(const Pb__Journal *m, const struct slot *slot)
+{
+	for (size_t i = 1; i < m->n_x509; i++)
+		if (strcmp(m->x509[i]->slot, slot->name) != 0)
+			return false;
+	return m->n_x509 > 0 && strcmp(m->x509[0]->slot, slot->name) != 0;
+}
+
 /* Returns a copy of a list of pointers with room for one more. A full list loses its first entry, or with
  * `keep_first` its second. */
 static void *with_room(const void *list, size_t *n, bool keep_first, struct arena *arena)
@@ -191,7 +200,8 @@ void journal_append(struct journal *journal, enum authority_kind kind, const str
 		entry.issued_at = slot->issued_at_s;
 		entry.not_after = slot->not_after_s;
 		entry.status = (Pb__Journal__Status)slot->status;
-		m->x509 = with_room(m->x509, &m->n_x509, oldest_entry_signs(m, kind), journal->arena);
+		m->x509 = with_room(m->x509, &m->n_x509, oldest_entry_signs(m, kind) || first_has_other_key(m, slot),
+				    journal->arena);
 		m->x509[m->n_x509++] = &entry;
 		journal_replace(journal, m);
 	} else {
