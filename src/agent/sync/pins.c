@@ -53,6 +53,7 @@ static enum code ask_any(struct agent *agent, struct strings addresses, offer_fn
 	size_t tried = 0;
 
 	TRY(channel_new(&options, &channel, err));
+	channel_set_handshake_timeout(channel, SPREADS_IN_A_HANDSHAKE * (int64_t)agent->reconnect_spread_ms);
 	do {
 		enum code rc;
 
@@ -153,12 +154,15 @@ static enum code store_verified_bundle(struct agent *agent, const Pb__Bundle *ro
 	channel_disconnect(channel, CHANNEL_RECONNECT);
 	rc = fetch_own_bundle(agent->stranger, arena, &bundle, err);
 	uplink_set_bundle(agent->stranger, agent->trusted);
-	channel_disconnect(channel, CHANNEL_RECONNECT);
 	if (rc != CODE_OK)
-		return err_wrap(err, CODE_UNAVAILABLE, "the CA handovers are valid, but verify no server yet");
-	if (bundle->sequence_number <= agent->trusted->sequence_number)
-		return err_set(err, CODE_UNAVAILABLE, "the server's bundle is not newer than the cached one");
-	return store_own_bundle(agent, bundle, err);
+		rc = err_wrap(err, CODE_UNAVAILABLE, "the CA handovers are valid, but verify no server yet");
+	else if (bundle->sequence_number <= agent->trusted->sequence_number)
+		rc = err_set(err, CODE_UNAVAILABLE, "the server's bundle is not newer than the cached one");
+	else
+		rc = store_own_bundle(agent, bundle, err);
+	if (rc != CODE_OK || clock_wall_s() < agent->own.not_after_s) /* an expired agent attests on this connection */
+		channel_disconnect(channel, CHANNEL_RECONNECT);
+	return rc;
 }
 
 static enum code walk_and_store(void *ctx, struct channel *channel, const char *address, Pb__Bundle *offered,
@@ -171,6 +175,19 @@ static enum code walk_and_store(void *ctx, struct channel *channel, const char *
 	return store_verified_bundle(walking->agent, offered, err);
 }
 
+static enum code explain_no_signer(const struct agent *agent, struct err *err)
+{
+	int64_t until_s = 0;
+
+	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
+		until_s = MAX(until_s, ca_handover_until_s(pb_span(agent->trusted->x509_authorities[i]->asn1),
+							   agent->config->trust_domain));
+	if (until_s != 0 && until_s < clock_wall_s())
+		return err_set(err, CODE_UNIMPLEMENTED,
+			       "by this machine's clock, it was down for longer than max_absence");
+	return err_set(err, CODE_UNIMPLEMENTED, "its cached CAs allow no CA handover, as with max_absence = \"0\"");
+}
+
 enum code follow_ca_handovers(struct agent *agent, struct err *err)
 {
 	int64_t contact_s = MAX(agent->own.not_before_s, agent_synced_at_s(agent));
@@ -179,6 +196,6 @@ enum code follow_ca_handovers(struct agent *agent, struct err *err)
 
 	if (!agent->has_cached_bundle || !ca_walk_begin(&walking.start, agent->trusted, agent->config->trust_domain,
 							contact_s, clock_wall_s(), arena))
-		return err_set(err, CODE_UNIMPLEMENTED, "no CA of the cached trust bundle may sign a handover");
+		return explain_no_signer(agent, err);
 	return ask_any(agent, members_dial_list(agent, arena), walk_and_store, &walking, err);
 }
