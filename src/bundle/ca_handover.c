@@ -94,14 +94,16 @@ bool ca_walk_begin(struct ca_walk *walk, const Pb__Bundle *stored, const char *t
 	walk->pins = ca_pins_of(stored, arena);
 	for (size_t i = 0; i < stored->n_x509_authorities; i++) {
 		const struct span der = pb_span(stored->x509_authorities[i]->asn1);
+		int64_t until_s = ca_handover_until_s(der, trust_domain);
 		struct x509_facts facts;
 
 		if (x509_read(der, arena, &facts, NULL) != CODE_OK)
 			continue;
+		/* The cluster appends its CAs in order. An earlier one with a later date is from a wrong clock. */
 		if (facts.not_before_s <= now_s)
-			walk->valid_at_s = MAX(walk->valid_at_s, facts.not_before_s);
+			walk->valid_at_s = MAX(until_s != 0 ? 0 : walk->valid_at_s, facts.not_before_s);
 		expires_at_s = MAX(expires_at_s, facts.not_after_s);
-		has_signer = has_signer || ca_handover_until_s(der, trust_domain) >= now_s;
+		has_signer |= until_s >= now_s;
 	}
 	/* A contact needs a valid root. A later time is from a call during which the machine was suspended. */
 	if (contact_s <= now_s)

@@ -167,6 +167,10 @@ TEST(rule_3_refuses_a_key_that_had_expired_when_the_newest_root_began)
 	check_refused(walk_from(BUNDLE(1, old, later), 0, 30 * DAY_S), handover, "had expired");
 	/* A wrong clock has left a root that begins in the future. */
 	check_accepted(walk_from(BUNDLE(1, old, CA(365 * DAY_S)), 0, 30 * DAY_S), handover);
+	/* Its date has passed since, but the cluster has added a root after it. A foreign root lowers no bound. */
+	check_accepted(walk_from(BUNDLE(1, old, CA(2 * DAY_S), CA(12 * HOUR_S)), 0, 30 * DAY_S), handover);
+	check_refused(walk_from(BUNDLE(1, old, later, CA(.has_no_period = true)), 0, 30 * DAY_S), handover,
+		      "had expired");
 }
 
 TEST(rule_3_exposes_a_client_in_contact_for_12_hours_with_any_ca_ttl)
@@ -179,6 +183,8 @@ TEST(rule_3_exposes_a_client_in_contact_for_12_hours_with_any_ca_ttl)
 
 	check_accepted(walk_from(stored, EPOCH_S + limit_s, limit_s), handover);
 	check_refused(walk_from(stored, EPOCH_S + limit_s + 1, limit_s + 1), handover, "had expired");
+	/* No contact is later than the expiry of the last root. */
+	check_accepted(walk_from(BUNDLE(1, old), EPOCH_S + 80 * DAY_S, 80 * DAY_S), handover);
 	/* A contact in the future is from a wrong clock. */
 	check_accepted(walk_from(stored, EPOCH_S + 365 * DAY_S, limit_s), handover);
 }

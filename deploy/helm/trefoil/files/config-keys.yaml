@@ -4,10 +4,10 @@ server:
   "": [server, plugins, telemetry, health_checks, cluster, naming, history, registrar, istio, pod_certificates,
     exchange, backup]
   "server": [trust_domain, data_dir, initial_entries, bind_address, bind_port, socket_path, plugin_dir, admin_ids,
-    agent_ttl, default_x509_svid_ttl, default_jwt_svid_ttl, ca_ttl, ca_key_type, jwt_key_type, ca_subject, jwt_issuer,
-    disable_jwt_svids, audit_log_enabled, audit_log_exclude_agent_sync, audit_log_chain, confinement, key_process,
-    abandon_authorities, log_level, log_format, log_file, log_file_rotation, ratelimit, proxy_protocol_trusted_cidrs,
-    prune_attested_nodes_expired_for, prune_attested_nodes_batch_size, prune_tofu_nodes,
+    agent_ttl, max_absence, default_x509_svid_ttl, default_jwt_svid_ttl, ca_ttl, ca_key_type, jwt_key_type, ca_subject,
+    jwt_issuer, disable_jwt_svids, audit_log_enabled, audit_log_exclude_agent_sync, audit_log_chain, confinement,
+    key_process, abandon_authorities, log_level, log_format, log_file, log_file_rotation, ratelimit,
+    proxy_protocol_trusted_cidrs, prune_attested_nodes_expired_for, prune_attested_nodes_batch_size, prune_tofu_nodes,
     max_attested_node_info_staleness, tls_config, federation, experimental, log_source_location, profiling_enabled,
     profiling_port, profiling_freq, profiling_names, wit_key_type, wit_issuer, default_wit_svid_ttl]
   "server.ca_subject": [country, organization, common_name]
