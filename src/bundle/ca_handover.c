@@ -39,7 +39,7 @@ struct span ca_pins_of(const Pb__Bundle *bundle, struct arena *arena)
 	return (struct span){ pins, bundle->n_x509_authorities * CA_PIN_LEN };
 }
 
-/* Some foreign roots have a usage period too, but theirs ends no later than the certificate. */
+/* Some foreign roots have a usage period too, but theirs expires no later than the certificate. */
 int64_t ca_handover_until_s(struct span der, const char *trust_domain)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -152,7 +152,7 @@ enum code ca_walk_step(struct ca_walk *walk, const Pb__CaHandover *handover, str
 		     NULL) != CODE_OK ||
 	    content->roots.len == 0 || content->roots.len % CA_PIN_LEN != 0)
 		return REFUSE("the CA handover is malformed");
-	/* Rule 1. Nothing of a stranger is parsed as a certificate. */
+	/* Rule 1. Only a pinned certificate is parsed. */
 	if (!is_pinned(walk, pb_span(content->signer)))
 		return REFUSE("the signer of the CA handover is not trusted");
 	if (cert_parse(pb_span(content->signer), &signer, NULL) != CODE_OK || !has_signature(handover, signer))

@@ -50,6 +50,7 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define WORKLOAD_API "/SpiffeWorkloadAPI/"
 
 /* Each row: the service, the types of the request and the reply, and the reply's descriptor. */
+#define RPC_GetCaHandover "/" NAME ".agent.v1.News/", CaHandoverRequest, CaHandover, ca_handover
 #define RPC_CountAgents AGENT_API, CountAgentsRequest, CountAgentsResponse, count_agents_response
 #define RPC_ListAgents AGENT_API, ListAgentsRequest, ListAgentsResponse, list_agents_response
 #define RPC_GetAgent AGENT_API, GetAgentRequest, Agent, agent

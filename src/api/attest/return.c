@@ -114,5 +114,5 @@ enum code return_verify(struct call *call, const struct attested *who, struct sp
 	    call_now_s(call) < agent_return_until(&out->record, call->server->config->max_absence_s))
 		return CODE_OK;
 	return err_set(call->err, CODE_FAILED_PRECONDITION,
-		       "failed to attest: by the server's clock, the agent was away for longer than max_absence");
+		       "failed to attest: by the server's clock, the agent was absent for longer than max_absence");
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Each CA key that this node still has names the current roots (bundle/ca_handover.h). That includes the keys of
- * expired, pruned and revoked CAs, because a client that was away may know no other. A key stays until its slot is
+ * expired, pruned and revoked CAs, because a client that was absent may know no other. A key stays until its slot is
  * prepared again, and its last handover stays in the state. */
 #include "authority/rotation/inside.h"
 
@@ -108,7 +108,7 @@ void rotate_hand_over(struct rotation *r)
 		n += commands[n] != NULL;
 	}
 	if (rc != CODE_OK)
-		log_warn("Cannot sign a CA handover; agents and partners that are away may be unable to return",
+		log_warn("Cannot sign a CA handover; agents and partners that are absent may be unable to return",
 			 CA_MANAGER, KV("error", err.text));
 	job_report(JOB_MAINTENANCE, "sign the CA handovers", rc, err.text);
 	if (n > 0 && rotate_propose_within(r, QUICK_CONFIRM_MS, commands, n, &err) != CODE_OK)

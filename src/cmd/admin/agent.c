@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "base/id.h"
+#include "base/json_writer.h"
 #include "cli/cli.h"
 #include "cli/listing.h"
 #include "cli/print.h"
@@ -165,9 +166,13 @@ static const Pb__AgentContacts *fetch_contacts(struct cli *cli, const char *id)
 static void print_agent_json(const Pb__Agent *agent, int64_t return_until_s)
 {
 	OWN_BUF text = { 0 };
+	char number[24];
 
+	snprintf(number, sizeof number, "%" PRId64, return_until_s);
 	print_json(&text, &agent->base);
-	printf("%.*s,\"can_return_until\":\"%" PRId64 "\"}\n", (int)text.len - 1, buf_text(&text), return_until_s);
+	text.len--; /* the closing brace */
+	json_write(&text, J_STR("can_return_until", number), J_END_OBJECT);
+	puts(buf_text(&text));
 }
 
 static void print_return(int64_t until_s)

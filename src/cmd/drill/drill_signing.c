@@ -34,8 +34,7 @@ static enum code fetch_handover(void *client, const uint8_t pin[CA_PIN_LEN], str
 	Pb__CaHandoverRequest request = PB__CA_HANDOVER_REQUEST__INIT;
 
 	request.signer_sha256 = pb_bytes((struct span){ pin, CA_PIN_LEN });
-	TRY(client_call(client, "/" NAME ".agent.v1.News/GetCaHandover", &request, &pb__ca_handover__descriptor, arena,
-			(void **)out, err));
+	TRY(client_rpc(client, RPC(GetCaHandover, &request, out), arena, err));
 	return (*out)->content.len > 0 ? CODE_OK : CODE_NOT_FOUND;
 }
 

@@ -18,10 +18,10 @@ LATE = "Warning: the CAs in this backup expired at"
 
 @test("return-late-restore", slow=True)
 def late_restore(w):
-    """The cluster is lost just before `Usable until`, and the agents have new keys by then. One keeps running, one starts
+    """The cluster is lost just before `Usable until`, when the agents have new keys. One keeps running, one starts
     after the restore, and one starts when the backup's CAs are pruned. Banned agents stay out."""
     site = BackedUp(w)
-    running, off, last, banned, banned_later = (site.enroll(name) for name in ("running", "off", "last", "ban1", "ban2"))
+    running, off, last, banned, banned_later = map(site.enroll, ("running", "off", "last", "ban1", "ban2"))
     banned.agent.kill()
     site.cli("agent", "ban", "ban1")
     site.resume_at(13 * HOUR, running, off, last, banned_later)
@@ -58,7 +58,7 @@ def late_restore(w):
     site.resume_pruning_at(33 * DAY)
     until("the backup's CAs are pruned", lambda: old_ca not in site.cli("bundle", "show"), 30)
     site.bring_back(last)
-    check("handover" not in site.cli("ca", "list", "-output", "json") + site.cli("status", "-all"), "a record is listed")
+    check("handover" not in site.cli("ca", "list", "-output", "json") + site.cli("status", "-all"), "a listed record")
     site.node.server.stop()
     site.node.run("export", "spire", "-config", str(site.node.conf), "-to", w.dir + "/spire.db")
 
@@ -66,7 +66,7 @@ def late_restore(w):
 @test("return-late-restore-upstream", slow=True)
 def late_restore_upstream(w):
     """An old image of an agent's disk is refused before the restore, and after the real agent's return. The restore
-    counts an agent that was away for too long."""
+    counts an agent that was absent for too long."""
     site = BackedUp(w, init=("-upstream", Pki(w).installed))
     retired = site.enroll("retired")
     site.resume_at(70 * DAY)
