@@ -82,7 +82,7 @@ class BackedUp(Installation):
         log = host.agent.log() if hasattr(host, "agent") else ""
         agent = self.start_agent(host)
         until(host.name + " exits", lambda: not agent.alive(), 60)
-        has("the log of " + host.name, agent.log()[len(log):], "the servers do not let this agent return")
+        has("the log of " + host.name, agent.log()[len(log):], "the agent cannot return")
 
 
 def stored_bundle(host):
