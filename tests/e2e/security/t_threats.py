@@ -609,9 +609,9 @@ def key_files(w):
 # --- the table --------------------------------------------------------------
 @test("threat-table")
 def table(w):
-    """tests/threats.md has its 52 threats, and each row names tests that exist."""
+    """tests/threats.md has its 55 threats, and each row names tests that exist."""
     with open(ROOT + "/tests/threats.md") as f:
-        same("threats", [int(n) for n in re.findall(r"^\| (\d+) \|", f.read(), re.M)], list(range(1, 53)))
+        same("threats", [int(n) for n in re.findall(r"^\| (\d+) \|", f.read(), re.M)], list(range(1, 56)))
     status, said, err = run([ROOT + "/tests/tools/named"])
     same("tests/tools/named: " + said + err, status, 0)
 
