@@ -5,6 +5,8 @@
 #include "base/io.h"
 #include "base/own.h"
 
+#include <stdbool.h>
+
 /* The reader for text that people and their tools produce. It turns ordinary variations into clean text:
  *
  *   - gzip is decompressed;
