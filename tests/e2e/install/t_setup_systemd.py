@@ -39,7 +39,7 @@ def main_pid(machine):
 
 
 def is_tidy(machine, *state):
-    same("the files of " + machine.name, machine.run("ls /etc/trefoil").split(), ["server.conf", "upstream"])
+    same("the files of " + machine.name, machine.run("ls /etc/trefoil").split(), ["server.conf"])
     check(unit(machine) in [list(state), ["failed" if state[0] == "inactive" else state[0], state[1]]],
           lambda: "the unit of %s is %s" % (machine.name, unit(machine)))
 
