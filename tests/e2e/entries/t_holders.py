@@ -92,7 +92,7 @@ def stock_agent(w):
     create(s, "web")
     agent.wait_x509("web")
     same("the holders", (holders(s, "/web"), states(s)), ([("web1", "unknown", None)], {"web": "unknown"}))
-    has("the table", s.cli("holders", "/web"), "SPIRE's or older: web1")
+    has("the table", s.cli("holders", "/web"), "offline or SPIRE's: web1")
     has("the deletion", warnings(s, "entry", "delete", "/web"), "may be in use on web1", "stay valid until")
 
 
