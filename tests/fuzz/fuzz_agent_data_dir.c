@@ -58,6 +58,7 @@ static enum code load(struct agent *agent, struct buf *state)
 	enum code rc;
 
 	key_table_done(&agent->keys);
+	former_keys_forget(agent);
 	arena_free(agent->own.arena);
 	agent->own = (struct node_svid){ 0 };
 	agent->has_cached_bundle = false;

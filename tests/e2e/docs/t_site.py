@@ -41,8 +41,6 @@ def check_files(site):
             check((site / target).exists() and (not anchor or 'id="%s"' % anchor in pages[target]),
                   "%s has the broken link %s" % (name, link))
         source = ("docs/" + name).removeprefix("docs/repository/").replace("index.html", "README.html")[:-4] + "md"
-        if manual["moved_to"](source):
-            continue
         same("the anchors of " + name, re.findall(r'<h\d id="(.*?)"', html), list(manual["anchors"](source)))
         if article := re.search(r"(?s)<article.*</article>", html):
             same("the list items of " + name, article[0].count("<li"),
