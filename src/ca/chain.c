@@ -155,6 +155,7 @@ struct search {
 	int64_t now_s;
 	struct certs *issuers;
 	int signatures;
+	bool handles_critical; /* see chain_verify_leaf */
 	bool found;
 	struct err *err; /* why the last complete chain did not hold */
 	bool told;
@@ -189,6 +190,12 @@ static void tell(struct search *search, X509_STORE_CTX *ctx)
 		err_set(search->err, CODE_PERMISSION_DENIED, "x509: %s", X509_verify_cert_error_string(error));
 }
 
+static int accept_critical_in_leaf(int good, X509_STORE_CTX *ctx)
+{
+	return good || (X509_STORE_CTX_get_error(ctx) == X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION &&
+			X509_STORE_CTX_get_error_depth(ctx) == 0);
+}
+
 /* path[0 .. depth] and `anchor` (NULL: path[depth] is the anchor itself), by OpenSSL. */
 static bool holds(struct search *search, size_t depth, X509 *anchor)
 {
@@ -206,6 +213,8 @@ static bool holds(struct search *search, size_t depth, X509 *anchor)
 		X509_VERIFY_PARAM_set_time(param, (time_t)search->now_s);
 		X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
 		X509_VERIFY_PARAM_set_depth(param, DEPTH_MAX);
+		if (search->handles_critical)
+			X509_STORE_CTX_set_verify_cb(ctx, accept_critical_in_leaf);
 		good = X509_verify_cert(ctx) == 1;
 		if (!good)
 			tell(search, ctx);
@@ -349,7 +358,14 @@ static enum code tell_unknown(struct search *search)
 enum code chain_verify(X509 *leaf, const struct certs *intermediates, const struct certs *roots, int64_t now_s,
 		       struct certs *issuers, struct err *err)
 {
+	return chain_verify_leaf(leaf, false, intermediates, roots, now_s, issuers, err);
+}
+
+enum code chain_verify_leaf(X509 *leaf, bool handles_critical, const struct certs *intermediates,
+			    const struct certs *roots, int64_t now_s, struct certs *issuers, struct err *err)
+{
 	struct search search = { .intermediates = intermediates,
+				 .handles_critical = handles_critical,
 				 .roots = roots,
 				 .now_s = now_s,
 				 .issuers = issuers,

@@ -9,6 +9,8 @@
 
 #include <openssl/x509.h>
 
+#include <stdbool.h>
+
 /* Chains of certificates that foreign CAs made. */
 
 struct certs {
@@ -36,6 +38,10 @@ enum code certs_read(struct span text, const char *name, struct certs *out, stru
  * checked. */
 enum code chain_verify(X509 *leaf, const struct certs *intermediates, const struct certs *roots, int64_t now_s,
 		       struct certs *issuers, struct err *err);
+
+/* The same. With `handles_critical`, the caller has processed the leaf's critical extensions that OpenSSL lacks. */
+enum code chain_verify_leaf(X509 *leaf, bool handles_critical, const struct certs *intermediates,
+			    const struct certs *roots, int64_t now_s, struct certs *issuers, struct err *err);
 
 /* chain_verify at the current time, for the certificates that a TLS peer presented. `chain` may include the leaf. */
 enum code chain_verify_presented(X509 *leaf, STACK_OF(X509) * chain, const struct certs *roots, struct err *err);

@@ -557,9 +557,10 @@ enum code pubkey_verify(const struct pubkey *key, struct span algorithm_der, str
 
 /* ---- proof of possession ---- */
 
-bool pubkey_verify_ecdsa(const struct pubkey *key, const uint8_t digest[32], struct span r, struct span s)
+bool pubkey_verify_ecdsa(const struct pubkey *key, enum digest hash, struct span message, struct span r, struct span s)
 {
-	uint8_t der[2 * 80 + 2 * DER_HEAD_MAX];
+	uint8_t der[2 * 80 + 2 * DER_HEAD_MAX], digest[EVP_MAX_MD_SIZE];
+	size_t len = digest_of(hash, message.data, message.len, digest);
 	struct der_out out = { der, der + sizeof der };
 	const uint8_t *end = out.at;
 
@@ -572,14 +573,16 @@ bool pubkey_verify_ecdsa(const struct pubkey *key, const uint8_t digest[32], str
 	der_put_unsigned(&out, s.data, s.len);
 	der_put_unsigned(&out, r.data, r.len);
 	der_head(&out, DER_SEQUENCE, end);
-	return verify_ecdsa(key, digest, 32, (struct span){ out.at, (size_t)(end - out.at) }, NULL) == CODE_OK;
+	return verify_ecdsa(key, digest, len, (struct span){ out.at, (size_t)(end - out.at) }, NULL) == CODE_OK;
 }
 
-bool pubkey_verify_pss(const struct pubkey *key, const uint8_t digest[32], struct span signature)
+bool pubkey_verify_pss(const struct pubkey *key, enum digest hash, struct span message, struct span signature)
 {
-	static const struct algorithm any_salt = { CLASS_RSA, true, false, DIGEST_SHA256, "", 0, { 0 } };
+	const struct algorithm any_salt = { CLASS_RSA, true, false, hash, "", 0, { 0 } };
+	uint8_t digest[EVP_MAX_MD_SIZE];
+	size_t len = digest_of(hash, message.data, message.len, digest);
 	OWN(EVP_PKEY) pkey = NULL;
 
 	return key->kind == PUBKEY_RSA && pkey_of(key->der, &pkey, NULL) == CODE_OK &&
-	       verify_rsa(pkey, &any_salt, RSA_PSS_SALTLEN_AUTO, digest, 32, signature, NULL) == CODE_OK;
+	       verify_rsa(pkey, &any_salt, RSA_PSS_SALTLEN_AUTO, digest, len, signature, NULL) == CODE_OK;
 }

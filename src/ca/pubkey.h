@@ -5,6 +5,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "ca/crypto.h"
 
 #include <stdbool.h>
 
@@ -36,10 +37,9 @@ struct span pubkey_bits_of(struct span der);
 enum code pubkey_verify(const struct pubkey *key, struct span algorithm, struct span data, struct span signature,
 			struct err *err);
 
-/* Proof of possession: a signature over a SHA-256 digest of 32 octets, which is not hashed again. ECDSA: r and s,
- * big-endian. RSA: PSS with SHA-256, a salt of any length. False: it is not the key's, or the key is of another kind.
- */
-bool pubkey_verify_ecdsa(const struct pubkey *key, const uint8_t digest[32], struct span r, struct span s);
-bool pubkey_verify_pss(const struct pubkey *key, const uint8_t digest[32], struct span signature);
+/* Proof of possession: a signature over the `hash` of `message`. ECDSA: r and s, big-endian. RSA: PSS with a salt of
+ * any length. False: it is not the key's, or the key is of another kind. */
+bool pubkey_verify_ecdsa(const struct pubkey *key, enum digest hash, struct span message, struct span r, struct span s);
+bool pubkey_verify_pss(const struct pubkey *key, enum digest hash, struct span message, struct span signature);
 
 #endif

@@ -5,6 +5,7 @@
 
 #include "ca/template.h"
 
+#include "base/path.h"
 #include "base/string_list.h"
 #include "ca/crypto.h"
 
@@ -33,8 +34,12 @@ struct step { /* a call, or (function NULL) its one operand */
 };
 
 struct piece {
-	const char *text; /* NULL: an action */
+	enum { PIECE_TEXT, PIECE_PIPELINE, PIECE_IF, PIECE_ELSE, PIECE_END } kind;
+	const char *text;
 	struct step *steps;
+	struct operand key;  /* of an `if`: the map and the key that it must have */
+	struct piece *skip;  /* of an `if` or `else`: the `else` or `end` that closes its branch */
+	struct piece *outer; /* of an `if` or `else`: the branch that contains it */
 	struct piece *next;
 };
 
@@ -93,9 +98,21 @@ static const char *trim_set(const char *text, const char *set, struct arena *are
 	return arena_strndup(arena, text + start, end - start);
 }
 
+const char *template_trim(const char *text, struct arena *arena)
+{
+	return trim_set(text, " \t\r\n\v\f", arena);
+}
+
 static const char *run_trim(const struct result *args, struct arena *arena)
 {
-	return trim_set(text_of(&args[0]), " \t\r\n\v\f", arena);
+	return template_trim(text_of(&args[0]), arena);
+}
+
+static const char *run_dir(const struct result *args, struct arena *arena)
+{
+	const char *text = text_of(&args[0]), *slash = strrchr(text, '/');
+
+	return slash == NULL ? "." : path_join(arena, arena_strndup(arena, text, (size_t)(slash + 1 - text)), NULL);
 }
 
 static const char *run_trim_all(const struct result *args, struct arena *arena)
@@ -189,6 +206,7 @@ static const struct function functions[] = {
 	{ "upper", run_upper, { TYPE_TEXT }, 1 },
 	{ "trim", run_trim, { TYPE_TEXT }, 1 },
 	{ "nospace", run_nospace, { TYPE_TEXT }, 1 },
+	{ "dir", run_dir, { TYPE_TEXT }, 1 },
 	{ "sha1sum", run_sha1sum, { TYPE_TEXT }, 1 },
 	{ "sha256sum", run_sha256sum, { TYPE_TEXT }, 1 },
 	{ "trimAll", run_trim_all, { TYPE_TEXT, TYPE_TEXT }, 2 },
@@ -397,6 +415,60 @@ static enum code read_pipeline(struct reader *reader, struct step **first, struc
 	return CODE_OK;
 }
 
+static bool take_word(struct reader *reader, const char *word)
+{
+	size_t len = strlen(word);
+
+	skip_blanks(reader);
+	if (word_len(reader, true) != len || memcmp(reader->at, word, len) != 0)
+		return false;
+	reader->at += len;
+	skip_blanks(reader);
+	return true;
+}
+
+static enum code read_condition(struct reader *reader, struct operand *out, struct err *err)
+{
+	const struct template *template = reader->template;
+	bool has_key = take_word(reader, "hasKey");
+
+	for (size_t i = 0; has_key && i < template->n_fields; i++) {
+		if (!template->fields[i].is_map ||
+		    !take_word(reader, arena_printf(template->arena, ".%s", template->fields[i].name)) ||
+		    (*reader->at != '"' && *reader->at != '`'))
+			continue;
+		TRY(read_literal(reader, out, err));
+		out->field = i;
+		skip_blanks(reader);
+		return CODE_OK;
+	}
+	return err_set(err, CODE_INVALID_ARGUMENT, "the only supported condition is: if hasKey .MAP \"key\"");
+}
+
+/* `*branch` is the innermost `if` or `else` that has not ended. */
+static enum code read_action(struct reader *reader, struct piece *piece, struct piece **branch, struct err *err)
+{
+	piece->kind = take_word(reader, "if")     ? PIECE_IF
+		      : take_word(reader, "else") ? PIECE_ELSE
+		      : take_word(reader, "end")  ? PIECE_END
+						  : PIECE_PIPELINE;
+	if (piece->kind == PIECE_PIPELINE)
+		return read_pipeline(reader, &piece->steps, err);
+	if (piece->kind == PIECE_IF) {
+		TRY(read_condition(reader, &piece->key, err));
+		piece->outer = *branch;
+	} else if (*branch == NULL || (*branch)->kind == piece->kind) {
+		return err_set(err, CODE_INVALID_ARGUMENT, "{{ else }} or {{ end }} without {{ if }}");
+	} else {
+		(*branch)->skip = piece;
+		piece->outer = (*branch)->outer;
+	}
+	*branch = piece->kind == PIECE_END ? piece->outer : piece;
+	if (reader->at < reader->end)
+		return refuse(err, "\"%s\" is not supported here", reader->at, (size_t)(reader->end - reader->at));
+	return CODE_OK;
+}
+
 /* Where the action that begins at `at` ends: at its "}}", which a quoted string may contain, too. NULL: nowhere. */
 static const char *action_end(const char *at)
 {
@@ -438,7 +510,7 @@ static void add_text(struct template *template, struct piece ***at, const char *
 
 static enum code read_template(struct template *template, const char *text, struct err *err)
 {
-	struct piece **at = &template->pieces;
+	struct piece **at = &template->pieces, *branch = NULL;
 	bool trim = false;
 
 	for (;;) {
@@ -456,11 +528,11 @@ static enum code read_template(struct template *template, const char *text, stru
 		trim = close > open + 3 && close[-1] == '-' && isspace((unsigned char)close[-2]);
 		reader.at = open + 2 + trim_before;
 		reader.end = trim ? close - 1 : close;
-		TRY(read_pipeline(&reader, &add_piece(template, &at)->steps, err));
+		TRY(read_action(&reader, add_piece(template, &at), &branch, err));
 		text = close + 2;
 	}
 	add_text(template, &at, text, text + strlen(text), trim, false);
-	return CODE_OK;
+	return branch == NULL ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "{{ if }} without {{ end }}");
 }
 
 enum code template_new(const char *text, const struct template_field *fields, size_t n_fields, struct template **out,
@@ -538,10 +610,15 @@ enum code template_run(const struct template *template, template_lookup *lookup,
 	OWN_BUF made = { 0 };
 
 	for (const struct piece *piece = template->pieces; piece != NULL; piece = piece->next) {
-		if (piece->text != NULL)
+		struct template_value unused;
+
+		if (piece->kind == PIECE_TEXT)
 			buf_puts(&made, piece->text);
-		else
+		else if (piece->kind == PIECE_PIPELINE)
 			TRY(run_steps(&run, piece->steps, &made, err));
+		else if (piece->kind == PIECE_ELSE ||
+			 (piece->kind == PIECE_IF && !lookup(data, piece->key.field, piece->key.text, arena, &unused)))
+			piece = piece->skip;
 	}
 	*out = arena_strdup(arena, buf_text(&made));
 	return CODE_OK;

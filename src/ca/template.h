@@ -13,10 +13,10 @@
 /* Agent path templates: the part of Go's text/template that paths need. Text, and actions {{ ... }} of one pipeline:
  * fields
  * (.Subject.CommonName), literals ("x", `x`, 3) and the functions below, also chained by '|'. {{- and -}} trim blanks.
- * Conditions, loops, variables, parentheses and comments are refused when the template is read, as is a field that does
- * not exist.
+ * The only condition is {{ if hasKey .MAP "key" }} ... {{ else }} ... {{ end }}. Other conditions, loops, variables,
+ * parentheses and comments are refused when the template is read, as is a field that does not exist.
  *
- *   lower upper trim nospace sha1sum sha256sum      one text
+ *   lower upper trim nospace dir sha1sum sha256sum  one text
  *   trimPrefix trimSuffix trimAll                   affix or set, text
  *   replace                                         old, new, text
  *   trunc                                           count, text
@@ -51,5 +51,8 @@ OWNABLE_STRUCT(template, template_free)
 /* INTERNAL: a key that the map lacks, an index out of range. */
 enum code template_run(const struct template *template, template_lookup *lookup, const void *data, struct arena *arena,
 		       const char **out, struct err *err);
+
+/* The function `trim`: removes the white space around `text`. */
+const char *template_trim(const char *text, struct arena *arena);
 
 #endif

@@ -10,12 +10,14 @@
 #include "base/json_writer.h"
 #include "base/rand.h"
 #include "base/reason.h"
+#include "base/string_list.h"
 #include "ca/chain.h"
 #include "ca/crypto.h"
 #include "ca/name.h"
 #include "ca/pubkey.h"
 #include "ca/template.h"
 #include "ca/x509.h"
+#include "ca/x509pop_extensions.h"
 
 #include <openssl/bn.h>
 #include <openssl/x509v3.h>
@@ -35,12 +37,20 @@ OWNABLE(X509, X509_free)
 OWNABLE(BIGNUM, BN_free)
 OWNABLE(GENERAL_NAMES, GENERAL_NAMES_free)
 
+struct texts {
+	const char **list;
+	size_t n;
+};
+
 struct x509pop {
-	char *trust_domain;
-	bool spiffe;  /* mode */
-	char *prefix; /* of paths in mode "spiffe", with a slash at the end */
+	struct arena *arena; /* of the strings */
+	const char *trust_domain;
+	bool spiffe;        /* mode */
+	const char *prefix; /* of paths in mode "spiffe", with a slash at the end */
 	struct certs roots;
-	struct template *path;
+	struct template *path, *group; /* `group` may be NULL */
+	struct texts allowed_groups, extension_oids;
+	enum digest hash;
 	int max_intermediates, max_rsa_key_size;
 	bool verify_client_ip;
 };
@@ -49,11 +59,6 @@ struct x509pop {
 
 struct pair {
 	const char *key, *value;
-};
-
-struct texts {
-	const char **list;
-	size_t n;
 };
 
 struct facts { /* of the leaf */
@@ -208,12 +213,49 @@ static enum code set_template(struct x509pop *pop, const char *text, struct err 
 	return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse agent svid template: %s", buf_text(&quoted));
 }
 
+static struct texts copy_unique(const char *const *list, size_t n, struct arena *arena)
+{
+	struct texts copy = { 0 };
+
+	for (size_t i = 0; i < n; i++)
+		ARENA_PUSH(arena, copy.list, copy.n, arena_strdup(arena, list[i]));
+	if (n > 0)
+		copy.n = strings_sort_unique(copy.list, n);
+	return copy;
+}
+
+static enum code set_selectors(struct x509pop *pop, const struct x509pop_options *options, struct err *err)
+{
+	const char *text = options->group_template;
+
+	if (given(text) != (options->n_allowed_groups > 0))
+		return err_set(err, CODE_INVALID_ARGUMENT, "group_template and allowed_groups must be set together");
+	if (given(text) && template_new(text, fields, sizeof fields / sizeof *fields, &pop->group, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse group template %s",
+				go_quoted(pop->arena, text));
+	for (size_t i = 0; i < options->n_extension_oids; i++)
+		TRY(x509pop_check_oid(options->extension_oids[i], err));
+	pop->allowed_groups = copy_unique(options->allowed_groups, options->n_allowed_groups, pop->arena);
+	pop->extension_oids = copy_unique(options->extension_oids, options->n_extension_oids, pop->arena);
+	return CODE_OK;
+}
+
+enum code x509pop_parse_hash(const char *name, enum digest *out, struct err *err)
+{
+	*out = given(name) && strcmp(name, "sha384") == 0 ? DIGEST_SHA384 : DIGEST_SHA256;
+	if (*out == DIGEST_SHA384 || !given(name) || strcmp(name, "sha256") == 0)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT, "invalid hash_algorithm \"%.64s\": must be \"sha256\" or \"sha384\"",
+		       name);
+}
+
 enum code x509pop_open(const struct x509pop_options *options, struct x509pop **out, struct err *err)
 {
 	OWN_STRUCT(x509pop) pop = xcalloc(1, sizeof *pop);
 	const char *prefix = options->spiffe_prefix == NULL ? X509POP_DEFAULT_PREFIX : options->spiffe_prefix;
 	OWN_BUF whole = { 0 };
 
+	pop->arena = arena_new();
 	if (given(options->mode) && strcmp(options->mode, "external_pki") != 0 && strcmp(options->mode, "spiffe") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "mode can only be either spiffe or external_pki");
 	pop->spiffe = given(options->mode) && strcmp(options->mode, "spiffe") == 0;
@@ -226,11 +268,13 @@ enum code x509pop_open(const struct x509pop_options *options, struct x509pop **o
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "max_intermediates and max_rsa_key_size must not be negative");
 	TRY(set_template(pop, options->agent_path_template, err));
+	TRY(set_selectors(pop, options, err));
+	TRY(x509pop_parse_hash(options->hash_algorithm, &pop->hash, err));
 	buf_puts(&whole, prefix);
 	if (prefix[0] == '\0' || prefix[strlen(prefix) - 1] != '/')
 		buf_put(&whole, '/');
-	pop->prefix = xstrdup(buf_text(&whole));
-	pop->trust_domain = xstrdup(options->trust_domain);
+	pop->prefix = arena_strdup(pop->arena, buf_text(&whole));
+	pop->trust_domain = arena_strdup(pop->arena, options->trust_domain);
 	pop->max_intermediates = options->max_intermediates == 0 ? DEFAULT_INTERMEDIATES : options->max_intermediates;
 	pop->max_rsa_key_size = options->max_rsa_key_size == 0 ? DEFAULT_RSA_BITS : options->max_rsa_key_size;
 	pop->verify_client_ip = options->verify_client_ip;
@@ -242,10 +286,10 @@ void x509pop_close(struct x509pop *pop)
 {
 	if (pop == NULL)
 		return;
-	free(pop->trust_domain);
-	free(pop->prefix);
+	arena_free(pop->arena);
 	certs_done(&pop->roots);
 	template_free(pop->path);
+	template_free(pop->group);
 	free(pop);
 }
 
@@ -354,6 +398,7 @@ struct x509pop_attempt {
 	uint8_t nonce[NONCE_LEN];
 	struct texts issuers; /* SHA-1 fingerprints of the certificates above the leaf */
 	struct x509pop_certificate leaf, ca;
+	struct x509pop_extensions extensions;
 };
 
 static enum code read_serial(const X509 *cert, struct arena *arena, struct facts *out, struct err *err)
@@ -587,8 +632,10 @@ static enum code verify(const struct x509pop *pop, const struct payload *payload
 
 	if (pop->spiffe)
 		parse_bundle(input, &bundle);
-	if (chain_verify(payload->leaf, &payload->intermediates, pop->spiffe ? &bundle : &pop->roots, input->now_s,
-			 &issuers, err) != CODE_OK)
+	attempt->extensions =
+		x509pop_read_extensions(payload->leaf, pop->extension_oids.list, pop->extension_oids.n, attempt->arena);
+	if (chain_verify_leaf(payload->leaf, attempt->extensions.handles_critical, &payload->intermediates,
+			      pop->spiffe ? &bundle : &pop->roots, input->now_s, &issuers, err) != CODE_OK)
 		return err_wrap(err, CODE_PERMISSION_DENIED, "certificate verification failed");
 	attempt->leaf = describe(payload->leaf, attempt->arena);
 	if (issuers.n > 0)
@@ -639,7 +686,8 @@ static enum code make_challenge(X509 *leaf, struct x509pop_attempt *attempt, str
 	text = json_object_text(attempt->arena, J_IF(!rsa, J_NULL("rsa_signature")),
 				J_OBJECT(rsa ? "rsa_signature" : "ecdsa_signature",
 					 J_BASE64("nonce", attempt->nonce, sizeof attempt->nonce)),
-				J_IF(rsa, J_NULL("ecdsa_signature")));
+				J_IF(rsa, J_NULL("ecdsa_signature")),
+				J_IF(attempt->pop->hash == DIGEST_SHA384, J_STR("hash", "sha384")));
 	*out = (struct span){ (const uint8_t *)text, strlen(text) };
 	return CODE_OK;
 }
@@ -674,7 +722,9 @@ static enum code check_signature(const struct x509pop_attempt *attempt, const st
 {
 	static const char *const what = "unable to unmarshal challenge response";
 	OWN_BUF nonce = { 0 }, signature = { 0 }, r = { 0 }, s = { 0 };
-	uint8_t both[2 * NONCE_LEN], digest[EVP_MAX_MD_SIZE];
+	uint8_t both[2 * NONCE_LEN];
+	const struct span message = { both, sizeof both };
+	enum digest hash = attempt->pop->hash;
 	bool rsa = attempt->key.kind == PUBKEY_RSA;
 
 	TRY(read_bytes(json_find(answer, "nonce"), what, "nonce", &nonce, err));
@@ -685,11 +735,9 @@ static enum code check_signature(const struct x509pop_attempt *attempt, const st
 		return refuse(err, "invalid response nonce");
 	memcpy(both, attempt->nonce, NONCE_LEN);
 	memcpy(both + NONCE_LEN, nonce.data, NONCE_LEN);
-	digest_of(DIGEST_SHA256, both, sizeof both, digest);
-	if (rsa && !pubkey_verify_pss(&attempt->key, digest, (struct span){ signature.data, signature.len }))
+	if (rsa && !pubkey_verify_pss(&attempt->key, hash, message, buf_span(&signature)))
 		return refuse(err, "RSA signature verify failed");
-	if (!rsa &&
-	    !pubkey_verify_ecdsa(&attempt->key, digest, (struct span){ r.data, r.len }, (struct span){ s.data, s.len }))
+	if (!rsa && !pubkey_verify_ecdsa(&attempt->key, hash, message, buf_span(&r), buf_span(&s)))
 		return refuse(err, "ECDSA signature verify failed");
 	return CODE_OK;
 }
@@ -725,12 +773,27 @@ static enum code make_agent_id(const struct x509pop_attempt *attempt, const stru
 	return CODE_OK;
 }
 
-static void make_selectors(const struct x509pop_attempt *attempt, struct x509pop_result *out)
+/* Returns NULL if the agent has no group. The template need not apply to every certificate, so it may fail. */
+static const char *group_of(const struct x509pop *pop, const struct facts *facts, struct arena *arena)
 {
-	const struct facts *facts = &attempt->facts;
+	const char *group;
+
+	if (pop->group == NULL || template_run(pop->group, look_up, facts, arena, &group, NULL) != CODE_OK)
+		return NULL;
+	group = template_trim(group, arena);
+	for (size_t i = 0; i < pop->allowed_groups.n && given(group); i++)
+		if (strcmp(pop->allowed_groups.list[i], group) == 0)
+			return group;
+	return NULL;
+}
+
+static void make_selectors(const struct x509pop_attempt *attempt, const struct facts *facts, struct x509pop_result *out)
+{
 	const struct name_value *common_name = facts->subject.first[NAME_COMMON_NAME];
 	struct arena *arena = attempt->arena;
-	struct texts texts = { arena_alloc(arena, (attempt->issuers.n + facts->n_sans + 2) * sizeof(char *)), 0 };
+	size_t most = attempt->issuers.n + facts->n_sans + attempt->extensions.n + 3;
+	struct texts texts = { arena_alloc(arena, most * sizeof(char *)), 0 };
+	const char *group = group_of(attempt->pop, facts, arena);
 
 	if (common_name != NULL && common_name->text.len > 0)
 		add_text(&texts, arena_printf(arena, "subject:cn:%.*s", (int)common_name->text.len,
@@ -740,6 +803,10 @@ static void make_selectors(const struct x509pop_attempt *attempt, struct x509pop
 	add_text(&texts, arena_printf(arena, "serialnumber:%s", facts->serial_hex));
 	for (size_t i = 0; i < facts->n_sans; i++)
 		add_text(&texts, arena_printf(arena, "san:%s:%s", facts->sans[i].key, facts->sans[i].value));
+	for (size_t i = 0; i < attempt->extensions.n; i++)
+		add_text(&texts, attempt->extensions.selectors[i]);
+	if (group != NULL)
+		add_text(&texts, arena_printf(arena, "group:%s", group));
 	out->selectors = texts.list;
 	out->n_selectors = texts.n;
 }
@@ -754,7 +821,7 @@ enum code x509pop_finish(const struct x509pop_attempt *attempt, struct span resp
 	if (attempt->pop->spiffe)
 		TRY(trim_svid_path(attempt, &facts.svid_path, err));
 	TRY(make_agent_id(attempt, &facts, &result.agent_id, err));
-	make_selectors(attempt, &result);
+	make_selectors(attempt, &facts, &result);
 	*out = result;
 	return CODE_OK;
 }

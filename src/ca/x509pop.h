@@ -6,6 +6,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/own.h"
+#include "ca/crypto.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -26,7 +27,14 @@ struct x509pop_options { /* plugin_data; what is NULL, 0 or false is not configu
 	int max_intermediates; /* default 4 */
 	int max_rsa_key_size;  /* bits, default 8192 */
 	bool verify_client_ip;
+	const char *group_template; /* its result becomes a selector if allowed_groups lists it */
+	const char *const *allowed_groups, *const *extension_oids;
+	size_t n_allowed_groups, n_extension_oids;
+	const char *hash_algorithm; /* of the challenge; see x509pop_parse_hash */
 };
+
+/* Reads "sha256" or "sha384". NULL and "" mean SHA-256. INVALID_ARGUMENT. */
+enum code x509pop_parse_hash(const char *name, enum digest *out, struct err *err);
 
 /* The configuration and the CA certificates, read once. Immutable afterwards: any number of threads may use it. */
 struct x509pop;

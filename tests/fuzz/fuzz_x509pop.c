@@ -25,7 +25,11 @@ static struct x509pop *open_attestor(void)
 				 "ow==\n"
 				 "-----END CERTIFICATE-----\n";
 	char path[32];
-	struct x509pop_options options = { .trust_domain = "example.org", .ca_bundle_path = path };
+	/* The samples have these extensions, so the fuzzer reaches their values. */
+	struct x509pop_options options = { .trust_domain = "example.org",
+					   .ca_bundle_path = path,
+					   .extension_oids = (const char *[]){ "2.5.29.14", "2.5.29.15" },
+					   .n_extension_oids = 2 };
 	int fd = memfd_create("ca", MFD_CLOEXEC);
 	struct x509pop *pop = NULL;
 	struct err err = { 0 };

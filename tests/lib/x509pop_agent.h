@@ -94,7 +94,7 @@ static inline enum code begin(struct world *w, X509 *const *certs, size_t n, str
 	return x509pop_begin(w->pop, &input, w->arena, attempt, challenge, err);
 }
 
-static inline void digest_nonces(struct span challenge, const uint8_t nonce[32], uint8_t out[32])
+static inline void digest_nonces(struct span challenge, const uint8_t nonce[32], const EVP_MD *md, uint8_t *out)
 {
 	const char *at = strstr((const char *)challenge.data, "\"nonce\":\"") + 9;
 	OWN_BUF both = { 0 };
@@ -102,7 +102,7 @@ static inline void digest_nonces(struct span challenge, const uint8_t nonce[32],
 	assert_int_equal(buf_unbase64(&both, at, strcspn(at, "\""), 0), 1);
 	assert_int_equal(both.len, 32);
 	buf_append(&both, nonce, 32);
-	SHA256(both.data, both.len, out);
+	assert_int_equal(EVP_Digest(both.data, both.len, out, NULL, md, NULL), 1);
 }
 
 /* What a stock agent answers. `spoil`: an octet of the signature is changed. */
@@ -110,18 +110,19 @@ static inline void put_response(struct buf *out, EVP_PKEY *key, struct span chal
 {
 	static const uint8_t nonce[32] = { 1, 2, 3 };
 	EVP_PKEY_CTX *ctx = EVP_PKEY_CTX_new(key, NULL);
-	uint8_t digest[32], signature[1024];
+	const EVP_MD *md = strstr((const char *)challenge.data, "\"hash\":\"sha384\"") ? EVP_sha384() : EVP_sha256();
+	uint8_t digest[EVP_MAX_MD_SIZE], signature[1024];
 	size_t len = sizeof signature;
 	bool rsa = EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA;
 
-	digest_nonces(challenge, nonce, digest);
+	digest_nonces(challenge, nonce, md, digest);
 	assert_int_equal(EVP_PKEY_sign_init(ctx), 1);
 	if (rsa) {
 		EVP_PKEY_CTX_set_rsa_padding(ctx, RSA_PKCS1_PSS_PADDING);
-		EVP_PKEY_CTX_set_signature_md(ctx, EVP_sha256());
+		EVP_PKEY_CTX_set_signature_md(ctx, md);
 		EVP_PKEY_CTX_set_rsa_pss_saltlen(ctx, 17); /* any */
 	}
-	assert_int_equal(EVP_PKEY_sign(ctx, signature, &len, digest, 32), 1);
+	assert_int_equal(EVP_PKEY_sign(ctx, signature, &len, digest, (size_t)EVP_MD_get_size(md)), 1);
 	EVP_PKEY_CTX_free(ctx);
 	buf_puts(out, rsa ? "{\"ecdsa_signature\":null,\"rsa_signature\":{\"nonce\":\""
 			  : "{\"ecdsa_signature\":{\"nonce\":\"");

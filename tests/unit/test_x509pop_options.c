@@ -58,6 +58,29 @@ TEST(spiffe_mode_without_a_bundle_trusts_nobody)
 	world_done(&w);
 }
 
+TEST(sha384_challenge)
+{
+	static const char *const kinds[] = { "P-256", "P-384", "RSA-2048" };
+
+	for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+		struct world w = world_new(kinds[i], NULL);
+		struct x509pop_attempt *attempt;
+		struct x509pop_result result;
+		struct err err = { 0 };
+		struct span challenge;
+		char *hash;
+
+		world_open(&w, (struct x509pop_options){ .hash_algorithm = "sha384" });
+		CHECK_CODE(begin(&w, &w.leaf, 1, &attempt, &challenge, &err), CODE_OK);
+		CHECK_CODE(answer(&w, attempt, challenge, &result, &err), CODE_OK);
+		hash = strstr((char *)challenge.data, "\"hash\":\"sha384\"");
+		assert_non_null(hash);
+		hash[1] = 'x'; /* an agent that does not know the field answers with SHA-256 */
+		CHECK_CODE(answer(&w, attempt, challenge, &result, &err), CODE_PERMISSION_DENIED);
+		world_done(&w);
+	}
+}
+
 /* ---- templates ---- */
 
 TEST(agent_path_templates)
@@ -79,6 +102,12 @@ TEST(agent_path_templates)
 		{ "/{{ sha1sum \"\" }}", "/da39a3ee5e6b4b0d3255bfef95601890afd80709" },
 		{ "/{{ sha256sum \"\" | trunc 8 }}", "/e3b0c442" },
 		{ "/{{ \"}}\" | trimAll \"}\" }}x{{ 3 }}", "/x3" },
+		{ "/{{ dir .URISanSelectors.cluster }}/x{{ dir \"a\" }}x{{ dir \"/a//b/\" }}", "/one/x.x/a/b" },
+		{ "/{{ if hasKey .URISanSelectors \"cluster\" }}a{{ else }}b{{ end }}c", "/ac" },
+		{ "/{{ if hasKey .URISanSelectors `dc` }}{{ .URISanSelectors.dc }}{{else}}b{{end}}c", "/bc" },
+		{ "/{{ if hasKey .URISanSelectors `dc` }}{{ if hasKey .URISanSelectors `cluster` }}a{{ else }}b"
+		  "{{ end }}c{{ end }}d",
+		  "/d" },
 	};
 	struct world w = world_new("P-256", "URI:x509pop://example.org/cluster/one/two,DNS:a.org,DNS:b.org");
 
@@ -102,6 +131,14 @@ TEST(unsupported_templates_are_refused_at_start)
 		"{{ .Subject.Organization }}",
 		"{{ . }}",
 		"{{ if .Fingerprint }}x{{ end }}",
+		"{{ if hasKey .URISanSelectors `a` }}x",
+		"{{ if hasKey .URISanSelectors }}x{{ end }}",
+		"{{ if hasKey .URISanSelectors `a` `b` }}x{{ end }}",
+		"{{ if hasKey .DNSNames `a` }}x{{ end }}",
+		"{{ if hasKey .URISanSelectors `a` }}{{ else }}{{ else }}{{ end }}",
+		"{{ if hasKey .URISanSelectors `a` }}{{ else if hasKey .URISanSelectors `b` }}{{ end }}",
+		"{{ else }}",
+		"{{ end }}",
 		"{{ range .DNSNames }}x{{ end }}",
 		"{{ $x := 1 }}",
 		"{{ (.Fingerprint) }}",

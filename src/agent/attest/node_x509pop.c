@@ -9,6 +9,7 @@
 #include "ca/chain.h"
 #include "ca/der.h"
 #include "ca/key.h"
+#include "ca/x509pop.h"
 #include "config/agent.h"
 
 #include <openssl/rsa.h>
@@ -94,19 +95,24 @@ static enum code put_response(struct buf *out, EVP_PKEY *key, struct span challe
 	OWN(EVP_MD_CTX) context = EVP_MD_CTX_new();
 	uint8_t own[NONCE], signature[SIGNATURE_MAX];
 	size_t len = sizeof signature;
-	const struct json *asked;
+	const struct json *asked, *hash_name;
+	enum digest hash;
 	OWN_BUF nonces = { 0 };
 	EVP_PKEY_CTX *of_key;
 
 	TRY(json_parse((const char *)challenge.data, challenge.len, arena, &asked, err));
+	hash_name = json_get(asked, "hash");
+	TRY(x509pop_parse_hash(hash_name != NULL && hash_name->kind == JSON_STRING ? hash_name->text : NULL, &hash,
+			       err));
 	asked = json_get(asked, kind);
 	asked = asked == NULL ? NULL : json_get(asked, "nonce");
 	if (asked == NULL || asked->kind != JSON_STRING || !buf_unbase64(&nonces, asked->text, asked->len, 0) || nonces.len != NONCE)
 		return err_set(err, CODE_INTERNAL, "the server's challenge has no valid %s nonce", kind);
 	rand_bytes(own, NONCE);
 	buf_append(&nonces, own, NONCE);
-	if (EVP_DigestSignInit(context, &of_key, digest_md(DIGEST_SHA256), NULL, key) != 1 ||
-	    (rsa && EVP_PKEY_CTX_set_rsa_padding(of_key, RSA_PKCS1_PSS_PADDING) != 1) || EVP_DigestSign(context, signature, &len, nonces.data, nonces.len) != 1)
+	if (EVP_DigestSignInit(context, &of_key, digest_md(hash), NULL, key) != 1 ||
+	    (rsa && EVP_PKEY_CTX_set_rsa_padding(of_key, RSA_PKCS1_PSS_PADDING) != 1) ||
+	    EVP_DigestSign(context, signature, &len, nonces.data, nonces.len) != 1)
 		return err_crypto(err, CODE_INTERNAL, "failed to calculate challenge response");
 	json_write(out, J_BEGIN_OBJECT(NULL), J_BEGIN_OBJECT(kind), J_BASE64("nonce", own, NONCE));
 	if (rsa)

@@ -14,8 +14,8 @@
 #include <string.h>
 
 struct keys {
-	const char *mode, *spiffe_prefix, *ca_bundle_path, *agent_path_template;
-	struct strings ca_bundle_paths;
+	const char *mode, *spiffe_prefix, *ca_bundle_path, *agent_path_template, *group_template, *hash_algorithm;
+	struct strings ca_bundle_paths, allowed_groups, extension_oids;
 	int64_t max_intermediates, max_rsa_key_size;
 	enum tri verify_client_ip;
 };
@@ -43,6 +43,17 @@ static const struct option options[] = {
 	    "Maximum RSA key size in bits. Default: 8192 (SPIRE 1.14)"),
 	OPT(BOOL, keys, verify_client_ip, "verify_client_ip", "false",
 	    "Require the agent's certificate to contain the IP address that it connects from (SPIRE 1.14)"),
+	OPT(STRING, keys, group_template, "group_template", NULL,
+	    "Go template for an agent's group, with the fields of `agent_path_template`. If `allowed_groups` lists "
+	    "the result, the agent gets the selector `x509pop:group:GROUP` (SPIRE 1.16)"),
+	OPT(STRINGS, keys, allowed_groups, "allowed_groups", NULL,
+	    "Groups that become selectors. Required with `group_template` (SPIRE 1.16)"),
+	OPT(STRINGS, keys, extension_oids, "extension_oids", NULL,
+	    "Extensions of an agent's certificate whose strings become the selectors `x509pop:ext:oid:OID:VALUE` "
+	    "(SPIRE 1.16)"),
+	OPT(STRING, keys, hash_algorithm, "hash_algorithm", "sha256",
+	    "Hash of the agent's proof: `sha256` or `sha384`. With `sha384`, agents older than SPIRE 1.16.1 or "
+	    "Trefoil 0.7.0 cannot attest"),
 	END,
 };
 
@@ -60,6 +71,12 @@ static enum code open_files(const struct config *config, const void *data, void 
 		.max_intermediates = (int)keys->max_intermediates,
 		.max_rsa_key_size = (int)keys->max_rsa_key_size,
 		.verify_client_ip = keys->verify_client_ip == TRI_TRUE,
+		.group_template = keys->group_template,
+		.allowed_groups = keys->allowed_groups.items,
+		.n_allowed_groups = keys->allowed_groups.n,
+		.extension_oids = keys->extension_oids.items,
+		.n_extension_oids = keys->extension_oids.n,
+		.hash_algorithm = keys->hash_algorithm,
 	};
 	struct x509pop *pop;
 
