@@ -392,6 +392,7 @@ static enum code check_keys(struct check *c, struct err *err)
 	out->disable_jwt_svids = server->disable_jwt_svids == TRI_TRUE;
 	out->require_pq_kem = server->experimental.require_pq_kem == TRI_TRUE;
 	out->agent_id_as_selector = server->experimental.agent_spiffe_id_as_selector == TRI_TRUE;
+	out->refuses_nonconforming_ids = server->experimental.allow_nonconforming_agent_ids == TRI_FALSE;
 	return CODE_OK;
 }
 
@@ -523,17 +524,20 @@ bool strings_have(const struct strings *strings, const char *text)
 
 static void note_finding(struct check *c, const struct finding *f)
 {
-	if (f->kind == FINDING_UNKNOWN || f->kind == FINDING_UNREAD)
+	if (f->kind == FINDING_UNKNOWN || f->kind == FINDING_UNREAD) {
 		NOTE(c, LOG_WARN, "Configuration key is unknown and has no effect", KV("key", f->key),
 		     KV_NUM("line", f->pos.line));
-	else if (f->kind == FINDING_IGNORED)
+		c->notes->items[c->notes->n - 1].may_change_identities =
+			strstr(f->key, "plugins.NodeAttestor.") == f->key;
+	} else if (f->kind == FINDING_IGNORED) {
 		NOTE(c, LOG_WARN, "Configuration key has no effect in this version", KV("key", f->key),
 		     KV("reason", f->remark), KV_NUM("line", f->pos.line));
-	else if (f->kind == FINDING_REPEATED)
+	} else if (f->kind == FINDING_REPEATED) {
 		NOTE(c, LOG_WARN,
 		     "Configuration key is set more than once in one block; the last value applies, and lists are "
 		     "concatenated",
 		     KV("key", f->key), KV_NUM("line", f->pos.line));
+	}
 }
 
 /* Stored settings, which have no line, must still open. `settings set` refuses a new empty value. */

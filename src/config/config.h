@@ -165,7 +165,7 @@ struct config {
 	const char *ca_key_type, *jwt_key_type; /* "rsa-2048" "rsa-4096" "ec-p256" "ec-p384" */
 	struct config_ca_subject ca_subject;
 	const char *jwt_issuer;                     /* NULL: no iss */
-	bool disable_jwt_svids, require_pq_kem, agent_id_as_selector;
+	bool disable_jwt_svids, require_pq_kem, agent_id_as_selector, refuses_nonconforming_ids;
 	const struct subnet *proxies; /* whose word is taken for a client's address */
 	size_t n_proxies;
 	int64_t prune_attested_nodes_expired_for_s; /* 0: off */
@@ -254,6 +254,7 @@ struct config_note {
 	enum log_level level;
 	const char *msg;
 	const struct log_pair *pairs; /* ended by LOG_KIND_END */
+	bool may_change_identities;   /* an attestor has an unknown key, which may restrict or make selectors */
 };
 
 struct config_notes {

@@ -75,7 +75,7 @@ struct raw_experimental {
 	bool there;
 	const char *cache_reload_interval, *full_cache_reload_interval, *prune_events_older_than, *event_timeout;
 	const char *sql_transaction_timeout, *named_pipe_name;
-	enum tri require_pq_kem, agent_spiffe_id_as_selector;
+	enum tri require_pq_kem, agent_spiffe_id_as_selector, allow_nonconforming_agent_ids;
 	struct strings feature_flags;
 };
 

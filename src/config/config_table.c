@@ -167,6 +167,9 @@ static const struct option experimental_options[] = {
 	OPT(BOOL, raw_experimental, agent_spiffe_id_as_selector, "agent_spiffe_id_as_selector", "false",
 	    "Give each agent the selector `spiffe_id:ID` when it attests, so that a node alias can select a single "
 	    "agent (SPIRE 1.15)"),
+	OPT(BOOL, raw_experimental, allow_nonconforming_agent_ids, "allow_nonconforming_agent_ids", "true",
+	    "Accept an agent ID outside `/spire/agent/ATTESTOR`, as SPIRE 1.15 does. From SPIRE 1.16 on, the default "
+	    "is false"),
 	UNSUPPORTED(STRINGS, raw_experimental, feature_flags, "feature_flags", NULL),
 	OPT(STRING, raw_experimental, named_pipe_name, "named_pipe_name", NULL,
 	    "Named pipe of the local API on Windows. Setting it is an error; use `socket_path`"),

@@ -42,6 +42,39 @@ void preflight_warn(struct preflight *preflight, enum preflight_impact impact, c
 	log_warn(msg, KV(key != NULL ? key : "", name), KV("error", cause));
 }
 
+static const char *note_text(const struct config_note *note, struct arena *arena)
+{
+	OWN_BUF details = { 0 };
+
+	for (const struct log_pair *pair = note->pairs; pair->kind != LOG_KIND_END; pair++) {
+		const char *separator = details.len > 0 ? ", " : "";
+
+		if (pair->kind == LOG_KIND_NUMBER)
+			buf_printf(&details, "%s%s %lld", separator, pair->key, (long long)pair->number);
+		else if (pair->text != NULL)
+			buf_printf(&details, "%s%s: %s", separator, pair->key, pair->text);
+	}
+	return details.len == 0 ? note->msg : arena_printf(arena, "%s (%s)", note->msg, buf_text(&details));
+}
+
+void preflight_add_notes(struct preflight *preflight, const struct config_notes *notes)
+{
+	struct preflight_warning **end = &preflight->warnings;
+
+	while (*end != NULL)
+		end = &(*end)->next;
+	for (size_t i = 0; i < notes->n; i++) {
+		const struct config_note *note = &notes->items[i];
+
+		if (note->level > LOG_WARN)
+			continue;
+		*end = arena_zalloc(preflight->arena, sizeof **end);
+		(*end)->impact = note->may_change_identities ? PREFLIGHT_OUTAGE : PREFLIGHT_MINOR;
+		(*end)->text = note_text(note, preflight->arena);
+		end = &(*end)->next;
+	}
+}
+
 enum code preflight_feature(struct preflight *preflight, const char *key, enum code rc, const struct err *err)
 {
 	if (preflight_excuse(preflight, rc, err) == CODE_OK)

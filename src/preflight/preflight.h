@@ -55,6 +55,9 @@ enum code preflight_feature(struct preflight *preflight, const char *key, enum c
 void preflight_warn(struct preflight *preflight, enum preflight_impact impact, const char *msg, const char *key,
 		    const char *name, const char *cause);
 
+/* Records the warnings that loading the configuration has produced. The caller logs them, if it has a log. */
+void preflight_add_notes(struct preflight *preflight, const struct config_notes *notes);
+
 /* Whether the program may be able to read a file that this process cannot: the current user has no permission, or
  * the file is a systemd credential or a pod's secret, and this process runs outside that unit or pod. Warns if so.
  * Always false for `run` and its children, and for NULL. */

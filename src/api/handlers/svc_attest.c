@@ -152,6 +152,17 @@ static enum code run_attestor(struct call *call, const Pb__AttestationData *data
 		       "error getting node attestor: could not find node attestor type \"%s\"", data->type);
 }
 
+static enum code check_namespace(struct call *call, const struct attested *who)
+{
+	const char *prefix = arena_printf(call->arena, "/spire/agent/%s/", who->type);
+
+	if (!call->server->config->refuses_nonconforming_ids || strncmp(who->id.path, prefix, strlen(prefix)) == 0)
+		return CODE_OK;
+	return err_set(call->err, CODE_PERMISSION_DENIED,
+		       "failed to attest: the agent ID %s is not below %s, and allow_nonconforming_agent_ids is false",
+		       who->id.text, prefix);
+}
+
 static enum code read_record(struct call *call, const char *id, struct agent_record *out)
 {
 	OWN_STRUCT(view) view = NULL;
@@ -356,6 +367,7 @@ static enum code verify_and_sign(struct call *call, const Pb__AttestAgentRequest
 	TRY(call_may_propose(call)); /* before anything is consumed */
 	TRY(run_attestor(call, request->params->data, who));
 	CALL_AUDIT_ADD(call, KV("agent_id", who->id.text));
+	TRY(check_namespace(call, who));
 	TRY(check_selectors(call, who));
 	TRY(give_way_if_new(call, who));
 	rc = check_agent(call, who);

@@ -180,7 +180,7 @@ static enum code run_export(struct cli *cli, const void *options, struct err *er
 	bool sql = job.options->sql[0] != '\0';
 	const char *refused, *where;
 
-	TRY(move_load(&job.options->config, cli->arena, &job.config, &refused, err));
+	TRY(move_load(&job.options->config, cli->arena, &job.config, &refused, &(struct config_notes){ 0 }, err));
 	where = sql ? "standard output" : job.options->to[0] != '\0' ? job.options->to : job.config.datastore_path;
 	if (where == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT,

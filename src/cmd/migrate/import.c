@@ -104,6 +104,7 @@ static enum code check_and_survey(const struct import_options *o, struct arena *
 	const struct attestor_check *attestors;
 	struct err invalid = { 0 };
 
+	preflight_add_notes(&preflight, &report->notes);
 	if (checks_run(&preflight, &attestors, &invalid) != CODE_OK && report->refused == NULL)
 		report->refused = arena_strdup(arena, invalid.text);
 	if (spire_about(report->import.spire)->may_be_truncated)
@@ -208,7 +209,7 @@ static enum code run_import(struct cli *cli, const void *options, struct err *er
 	enum code rc;
 
 	preflight_assume_credentials();
-	TRY(move_load(&o->config, cli->arena, &config, &report.refused, err));
+	TRY(move_load(&o->config, cli->arena, &config, &report.refused, &report.notes, err));
 	if (o->publish)
 		return publish(cli, o, &config, err);
 	rc = look_and_import(cli, o, &report, err);

@@ -9,6 +9,7 @@ struct import_report {
 	struct import import;
 	const char *kind;    /* of its source */
 	const char *refused; /* why the server would not start; NULL if it would */
+	struct config_notes notes;
 	const struct preflight_warning *warnings;
 	const char *before;  /* it was done already, "from ... at ..."; else NULL */
 	enum { IMPORT_IMPOSSIBLE, IMPORT_POSSIBLE, IMPORT_DONE } outcome;

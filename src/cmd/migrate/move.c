@@ -114,10 +114,11 @@ static enum code bear(enum code rc, struct arena *arena, const char **refused, c
 	return CODE_OK;
 }
 
-enum code move_load(const struct config_flags *flags, struct arena *arena, struct config *out, const char **refused, struct err *err)
+enum code move_load(const struct config_flags *flags, struct arena *arena, struct config *out, const char **refused,
+		    struct config_notes *notes, struct err *err)
 {
 	struct config_flags all = *flags;
-	struct config_notes notes;
+	struct config_notes plugin_notes;
 
 	log_set_level(LOG_FATAL); /* standard output is the report's */
 	signal(SIGPIPE, SIG_IGN);
@@ -125,12 +126,14 @@ enum code move_load(const struct config_flags *flags, struct arena *arena, struc
 	memory_protect_secrets(false);
 	all.bind_address = all.socket_path = all.trust_domain = all.log_file = all.log_format = all.log_level = "";
 	*refused = NULL;
-	if (bear(config_load(&all, arena, out, &notes, err), arena, refused, err) != CODE_OK ||
-	    bear(config_plugins(out, arena, &notes, err), arena, refused, err) != CODE_OK)
+	if (bear(config_load(&all, arena, out, notes, err), arena, refused, err) != CODE_OK ||
+	    bear(config_plugins(out, arena, &plugin_notes, err), arena, refused, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT,
 				"invalid configuration (run `" NAME " validate` for details)");
 	if (out->key_manager == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", *refused != NULL ? *refused : "the configuration has no KeyManager");
+	for (size_t i = 0; i < plugin_notes.n; i++)
+		ARENA_PUSH(arena, notes->items, notes->n, plugin_notes.items[i]);
 	take_zone(out, arena);
 	service_environment_load();
 	return CODE_OK;

@@ -15,8 +15,9 @@
 		FLAG_BOOL(options, without_keys, "without-keys", "Continue even if agents will not trust the new CA")
 
 /* *refused: what it asks for and is not built, which keeps a server from starting but no rows from moving; NULL: nothing. The time zone of
- * this process is that of the datastore afterwards. */
-enum code move_load(const struct config_flags *flags, struct arena *arena, struct config *out, const char **refused, struct err *err);
+ * this process is that of the datastore afterwards. `notes` gets what `validate` would log. */
+enum code move_load(const struct config_flags *flags, struct arena *arena, struct config *out, const char **refused,
+		    struct config_notes *notes, struct err *err);
 
 /* The name of its PostgreSQL or MySQL database, or "" if that is unknown. */
 const char *move_database_name(const struct config *config, struct arena *arena);

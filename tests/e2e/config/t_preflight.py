@@ -380,6 +380,28 @@ def migration(w):
     same("run after it", spire.start().exit_code(), 1)
 
 
+@test("preflight-one-list", slow=True)
+def one_list(w):
+    """The import prints each warning of `validate`. An attestor's unknown key may make selectors, so it stops."""
+    spire = Spire(w)
+    spire.configure(server='agent_ttl = "20h" profiling_enabled = true experimental { from_the_future = 1 }',
+                    top='health_checks { check_interval = "1m" }')
+    w.write(spire.conf, pathlib.Path(spire.conf).read_text().replace('"sql"', '"sql_v2"'))
+    logged = re.findall(r'level=warning msg="(.*?)"(?:.* key=(\S+))?',
+                        command(SERVER, "validate", "-config", spire.conf)[1])
+    logged = [(message, key) for message, key in logged if "another server's keys" not in message]
+    listed = re.findall(r"^Warning +: (.*)", spire.expect_import("harmless keys", False), re.M)
+    same("the number of warnings\n%s\n%s" % (logged, listed), (len(listed), len(logged)), (5, 5))
+    for line, (message, key) in zip(listed, logged):
+        has("the import", line, message, key)
+
+    spire.configure(plugins=block("NodeAttestor", "x509pop", 'mode = "spiffe" from_the_future = ["a"]'))
+    key = "plugins.NodeAttestor.x509pop.plugin_data.from_the_future"
+    spire.expect_validate("an attestor's key", 0, key)
+    spire.expect_import("an attestor's key", True, key, "-without-checks")
+    same("the forced import", spire.imports("-without-checks")[0], 0)
+
+
 @test("preflight-journal-file", slow=True)
 def journal_file(w):
     """SPIRE 1.8 keeps its CA journal in journal.pem, and leaves the table ca_journals empty."""
