@@ -31,7 +31,7 @@ HERE(DECLARE)
 
 const struct plugin *const plugin_table[] = {
 	HERE(ADDRESS) /* before those that stand for all of a type */
-	&(const struct plugin){ .type = "KeyManager", .external = true, .remark = OWN_KEY, .refused = true },
+		& (const struct plugin){ .type = "KeyManager", .external = true, .remark = OWN_KEY, .refused = true },
 	LACKS("NodeAttestor", "aws_iid", NO_ATTESTOR),
 	LACKS("NodeAttestor", "azure_imds", NO_ATTESTOR),
 	LACKS("NodeAttestor", "azure_msi", NO_ATTESTOR),
@@ -41,6 +41,7 @@ const struct plugin *const plugin_table[] = {
 	LACKS("NodeAttestor", "tpm_devid", NO_ATTESTOR),
 	LACKS("WorkloadAttestor", "slurm",
 	      "workloads get no slurm selectors without this plugin; " BUILD_IT ", or remove the block"),
+	LACKS("WorkloadAttestor", "windows", "the agent runs only on Linux; use WorkloadAttestor \"unix\""),
 	LACKS("SVIDStore", "aws_secretsmanager", NO_STORE),
 	LACKS("SVIDStore", "gcp_secretmanager", NO_STORE),
 	NULL,

@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -146,6 +147,8 @@ enum code parse_config_text(struct check *c, const char *path, struct span text,
 	if (format == NULL && text.len > 0 &&
 	    memmem(text.data, text.len, "apiVersion: ", strlen("apiVersion: ")) != NULL)
 		format = "YAML, such as a ConfigMap; extract the configuration from it";
+	if (format == NULL && fnmatch("*.y?(a)ml", path, FNM_EXTMATCH | FNM_CASEFOLD) == 0) /* SPIRE goes by the name */
+		return err_set(err, err->code, "Trefoil does not read YAML; write the configuration in HCL or JSON");
 	return format == NULL ? err->code : err_set(err, err->code, "%s (the file is %s)", err->text, format);
 }
 

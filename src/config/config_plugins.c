@@ -7,6 +7,7 @@
 #include "base/gotext.h"
 #include "config/data_history.h"
 #include "config/plugin_advice.h"
+#include "config/plugin_release.h"
 #include "config/unsupported.h"
 
 #include <limits.h>
@@ -275,7 +276,7 @@ enum code config_read_data(const struct config_plugin *plugin, struct arena *are
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to load plugin data");
 	data_history_add(plugin->data_file, text);
 	*out = arena_strndup(arena, (const char *)text.data, text.len);
-	return CODE_OK;
+	return plugin_release_check_keys(plugin, *out, err);
 }
 
 /* plugin_data, or what plugin_data_file holds. */
@@ -348,8 +349,10 @@ static enum code configure(struct check *c, const struct config_plugin *declared
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "failed to load plugin %s: no built-in plugin %s for type %s", name, name,
 			       go_quoted(c->arena, declared->type));
-	if (plugin->external)
+	if (plugin->external) {
+		TRY(plugin_release_check_keys(declared, declared->text, err));
 		return plugin->check(c, (void *)declared, err);
+	}
 	if (check_data(c, declared, plugin, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to configure plugin %s", name);
 	return CODE_OK;
@@ -359,12 +362,13 @@ static enum code configure(struct check *c, const struct config_plugin *declared
 
 static enum code check_datastore(struct check *c, const struct config_plugin *declared, struct err *err)
 {
-	const struct plugin *plugin = find(declared);
+	const struct plugin *plugin = find(&(struct config_plugin){ .type = "DataStore", .name = "sql" });
+	const char *path = arena_printf(c->arena, "plugins.DataStore.%s.plugin_data", declared->name);
 	void *data = arena_zalloc(c->arena, plugin->keys.size);
 	const struct hcl_item *items;
 
 	TRY(load_items(c, declared, &items, err));
-	TRY(decode_items(&c->decoder, &plugin->keys, "plugins.DataStore.sql.plugin_data", items, data, err));
+	TRY(decode_items(&c->decoder, &plugin->keys, path, items, data, err));
 	return plugin->check(c, data, err);
 }
 
@@ -381,7 +385,8 @@ static enum code check_datastores(struct check *c, struct err *err)
 	}
 	if (plugin == NULL)
 		return CODE_OK; /* SPIRE's error; the state needs none here */
-	if (strcmp(plugin->name, "sql") != 0 || plugin->cmd != NULL)
+	/* sql_v2 has the same keys and the same schema. */
+	if ((strcmp(plugin->name, "sql") != 0 && strcmp(plugin->name, "sql_v2") != 0) || plugin->cmd != NULL)
 		return err_set(
 			err, CODE_INVALID_ARGUMENT,
 			"pluggability for the DataStore is deprecated; only the built-in \"sql\" plugin is supported");

@@ -18,18 +18,14 @@
 #define NO_CACHE                                                                                                       \
 	"each node reads entries and agents from its local state, and each write invalidates the affected caches"
 #define NO_PROFILER "Trefoil does not include Go's profiler"
-#define NO_WIT "Trefoil does not issue WIT-SVIDs; workloads can use X509-SVIDs and JWT-SVIDs"
+#define NO_WIT "Trefoil does not issue WIT-SVIDs"
+#define WITHOUT_WIT NO_WIT "; move the workloads to X509-SVIDs or JWT-SVIDs, then remove the key"
 #define FIXED_TIMEOUTS "the agent's timeouts are fixed (docs/reference/agent-behavior.md)"
 #define NO_PIPE "named pipes exist only on Windows; use socket_path or admin_socket_path"
-#define NO_BROKER                                                                                                      \
-	"the agent does not serve the SPIFFE Broker API, so brokers cannot connect; a trusted process can use the "    \
-	"Delegated Identity API instead (authorized_delegates)"
+#define NO_BROKER "this agent does not serve the SPIFFE Broker API"
 #define NO_SIGSTORE                                                                                                    \
 	"this agent does not verify image signatures; verify them before containers start, then remove the sigstore "  \
 	"block and the image signature selectors from your entries, or keep running SPIRE Agent on this machine"
-#define NO_GROUPS                                                                                                      \
-	"agents would get no x509pop:group selector, so node aliases with that selector would not match; select the "  \
-	"agents with agent_spiffe_id_as_selector instead, or run SPIRE's x509pop plugin with plugin_cmd"
 
 const struct unsupported_key unsupported_keys[] = {
 	/* SPIRE's caches */
@@ -73,9 +69,9 @@ const struct unsupported_key unsupported_keys[] = {
 		      "Named pipe of the Workload API", "named pipes exist only on Windows; use workload_api_socket"),
 
 	/* WIT-SVIDs. SPIRE has these keys only in `experimental`, but release 0.3.0 also accepts them outside. */
-	BOTH(WARN, STRINGS, "experimental.feature_flags", "SPIRE's feature flags",
-	     "Trefoil has no feature flags, and does not issue WIT-SVIDs (flag wit-svid)"),
-	BOTH(WARN, BOOL, "experimental.enable_wit_svids", "Issue WIT-SVIDs (SPIRE 1.16)", NO_WIT),
+	BOTH(REFUSE, STRINGS, "experimental.feature_flags", "SPIRE's feature flags, of which only `wit-svid` exists",
+	     WITHOUT_WIT),
+	BOTH(REFUSE, BOOL, "experimental.enable_wit_svids", "Issue WIT-SVIDs (SPIRE 1.16)", WITHOUT_WIT),
 	SERVER(WARN, STRING, "experimental.wit_key_type", "Key type of WIT authorities (SPIRE 1.14)", NO_WIT),
 	SERVER(WARN, STRING, "experimental.wit_issuer", "Issuer of WIT-SVIDs (SPIRE 1.15)", NO_WIT),
 	SERVER(WARN, STRING, "experimental.default_wit_svid_ttl", "Lifetime of WIT-SVIDs (SPIRE 1.16)", NO_WIT),
@@ -91,15 +87,8 @@ const struct unsupported_key unsupported_keys[] = {
 	SERVER(REFUSE, NODE, "experimental.auth_opa_policy_engine", "Custom OPA authorization policy for the API",
 	       "only the built-in authorization policy would apply to API calls; remove the block, and use roles "
 	       "to limit callers (docs/operate/roles.md)"),
-	SERVER(WARN, BOOL, "experimental.allow_nonconforming_agent_ids", "Allow agent IDs outside `/spire/agent/TYPE`",
-	       "the server always accepts such an ID from an external attestor, and logs a warning"),
-	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRING, "group_template",
-		      "Template of an agent's group (SPIRE 1.16)", NO_GROUPS),
-	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRINGS, "allowed_groups",
-		      "Groups that become selectors (SPIRE 1.16)", NO_GROUPS),
-	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRING, "group_path_template", "Draft name of `group_template`",
-		      NO_GROUPS),
-	SERVER_PLUGIN("NodeAttestor.x509pop", WARN, STRINGS, "groups", "Draft name of `allowed_groups`", NO_GROUPS),
+	AGENT(WARN, BOOL, "allow_pidfd_uid_gid_mismatch", "Accept callers whose process has another owner (SPIRE 1.17)",
+	      "the agent does not compare the process's owner with the socket's credentials"),
 	AGENT(REFUSE, NODE, "trust_bundle_configmap", "ConfigMap with the bootstrap bundle (proposed for SPIRE)",
 	      "the agent could not verify the server; mount the ConfigMap and set trust_bundle_path, or set "
 	      "trust_bundle_url"),
@@ -111,12 +100,15 @@ const struct unsupported_key unsupported_keys[] = {
 		 "the agent keeps only the selectors of each pod, for less than poll_retry_interval"),
 
 	/* The Broker API */
-	AGENT(WARN, NODE, "experimental.broker", "SPIFFE Broker API (SPIRE 1.15)", NO_BROKER),
+	AGENT(REFUSE, NODE, "experimental.broker", "SPIFFE Broker API (SPIRE 1.15)",
+	      NO_BROKER "; run SPIRE's agent on this machine, which works with Trefoil's servers, or remove the block"),
 	ATTESTOR("k8s", WARN, NODE, "experimental.broker", "Permissions of brokers (SPIRE 1.15)", NO_BROKER),
 	ATTESTOR("k8s", WARN, NODE, "experimental.api_server", "Cache of Kubernetes objects (SPIRE 1.15)",
 		 "the agent reads only namespaces from the API server, and caches each for one second"),
 
-	/* Metrics sinks */
+	/* Monitoring */
+	KEY(FOR_SERVER | FOR_AGENT, WARN, STRING, "health_checks.check_interval",
+	    "Interval between health checks (SPIRE 1.16)", "the checks run at each request"),
 	KEY(FOR_SERVER | FOR_AGENT, WARN, BLOCKS, "telemetry.M3", "Send metrics to M3",
 	    "no metrics are sent to M3; use Prometheus, Statsd or DogStatsd"),
 	KEY(FOR_SERVER | FOR_AGENT, WARN, BLOCK, "telemetry.InMem", "Collect metrics in memory",

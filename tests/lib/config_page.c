@@ -23,7 +23,7 @@ static const char legend[] =
 	"- A labeled block has a name, as in `clusters \"demo\" { ... }`, and can occur once for each name.\n"
 	"- **Ignored** marks a SPIRE key that is accepted but has no effect. Setting it logs a warning.\n"
 	"- **Not supported** marks a SPIRE feature that Trefoil does not have. Setting it is an error.\n"
-	"- A version in parentheses marks a key that SPIRE added after 1.13.3.\n";
+	"- A version in parentheses marks a key that SPIRE added after 1.13.\n";
 
 struct row {
 	const char *path, *block, *key; /* "server.ca_subject.country", "server.ca_subject", "country" */

@@ -107,7 +107,7 @@ backup:
 
 agent:
   enabled: true # Installs the agents.
-  # Complete name of another image for the agents, such as ghcr.io/spiffe/spire-agent:1.13.3.
+  # Complete name of another image for the agents, such as ghcr.io/spiffe/spire-agent:1.15.5.
   # SPIRE's agent needs a memory request of 64Mi and a limit of 1Gi.
   image: ""
   # In an upgrade, starts each new agent beside the old one, so that no call fails. Needs Trefoil's agent.

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Configurations for SPIRE 1.14 to 1.16, in one table."""
+"""Configurations for SPIRE 1.14 to 1.17, in one table."""
 import json
 import re
 
@@ -84,8 +84,7 @@ CHART_AGENT = OUR_AGENT, json.dumps({
     "agent": {"data_dir": "DIR/agent", "server_address": "spire-server.spire", "server_port": "443",
               "socket_path": "DIR/public/api.sock", "trust_bundle_format": "spiffe", "trust_bundle_path": "DIR/bundle",
               "trust_domain": "example.org", "rebootstrap_mode": "always", "rebootstrap_delay": "10m",
-              "experimental": {"sync_interval": "5s", "feature_flags": ["wit-svid"], "broker": {
-                  "socket_path": "/b/broker.sock", "brokers": [{"broker": [{"id": "spiffe://example.org/b"}]}]}}},
+              "experimental": {"sync_interval": "5s", "feature_flags": []}},
     "plugins": {"KeyManager": [{"memory": {"plugin_data": None}}],
                 "NodeAttestor": [{"x509pop": {"plugin_data": {"spiffe_endpoint_socket": "unix:///run/above.sock"}}}],
                 "WorkloadAttestor": [{"k8s": {"plugin_data": {
@@ -98,10 +97,6 @@ CACHE_KEYS = ["server.experimental." + key for key in ("cache_reload_interval", 
                                                        "events_based_cache", "prune_events_older_than",
                                                        "event_timeout")]
 POP_FILES = 'certificate_path = "DIR/cert" private_key_path = "DIR/key" '
-GROUPS = plugin("NodeAttestor", "x509pop", 'mode = "spiffe" group_path_template = "/a" groups = ["/a"] '
-                'group_template = "a" allowed_groups = ["a"]')
-GROUP_KEYS = ["plugins.NodeAttestor.x509pop.plugin_data." + key
-              for key in ("group_path_template", "groups", "group_template", "allowed_groups")]
 WIT_SERVER = {"wit_key_type": '"ec-p256"', "wit_issuer": '"https://w.test"', "default_wit_svid_ttl": '"1h"'}
 
 
@@ -132,17 +127,18 @@ CASES = [
           says=["no metrics are sent to M3", "SIGUSR1"]),
     valid(EVERY_AGENT_KEY, "agent.experimental.jwt_svid_cache_hit_timeout", "telemetry.M3", "telemetry.InMem",
           K8S + "exclude_completed_pods", K8S + "experimental.api_server", DOCKER + "docker_host"),
-    valid(CHART_AGENT, "agent.experimental.broker", "agent.experimental.feature_flags", K8S + "experimental.broker",
-          says=["does not serve the SPIFFE Broker API", WIT]),
+    valid(CHART_AGENT, K8S + "experimental.broker"),
+    refused(agent('insecure_bootstrap = true experimental { broker { socket_path = "/b/broker.sock" } }'),
+            "does not serve the SPIFFE Broker API", "run SPIRE's agent"),
 
-    valid(server(assignments(WIT_SERVER) + ' experimental { enable_wit_svids = true feature_flags = ["wit-svid"] %s }'
-                 % assignments(WIT_SERVER)),
+    valid(server(assignments(WIT_SERVER) + " experimental { %s }" % assignments(WIT_SERVER)),
           *("server." + key for key in WIT_SERVER),
-          *("server.experimental." + key for key in [*WIT_SERVER, "enable_wit_svids", "feature_flags"]), says=[WIT]),
+          *("server.experimental." + key for key in WIT_SERVER), says=[WIT]),
+    refused(server('experimental { feature_flags = ["wit-svid"] }'), WIT),
+    refused(agent("insecure_bootstrap = true experimental { enable_wit_svids = true }"), WIT),
     valid(agent("insecure_bootstrap = true wit_svid_cache_max_size = 5 "
-                "experimental { enable_wit_svids = true wit_svid_cache_max_size = 5 }"),
-          "agent.wit_svid_cache_max_size", "agent.experimental.enable_wit_svids",
-          "agent.experimental.wit_svid_cache_max_size", says=[WIT]),
+                "experimental { wit_svid_cache_max_size = 5 }"),
+          "agent.wit_svid_cache_max_size", "agent.experimental.wit_svid_cache_max_size", says=[WIT]),
     valid(server("experimental { enable_wit_svids = false }")),
     refused(server("experimental { enable_wit_svids = [] }"), "enable_wit_svids: expected true or false"),
 
@@ -152,8 +148,7 @@ CASES = [
           *("agent.experimental.ratelimit." + key for key in WIT_RATES)),
     refused((OUR_AGENT, XDS), "no xDS client", "server_port"),
     valid((OUR_AGENT, XDS.replace("127.0.0.1", "127.0.0.1:8081")), "agent.experimental.use_xds"),
-    valid(server("experimental { allow_nonconforming_agent_ids = true }"),
-          "server.experimental.allow_nonconforming_agent_ids"),
+    valid(server("experimental { allow_nonconforming_agent_ids = true }")),
     valid(azure("postgres")),
     valid(azure("mysql")),
     refused((SERVER, server()[1].replace("memory", "kmip")), "kmip", "not built in"),
@@ -193,7 +188,6 @@ CASES = [
           says=["Ignoring an invalid spiffe_endpoint_socket"]),
     valid(agent(node=plugin("NodeAttestor", "x509pop", POP_FILES + 'spiffe_endpoint_socket = "unix:///run/a.sock"')),
           says=["Ignoring the certificate and key files"]),
-    valid(server(plugins=GROUPS), *GROUP_KEYS, says=["x509pop:group"]),
 
     refused(agent('trust_bundle_configmap { name = "b" }'), "agent.trust_bundle_configmap", "mount the ConfigMap"),
     refused(agent('trust_bundle_file = "b"'), 'the key "trust_bundle_file" (line 2) is unknown'),
@@ -224,3 +218,11 @@ def current_spire(w):
         if ignored is not None:
             same("ignored keys of\n" + text, sorted(re.findall(WARNED, output)), sorted(ignored))
             check("is unknown" not in output, output)
+
+
+@test("config-yaml")
+def yaml(w):
+    for binary, name in (SERVER, "server.yaml"), (OUR_AGENT, "agent.YML"):
+        status, output = validate(binary, w.write(name, "%s:\n  trust_domain: example.org\n" % name.split(".")[0]))
+        same(output, status, 1)
+        has(name, output, "does not read YAML", "HCL or JSON")

@@ -53,8 +53,7 @@ def three(w):
 def stock_release(datastore):
     """One server of SPIRE's, as the chart makes it without our values."""
     if REAL:
-        made = tool(peer_tool("helm"), "template", "spire", REAL, "-n", "spire", "--no-hooks", "--set", "spire-server.dataStore.sql.file=" + datastore)
-        return made.replace('"disable_jwt_svids": false,', "")  # 1.13.3 does not know it
+        return tool(peer_tool("helm"), "template", "spire", REAL, "-n", "spire", "--no-hooks", "--set", "spire-server.dataStore.sql.file=" + datastore)
     return rendered().replace("dbname=spire", datastore + "?").replace("postgres", "sqlite3")
 
 

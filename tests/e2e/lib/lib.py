@@ -19,8 +19,8 @@ SERVER = os.path.abspath(os.environ.get("SERVER") or os.path.join(ROOT, "build/r
 with open(ROOT + "/Makefile") as makefile:
     VERSION = re.search(r"^VERSION := (\S+)", makefile.read(), re.M)[1]
 OUR_AGENT = SERVER + "-agent"
-STOCK_AGENT = os.environ.get("SPIRE_AGENT")  # stock spire-agent 1.13.3
-STOCK_SERVER = os.environ.get("SPIRE_SERVER")  # stock spire-server 1.13.3, used as a CLI
+STOCK_AGENT = os.environ.get("SPIRE_AGENT")  # stock spire-agent
+STOCK_SERVER = os.environ.get("SPIRE_SERVER")  # stock spire-server, used as a CLI
 FAULT_FLAG = "-allowFaultInjection"
 SANITIZED = "asan" in SERVER or "tsan" in SERVER  # memory is not measured then, and things are slower
 GUARD_LOOPS = False  # `run` sets it; benchmarks and the simulator use this module too, and must run without the guard

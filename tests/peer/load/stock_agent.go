@@ -1,6 +1,6 @@
 package main
 
-// The calls of spire-agent 1.13 for a simulated agent (after the command `poll`). The agent polls its entries and
+// The calls of spire-agent for a simulated agent (after the command `poll`). The agent polls its entries and
 // the bundle, and drops its connection after any failure. It has one connection, as it has behind a load balancer.
 
 import (
