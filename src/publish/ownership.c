@@ -106,8 +106,8 @@ static void compare_jwt_key(struct comparison *c, struct span der)
 	c->has_unknown_key |= !contains(&c->trusted, der);
 }
 
-/* The readers in src/bundle do not fit: they skip the keys of the format "jwks", and one bad certificate must not hide
- * the others. */
+/* The readers in src/bundle do not fit: they skip the keys of the formats "jwks" and "oidc_jwks", and one bad
+ * certificate must not hide the others. */
 static void compare_document(struct comparison *c, struct span document)
 {
 	struct pem_text text = pem_text(document);

@@ -76,6 +76,8 @@ enum code publish_document(const Pb__Bundle *bundle, enum publish_format format,
 		pb_encode(bundle, out);
 		return CODE_OK;
 	}
+	if (format == PUBLISH_OIDC_JWKS)
+		return jwks_write_compact(bundle, JWKS_OIDC, out, err);
 	if (refresh_hint_s > 0)
 		shown.refresh_hint = refresh_hint_s;
 	return jwks_write_compact(&shown, format == PUBLISH_JWKS ? JWKS_PLAIN : JWKS_SPIRE, out, err);
@@ -346,7 +348,7 @@ enum code publish_lacks(const char *what, struct err *err)
 enum code publish_read_format(struct check *c, const char *where, const char *text, enum publish_format *out,
 			      struct err *err)
 {
-	static const char *const names[] = { "spiffe", "jwks", "pem" }; /* in the order of the enum */
+	static const char *const names[] = { "spiffe", "jwks", "oidc_jwks", "pem" }; /* in the order of the enum */
 
 	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
 		if (strcasecmp(text, names[i]) == 0) {

@@ -26,7 +26,7 @@ static const struct option map_options[] = {
 	OPT(STRING, map, namespace, "namespace", NULL, "Namespace of the ConfigMap. Required"),
 	OPT(STRING, map, kubeconfig_path, "kubeconfig_path", NULL,
 	    "Path to a kubeconfig file for the cluster. Default: the pod's service account"),
-	OPT(STRING, map, format, "format", NULL, "Bundle format: `spiffe`, `jwks` or `pem`. Required"),
+	OPT(STRING, map, format, "format", NULL, "Bundle format: `spiffe`, `jwks`, `oidc_jwks` or `pem`. Required"),
 	OPT(STRING, map, refresh_hint, "refresh_hint", NULL,
 	    "Refresh hint to publish instead of the bundle's own (a duration)"),
 	END,

@@ -18,7 +18,7 @@ struct gcs {
 static const struct option options[] = {
 	OPT(STRING, gcs, bucket, "bucket_name", NULL, "Name of the Cloud Storage bucket. Required"),
 	OPT(STRING, gcs, object, "object_name", NULL, "Name of the object to write the bundle to. Required"),
-	OPT(STRING, gcs, format, "format", NULL, "Bundle format: `spiffe`, `jwks` or `pem`. Required"),
+	OPT(STRING, gcs, format, "format", NULL, "Bundle format: `spiffe`, `jwks`, `oidc_jwks` or `pem`. Required"),
 	OPT(STRING, gcs, service_account_file, "service_account_file", NULL,
 	    "Path to a service account key file (JSON). Default: `GOOGLE_APPLICATION_CREDENTIALS`, then the "
 	    "instance's service account"),

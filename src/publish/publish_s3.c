@@ -18,7 +18,7 @@ static const struct option options[] = {
 	OPT(STRING, s3, bucket, "bucket", NULL, "Name of the S3 bucket. Required"),
 	OPT(STRING, s3, object_key, "object_key", NULL,
 	    "Key of the object to write the bundle to. Default: the trust domain name"),
-	OPT(STRING, s3, format, "format", NULL, "Bundle format: `spiffe` (the default), `jwks` or `pem`"),
+	OPT(STRING, s3, format, "format", NULL, "Bundle format: `spiffe` (the default), `jwks`, `oidc_jwks` or `pem`"),
 	OPT(STRING, s3, access_key_id, "access_key_id", NULL,
 	    "AWS access key ID. Default: the credentials from the environment or the instance metadata"),
 	OPT(STRING, s3, secret_access_key, "secret_access_key", NULL, "AWS secret access key for `access_key_id`"),

@@ -36,6 +36,7 @@ TEST(documents_are_compact)
 	check_document(bundle, PUBLISH_SPIFFE, 5,
 		       "{\"keys\":[{\"use\":\"jwt-svid\"," KEY "}],\"spiffe_sequence\":7,\"spiffe_refresh_hint\":5}");
 	check_document(bundle, PUBLISH_JWKS, 5, "{\"keys\":[{" KEY "}]}");
+	check_document(bundle, PUBLISH_OIDC_JWKS, 5, "{\"keys\":[{\"use\":\"sig\"," KEY ",\"alg\":\"ES256\"}]}");
 	check_document(bundle, PUBLISH_PEM, 5, "");
 	bundle->n_jwt_authorities = 0;
 	check_document(bundle, PUBLISH_JWKS, 0, "{\"keys\":[]}");

@@ -48,7 +48,8 @@ def await_bundle(store, server):
         if not text.startswith('{"keys"'):
             return text == server.cli("bundle", "show")
         own = json.loads(server.cli("bundle", "show", "-format", "spiffe"))
-        return [key["x"] for key in json.loads(text)["keys"]] == [key["x"] for key in own["keys"]]
+        wanted = [key["x"] for key in own["keys"] if "kid" in key or '"use":"sig"' not in text]
+        return [key["x"] for key in json.loads(text)["keys"]] == wanted
     until("the object has the bundle of " + server.name, is_there, 20)
     return store.objects[OBJECT]
 
@@ -95,7 +96,8 @@ def other_cluster_formats(w):
     """Each format is recognized, also if the two clusters use different ones, or share their upstream root."""
     root = root_on_disk(w)
     for number, (upstream, theirs, ours) in enumerate([("", "spiffe", "pem"), ("", "jwks", "spiffe"),
-                                                       (root, "spiffe", "spiffe"), (root, "jwks", "jwks")]):
+                                                       (root, "spiffe", "spiffe"), (root, "jwks", "jwks"),
+                                                       ("", "oidc_jwks", "oidc_jwks"), ("", "pem", "oidc_jwks")]):
         store = Store(w)
         first = start(w, "first%d" % number, upstream + to_store(store, theirs))
         before = await_bundle(store, first)
@@ -138,6 +140,25 @@ def own_old_bundle(w):
         until("%r is replaced" % text[:40], lambda: store.objects[OBJECT] != (text,), 20)
         await_bundle(store, s)
     check(REFUSAL not in s.log(), "the server has refused a repair")
+
+
+@test("publish-oidc-jwks", slow=True)
+def oidc_jwks(w):
+    """The document has only the JWT keys. A restarted server recognizes an old copy by them, and repairs it."""
+    store = Store(w)
+    s = start(w, "server", to_store(store, "oidc_jwks"))
+    kid = s.active_authority("jwt")["authority_id"]
+    until("the key is published", lambda: kid in store.objects.get(OBJECT, ("",))[0], 20)
+    old = store.objects[OBJECT]
+    keys = json.loads(old[0])["keys"]
+    same("the keys", [(key["kid"], key["use"], key["alg"]) for key in keys], [(kid, "sig", "ES256")])
+    revoke(s, "jwt")
+    await_bundle(store, s)
+    s.stop()
+    store.objects[OBJECT] = old
+    check(kid not in await_bundle(store, s.start())[0], "the revoked key is still published")
+    del store.objects[OBJECT]
+    await_bundle(store, s)
 
 
 @test("publish-expired-jwt-keys", slow=True)
