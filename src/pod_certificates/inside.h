@@ -4,14 +4,13 @@
 
 #include "base/condition.h"
 #include "config/pod_certificates.h"
+#include "kube/kube_certificates.h"
 #include "kube/kube_follow.h"
 #include "pod_certificates/pod_certificates.h"
 
 #include <pthread.h>
 
-#define CERTIFICATES_GROUP "certificates.k8s.io"
-
-enum { KUBE_TIMEOUT_MS = 10 * 1000, STATUS_NOT_FOUND = 404, STATUS_CONFLICT = 409 };
+enum { KUBE_TIMEOUT_MS = 10 * 1000, STATUS_CONFLICT = 409 };
 
 enum request_field {
 	PCR_UID,

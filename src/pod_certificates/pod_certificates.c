@@ -24,27 +24,15 @@ struct call signer_call(const struct signer_cluster *cluster, struct arena *aren
 
 enum code signer_find_version(struct certificate_api *api, struct err *err)
 {
-	static const char *const versions[] = { "v1", "v1beta1", "v1alpha1" };
 	OWN_STRUCT(arena) arena = arena_new();
 	struct kube_asking asking = { api->follow.fetcher, NULL, arena, clock_mono_ms() + KUBE_TIMEOUT_MS };
-	const struct json *page;
 	struct kube *kube;
 
 	TRY(kube_find(api->follow.kubeconfig, arena, &kube, err));
 	asking.kube = kube;
-	for (size_t i = 0; i < sizeof versions / sizeof *versions; i++) {
-		enum code rc;
-
-		snprintf(api->path, sizeof api->path, "/apis/" CERTIFICATES_GROUP "/%s/%s", versions[i], api->resource);
-		rc = kube_get(&asking, arena_printf(arena, "%s?limit=1", api->path), &page, err);
-		if (rc == CODE_OK)
-			api->version = versions[i];
-		if (asking.status != STATUS_NOT_FOUND)
-			return rc;
-	}
-	return err_set(err, CODE_UNIMPLEMENTED,
-		       "the API server does not serve this resource; it needs Kubernetes 1.37, or 1.34 with feature "
-		       "gates");
+	TRY(kube_certificates_version(&asking, api->resource, &api->version, err));
+	snprintf(api->path, sizeof api->path, "/apis/" CERTIFICATES_GROUP "/%s/%s", api->version, api->resource);
+	return CODE_OK;
 }
 
 void signer_set_text(struct signer_cluster *cluster, char **slot, const char *text)

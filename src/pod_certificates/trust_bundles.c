@@ -15,13 +15,11 @@
 #include "base/task.h"
 #include "bundle/bundle_facts.h"
 #include "ca/placeholder.h"
-#include "ca/x509.h"
 #include "publish/ownership.h"
+#include "publish/publish.h"
 #include "store/served_bundle.h"
 
 #include <string.h>
-
-#define OWNER_LABEL "app.kubernetes.io/managed-by"
 
 enum { PASS_EVERY_MS = 10 * 1000 };
 
@@ -48,30 +46,11 @@ static void on_object(void *ctx, const struct json *json, bool gone __attribute_
 		.name = arena_strdup(arena, json_text_of(metadata, "name")),
 		.version = arena_strdup(arena, json_text_of(metadata, "resourceVersion")),
 		.pem = arena_strdup(arena, json_text_of(json_get(json, "spec"), "trustBundle")),
-		.is_obsolete = strcmp(json_text_of(json_get(metadata, "labels"), OWNER_LABEL), NAME) == 0,
+		.is_obsolete = strcmp(json_text_of(json_get(metadata, "labels"), MANAGED_BY_LABEL), NAME) == 0,
 		.next = pass->objects,
 	};
 
 	pass->objects = arena_memdup(arena, &object, sizeof object);
-}
-
-/* The API server rejects duplicates, and certificates that are not CAs. */
-static enum code append_cas(struct call *call, ProtobufCBinaryData der, struct buf *pem)
-{
-	struct span *certs;
-	size_t n;
-
-	TRY(x509_split((struct span){ der.data, der.len }, call->arena, &certs, &n, call->err));
-	for (size_t i = 0; i < n; i++) {
-		OWN_BUF block = { 0 };
-		struct x509_facts facts;
-
-		TRY(x509_read(certs[i], call->arena, &facts, call->err));
-		pem_write(&block, "CERTIFICATE", certs[i]);
-		if (facts.is_ca && strstr(buf_text(pem), buf_text(&block)) == NULL)
-			buf_puts(pem, buf_text(&block));
-	}
-	return CODE_OK;
 }
 
 static enum code read_bundle(struct call *call, const char *trust_domain, struct buf *pem)
@@ -88,8 +67,7 @@ static enum code read_bundle(struct call *call, const char *trust_domain, struct
 		return rc;
 	if (rc == CODE_OK &&
 	    (is_local || clock_wall_s() <= bundle_facts(bundle, trust_domain, NULL, call->arena).expires_at_s))
-		for (size_t i = 0; i < bundle->n_x509_authorities; i++)
-			TRY(append_cas(call, bundle->x509_authorities[i]->asn1, pem));
+		TRY(publish_document(bundle, PUBLISH_DISTINCT_CAS, 0, pem, call->err));
 	if (is_local || pem->len > 0)
 		return CODE_OK;
 	/* Without the object, a kubelet would keep the old file, or make it empty. */
@@ -138,9 +116,12 @@ static enum code check_ownership(struct pass *pass, const struct bundle_object *
 /* An object cannot be empty, so the local bundle is not published before it has a CA. */
 static enum code publish(struct pass *pass, const struct config_published_bundle *bundle, bool is_confirmed)
 {
-	const char *api_version = arena_printf(pass->call.arena, CERTIFICATES_GROUP "/%s", pass->api->version);
 	struct bundle_object *object = pass->objects;
-	OWN_BUF pem = { 0 }, body = { 0 };
+	OWN_BUF pem = { 0 };
+	struct kube_trust_bundle desired = { .api_version = pass->api->version,
+					     .name = bundle->object_name,
+					     .signer_name = pass->cluster->block->signer_name,
+					     .managed_by = NAME };
 
 	while (object != NULL && strcmp(object->name, bundle->object_name) != 0)
 		object = object->next;
@@ -156,13 +137,10 @@ static enum code publish(struct pass *pass, const struct config_published_bundle
 		if (!is_confirmed || is_current)
 			return CODE_OK;
 	}
-	json_write_object(&body, J_STR("apiVersion", api_version), J_STR("kind", "ClusterTrustBundle"),
-			  J_OBJECT("metadata", J_STR("name", bundle->object_name),
-				   J_OPT("resourceVersion", object != NULL ? object->version : NULL),
-				   J_OBJECT("labels", J_STR(OWNER_LABEL, NAME))),
-			  J_OBJECT("spec", J_STR("signerName", pass->cluster->block->signer_name),
-				   J_STR("trustBundle", buf_text(&pem))));
-	write_object(pass, object != NULL ? "PATCH" : "POST", bundle->object_name, buf_text(&body));
+	desired.resource_version = object != NULL ? object->version : NULL;
+	desired.pem = buf_text(&pem);
+	write_object(pass, object != NULL ? "PATCH" : "POST", bundle->object_name,
+		     kube_trust_bundle_json(&desired, pass->call.arena));
 	return CODE_OK;
 }
 

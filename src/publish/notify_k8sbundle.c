@@ -106,7 +106,7 @@ static enum code put_config_map(const struct round *r, struct err *err)
 	const char *version;
 	OWN_BUF members = { 0 };
 
-	TRY(publish_read_config_map(r->attempt, r->kube, path, r->cluster->config_map_key, &version, err));
+	TRY(publish_read_field(r->attempt, r->kube, path, "data", r->cluster->config_map_key, &version, err));
 	if (publish_is_there(r->attempt))
 		return CODE_OK;
 	TRY(publish_confirm(r->attempt, err));

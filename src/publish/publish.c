@@ -22,6 +22,7 @@
 #include "base/task.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
+#include "ca/x509.h"
 #include "plugin_host/external.h"
 #include "proto/pb.h"
 #include "publish/ownership.h"
@@ -59,6 +60,25 @@ struct publisher {
 
 /* --- the document --- */
 
+static enum code append_new_cas(ProtobufCBinaryData der, struct buf *pem, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct span *certs;
+	size_t n;
+
+	TRY(x509_split(pb_span(der), arena, &certs, &n, err));
+	for (size_t i = 0; i < n; i++) {
+		OWN_BUF block = { 0 };
+		struct x509_facts facts;
+
+		TRY(x509_read(certs[i], arena, &facts, err));
+		pem_write(&block, "CERTIFICATE", certs[i]);
+		if (facts.is_ca && strstr(buf_text(pem), buf_text(&block)) == NULL)
+			buf_puts(pem, buf_text(&block));
+	}
+	return CODE_OK;
+}
+
 enum code publish_document(const Pb__Bundle *bundle, enum publish_format format, int64_t refresh_hint_s,
 			   struct buf *out, struct err *err)
 {
@@ -70,6 +90,11 @@ enum code publish_document(const Pb__Bundle *bundle, enum publish_format format,
 
 			pem_write(out, "CERTIFICATE", (struct span){ asn1->data, asn1->len });
 		}
+		return CODE_OK;
+	}
+	if (format == PUBLISH_DISTINCT_CAS) {
+		for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+			TRY(append_new_cas(bundle->x509_authorities[i]->asn1, out, err));
 		return CODE_OK;
 	}
 	if (format == PUBLISH_MESSAGE) {

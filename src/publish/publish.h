@@ -13,7 +13,14 @@
 /* Starts a task for each place on `loop`, whose fetcher and reader these are. They end with the loop. */
 void publish_run(struct server *server, struct loop *loop, struct reader *reader, struct fetcher *fetcher);
 
-enum publish_format { PUBLISH_SPIFFE, PUBLISH_JWKS, PUBLISH_OIDC_JWKS, PUBLISH_PEM, PUBLISH_MESSAGE };
+enum publish_format {
+	PUBLISH_SPIFFE,
+	PUBLISH_JWKS,
+	PUBLISH_OIDC_JWKS,
+	PUBLISH_PEM,
+	PUBLISH_DISTINCT_CAS, /* PEM for a ClusterTrustBundle, which allows only CAs, and no duplicates */
+	PUBLISH_MESSAGE,
+};
 
 /* Appends the document in `format`: compact JSON, PEM of the X.509 authorities, or the protobuf message. If
  * `refresh_hint_s` is 0, the bundle's own hint applies. */

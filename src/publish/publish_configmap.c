@@ -1,16 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* BundlePublisher "k8s_configmap": a key of a ConfigMap, by server-side apply. The field manager is SPIRE's, so that a
- * migration in either direction needs no change of ownership. */
-#include "base/fault.h"
+/* BundlePublisher "k8s_configmap": a key of a ConfigMap, by server-side apply. */
 #include "base/json_writer.h"
 #include "base/span_text.h"
 #include "config/plugin.h"
-#include "kube/kube_check.h"
 #include "publish/kubernetes.h"
-
-enum { APPLY_MS = 30 * 1000 };
-
-#define MANAGER "spire-bundlepublisher-k8s_configmap"
 
 struct map {
 	bool there;
@@ -43,29 +36,6 @@ static const struct option options[] = {
 	END,
 };
 
-static const char *remedy(int status)
-{
-	switch (status) {
-	case 401:
-		return "; the cluster rejected the token or client certificate";
-	case 403:
-		return "; the account's role needs the verbs \"patch\" and \"create\" on configmaps";
-	case 409:
-		return "; to repair a key that others have changed, the account's role needs the verb \"get\"";
-	default:
-		return "";
-	}
-}
-
-static enum code find(const struct map *map, struct arena *arena, struct kube **out, struct err *err)
-{
-	enum code rc = kube_find(map->kubeconfig_path, arena, out, err);
-
-	if (rc == CODE_OK || map->kubeconfig_path != NULL)
-		return rc;
-	return err_set(err, rc, "%s; set kubeconfig_path if the server runs outside a pod", err->text);
-}
-
 /* What is applied: the ConfigMap with nothing but this key. */
 static void write_body(const struct map *map, const char *document, const char *version, struct buf *out)
 {
@@ -77,46 +47,29 @@ static void write_body(const struct map *map, const char *document, const char *
 
 static enum code apply(struct publish_attempt *attempt, const struct map *map, struct err *err)
 {
-	struct arena *arena = attempt->arena;
-	const char *path = kube_path(map->namespace, "configmaps", map->name, arena), *version;
+	struct publish_apply request = { .plugin = "k8s_configmap",
+					 .path = kube_path(map->namespace, "configmaps", map->name, attempt->arena),
+					 .permission = "the verbs \"patch\" and \"create\" on configmaps" };
 	OWN_BUF body = { 0 };
-	struct kube_request request = {
-		.method = "PATCH",
-		.type = "application/apply-patch+yaml",
-		.timeout_ms = fault_number("configmap.apply_ms", APPLY_MS),
-	};
+	const char *version;
 	struct kube *kube;
-	int status;
-	enum code rc;
 
-	TRY(find(map, arena, &kube, err));
-	TRY(publish_read_config_map(attempt, kube, path, map->key, &version, err));
+	TRY(publish_find_kube(map->kubeconfig_path, attempt->arena, &kube, err));
+	TRY(publish_read_field(attempt, kube, request.path, "data", map->key, &version, err));
 	if (publish_is_there(attempt))
 		return CODE_OK;
 	TRY(publish_confirm(attempt, err));
-	write_body(map, span_text(attempt->document, arena), version, &body);
-	/* Whoever patches the key becomes its field manager, and only force takes it back. If the key cannot be read,
-	 * its manager is the only sign that it belongs to someone else. */
-	request.path =
-		arena_printf(arena, "%s?fieldManager=" MANAGER "&force=%s", path, attempt->has_read ? "true" : "false");
-	request.body = (struct span){ body.data, body.len };
-	rc = kube_ask(attempt->fetcher, kube, &request, arena, NULL, &status, err);
-	attempt->has_conflict = status == 409 && version != NULL;
-	if (rc == CODE_OK || status <= 0)
-		return rc;
-	return err_set(err, rc, "status %d: %s%s", status, err->text, remedy(status));
+	write_body(map, span_text(attempt->document, attempt->arena), version, &body);
+	request.body = buf_text(&body);
+	request.has_version = version != NULL;
+	return publish_apply(attempt, kube, &request, err);
 }
 
 static enum code look(const void *at, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	const struct map *map = at;
-	struct kube *kube;
-	enum code rc = find(map, arena, &kube, err);
 
-	if (rc == CODE_OK)
-		rc = kube_check_expiry(kube, err);
-	return rc == CODE_OK ? rc : err_wrap(err, rc, "cluster \"%s\"", map->cluster);
+	return publish_check_kube(map->cluster, map->kubeconfig_path, err);
 }
 
 static enum code put(struct publish_attempt *attempt, const void *at, struct err *err)
@@ -153,16 +106,10 @@ static enum code check(struct check *c, void *data, struct err *err)
 {
 	const struct clusters *clusters = data;
 	const struct map *maps = clusters->maps.items;
-	const char *twice = labelled_twice(&clusters->maps, &section_map);
 
-	if (clusters->maps.n == 0)
-		NOTE(c, LOG_WARN, "No clusters configured, bundle will not be published", KV("plugin", "k8s_configmap"));
 	for (size_t i = 0; i < clusters->maps.n; i++)
 		TRY(check_map(c, &maps[i], err));
-	if (twice != NULL)
-		return WRONG(err, "cluster %s is configured twice; give each cluster a unique name",
-			     go_quoted(c->arena, twice));
-	return CODE_OK;
+	return publish_check_clusters(c, "k8s_configmap", &clusters->maps, &section_map, err);
 }
 
 PLUGIN(publish_configmap) = {

@@ -48,6 +48,8 @@ class Mock:
         version, *rest = path.removeprefix(GROUP).removesuffix("/status").split("/")
         if version not in self.versions:
             return 404, {}
+        if not rest:
+            return 200, {"resources": [{"name": "podcertificaterequests"}, {"name": "clustertrustbundles"}]}
         if "watch=1" in path:
             time.sleep(0.2)
             return 200, {"type": "BOOKMARK", "object": {}}
