@@ -67,25 +67,23 @@ static void put_body(struct buf *out, const struct hcl_item *item)
 		buf_puts(out, " }");
 }
 
-/* All blocks plugin_data among `items`, as they are written. JSON keeps its braces, by which it is known as such. */
+/* All blocks plugin_data among `items`, as they are written. JSON keeps its braces, by which it is known as such.
+ * A block without items is no data, so that a plugin without the Config service accepts it. */
 static const char *text_of_data(struct arena *arena, const struct hcl_item *items)
 {
 	OWN_BUF text = { 0 };
-	bool json = false, there = false;
+	bool json = false;
 
 	for (const struct hcl_item *item = items; item != NULL; item = item->next) {
-		if (strcasecmp(item->keys[0].text, "plugin_data") != 0 || item->value->kind != HCL_OBJECT)
+		if (strcasecmp(item->keys[0].text, "plugin_data") != 0 || item->value->kind != HCL_OBJECT ||
+		    (item->n_keys == 1 && item->value->items == NULL))
 			continue;
 		json = item->value->json;
-		if (there && !json)
-			buf_put(&text, '\n');
-		if (json && text.len > 0 && item->value->items != NULL)
-			buf_put(&text, ',');
-		if (!json || item->value->items != NULL)
-			put_body(&text, item);
-		there = true;
+		if (text.len > 0)
+			buf_put(&text, json ? ',' : '\n');
+		put_body(&text, item);
 	}
-	if (!there)
+	if (text.len == 0)
 		return NULL;
 	return arena_printf(arena, json ? "{%s}" : "%s", buf_text(&text));
 }

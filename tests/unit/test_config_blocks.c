@@ -333,6 +333,7 @@ TEST(external_plugins_get_their_data_as_it_is_written)
 		{ "plugin_data { a = 1 # } one\n b { c = \"}\" } }", " a = 1 # } one\n b { c = \"}\" } " },
 		{ "plugin_data = { a = <<E\n}\nE\n}", " a = <<E\n}\nE\n" },
 		{ "plugin_data { a = 1 # x\n}\nPlugin_Data { b = 2 }", " a = 1 # x\n\n b = 2 " },
+		{ "plugin_data { # a comment\n } plugin_data { /* another */ }", NULL },
 		{ "plugin_data \"x\" { a = 1 }", "\"x\" {  a = 1  }" },
 	};
 	const struct config_plugin *plugin;
@@ -350,6 +351,9 @@ TEST(external_plugins_get_their_data_as_it_is_written)
 	plugin = external("{\"server\": {\"trust_domain\": \"a\", \"data_dir\": \"/d\"}, \"plugins\": {\"NodeAttestor\": [{\"own\": [{"
 			  "\"plugin_cmd\": \"/x\", \"plugin_data\": [{\"a\": [1, 2]}, {}, {\"b\": \"}\"}]}]}]}}");
 	CHECK_STR(plugin->text, "{\"a\": [1, 2],\"b\": \"}\"}");
+	plugin = external("{\"server\": {\"trust_domain\": \"a\", \"data_dir\": \"/d\"}, \"plugins\": "
+			  "{\"NodeAttestor\": {\"own\": {\"plugin_cmd\": \"/x\", \"plugin_data\": { }}}}}");
+	CHECK(plugin->text == NULL);
 }
 
 TEST(mistakes_of_plugins)
