@@ -10,7 +10,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <openssl/err.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -265,33 +264,17 @@ static enum code call(struct bucket *bucket, const struct operation *op, struct 
 	}
 }
 
-/* Buckets with Object Lock require Content-MD5. NULL if OpenSSL is configured without MD5. */
-static const char *md5_header(struct span body, struct arena *arena)
-{
-	uint8_t digest[EVP_MAX_MD_SIZE];
-	OWN_BUF text = { 0 };
-	size_t len;
-
-	if (EVP_Q_digest(NULL, "MD5", "-fips", body.data, body.len, digest, &len) != 1) {
-		ERR_clear_error();
-		return NULL;
-	}
-	buf_base64(&text, digest, len, 0);
-	return arena_printf(arena, "Content-MD5: %s", buf_text(&text));
-}
-
-static struct operation put_operation(const char *key, struct span body, struct arena *arena)
+static struct operation put_operation(const char *key, struct span body)
 {
 	return (struct operation){ "write", key, "s3:PutObject", .is_long = body.len > SMALL_BODY,
-				   .request = { .method = "PUT", .header = md5_header(body, arena), .body = body } };
+				   .request = { .method = "PUT", .body = body } };
 }
 
 /* --- objects --- */
 
 enum code bucket_put(struct bucket *bucket, const char *key, struct span body, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	const struct operation op = put_operation(key, body, arena);
+	const struct operation op = put_operation(key, body);
 	OWN_FETCH_ANSWER answer = { 0 };
 
 	return call(bucket, &op, &answer, err);
@@ -442,7 +425,7 @@ static const char *id_parameter(const struct multipart *upload, struct arena *ar
 enum code bucket_put_part(struct bucket *bucket, struct multipart *upload, struct span body, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct operation op = put_operation(upload->key, body, arena);
+	struct operation op = put_operation(upload->key, body);
 	OWN_FETCH_ANSWER answer = { 0 };
 	const char *etag;
 

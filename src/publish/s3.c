@@ -2,9 +2,12 @@
 #include "publish/s3.h"
 
 #include "base/clock.h"
+#include "base/gotext.h"
 #include "base/redact.h"
 #include "base/url.h"
 
+#include <openssl/err.h>
+#include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <stdlib.h>
 #include <string.h>
@@ -79,10 +82,25 @@ static enum code find_credentials(struct s3_client *client, struct err *err)
 	return CODE_OK;
 }
 
+/* Buckets with Object Lock require Content-MD5. NULL if OpenSSL is configured without MD5. */
+static const char *md5_header(struct span body, struct arena *arena)
+{
+	uint8_t digest[EVP_MAX_MD_SIZE];
+	OWN_BUF text = { 0 };
+	size_t len;
+
+	if (EVP_Q_digest(NULL, "MD5", "-fips", body.data, body.len, digest, &len) != 1) {
+		ERR_clear_error();
+		return NULL;
+	}
+	buf_base64(&text, digest, len, 0);
+	return arena_printf(arena, "Content-MD5: %s", buf_text(&text));
+}
+
 enum code s3_send(struct s3_client *client, const struct s3_request *request, struct fetch_answer *out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *headers[4];
+	const char *headers[5], *md5 = same_text(request->method, "PUT") ? md5_header(request->body, arena) : NULL;
 	struct s3_bucket bucket = client->bucket;
 	struct fetch_request http = { .method = request->method,
 				      .body = request->body,
@@ -102,6 +120,8 @@ enum code s3_send(struct s3_client *client, const struct s3_request *request, st
 		headers[http.n_headers++] = request->header;
 	if (request->precondition != NULL)
 		headers[http.n_headers++] = request->precondition;
+	if (md5 != NULL)
+		headers[http.n_headers++] = md5;
 	SHA256(request->body.data, request->body.len, digest);
 	headers[http.n_headers++] =
 		arena_printf(arena, "x-amz-content-sha256: %s", arena_hex(arena, digest, sizeof digest));

@@ -35,7 +35,7 @@ struct s3_request {
 };
 
 /* Sends the request once, like `fetch`: OK means that a response arrived, whatever its status. The signature covers the
- * SHA-256 of the body, so S3 rejects a body that changed on the way. */
+ * SHA-256 of the body, so S3 rejects a body that changed on the way. A PUT also gets a Content-MD5 header. */
 enum code s3_send(struct s3_client *client, const struct s3_request *request, struct fetch_answer *out,
 		  struct err *err);
 
