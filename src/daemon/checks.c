@@ -9,6 +9,7 @@
 #include "base/reason.h"
 #include "ca/chain.h"
 #include "ca/key_manager.h"
+#include "config/backup.h"
 #include "config/istio.h"
 #include "config/kubernetes.h"
 #include "config/plugin_advice.h"
@@ -27,6 +28,7 @@
 #include "preflight/plugin_version.h"
 #include "preflight/ports.h"
 #include "preflight/service_environment.h"
+#include "publish/aws.h"
 #include "publish/publish.h"
 #include "raft/consensus/conf.h"
 #include "raft/node.h"
@@ -300,6 +302,23 @@ static enum code check_publishers(struct preflight *preflight, struct err *err)
 	return CODE_OK;
 }
 
+static enum code check_aws_variables(struct preflight *preflight, struct err *err __attribute__((unused)))
+{
+	const struct config *config = preflight->config;
+	const char *ignored = aws_ignored_variables(preflight->arena);
+	bool uses_aws = false;
+
+	for (const struct publish_place *place = config->places; place != NULL; place = place->next)
+		uses_aws |= place->uses_aws;
+	for (size_t i = 0; i < config->n_backups; i++)
+		uses_aws |= config->backups[i].directory == NULL;
+	if (uses_aws && ignored != NULL)
+		preflight_warn(preflight, PREFLIGHT_MINOR,
+			       "The built-in publishers and backups ignore some AWS environment variables", NULL, NULL,
+			       ignored);
+	return CODE_OK;
+}
+
 static enum code check_composers(struct preflight *preflight, struct err *err)
 {
 	const struct config *config = preflight->config;
@@ -383,6 +402,7 @@ static const struct preflight_step steps[] = {
 	{ check_composers },
 	{ check_upstream },
 	{ checks_backups },
+	{ check_aws_variables },
 	{ 0 },
 };
 

@@ -65,6 +65,26 @@ enum code aws_endpoint(const char *variable, const char *configured, struct aren
 	return CODE_OK;
 }
 
+const char *aws_ignored_variables(struct arena *arena)
+{
+	static const char *const remedies[][2] = {
+		{ "AWS_CA_BUNDLE", "use SSL_CERT_FILE, which replaces the system's root certificates" },
+		{ "AWS_USE_FIPS_ENDPOINT", "put the FIPS URL into endpoint or AWS_ENDPOINT_URL_<SERVICE>" },
+		{ "AWS_USE_DUALSTACK_ENDPOINT", "put the dual-stack URL into endpoint or AWS_ENDPOINT_URL_<SERVICE>" },
+		{ "AWS_PROFILE", "use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role" },
+	};
+	const char *text = NULL;
+
+	for (size_t i = 0; i < sizeof remedies / sizeof *remedies; i++) {
+		const char *value = setting(remedies[i][0]);
+
+		if (value != NULL && strcasecmp(value, "false") != 0)
+			text = arena_printf(arena, "%s%s%s (%s)", text ?: "", text != NULL ? ", " : "", remedies[i][0],
+					    remedies[i][1]);
+	}
+	return text;
+}
+
 const char *aws_domain(const char *region)
 {
 	static const char *const partitions[][2] = {

@@ -42,6 +42,10 @@ enum code aws_fetch(struct fetcher *fetcher, const struct aws_credentials *fixed
 enum code aws_endpoint(const char *variable, const char *configured, struct arena *arena, const char **out,
 		       struct err *err);
 
+/* Names the variables that are set and that AWS's SDKs would follow, but this client ignores, each with its remedy.
+ * NULL: there are none. */
+const char *aws_ignored_variables(struct arena *arena);
+
 /* "amazonaws.com", or what the region's partition has in its place ("amazonaws.com.cn"). */
 const char *aws_domain(const char *region);
 

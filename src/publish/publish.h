@@ -79,6 +79,7 @@ struct publish_place {
 	enum publish_format format;
 	int64_t refresh_hint_s; /* 0: that of the bundle */
 	bool notifies;          /* the plugin is a Notifier, and is told so in the log */
+	bool uses_aws;          /* through publish/aws.h */
 	int64_t again_ms;       /* the interval between checks of the destination; 0: the default */
 	const struct config_plugin *program; /* an external plugin; NULL: built in */
 	struct external **running;           /* where `put` finds that plugin once it has started */

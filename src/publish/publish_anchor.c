@@ -89,6 +89,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 	publish_add(c, &(struct publish_place){ .plugin = "aws_rolesanywhere_trustanchor",
 						.put = put,
 						.at = anchor,
+						.uses_aws = true,
 						.format = PUBLISH_PEM });
 	return CODE_OK;
 }

@@ -100,7 +100,7 @@ static void fill_in(struct check *c, struct s3 *s3)
 
 static enum code check(struct check *c, void *data, struct err *err)
 {
-	struct publish_place place = { .plugin = "aws_s3", .put = put, .at = data };
+	struct publish_place place = { .plugin = "aws_s3", .put = put, .at = data, .uses_aws = true };
 	struct s3 *s3 = data;
 
 	if (s3->region == NULL)
