@@ -15,6 +15,7 @@
 #include "net/dialing.h"
 #include "plugin.pb-c.h"
 #include "plugin_host/process.h"
+#include "plugin_host/scratch_files.h"
 #include "plugin_host/services.h"
 #include "proto/pb.h"
 #include "types.pb-c.h"
@@ -251,24 +252,38 @@ static void sum_up(const char *text, char sum[65])
 	hex_encode(sum, digest, sizeof digest);
 }
 
-static enum code validate(struct external *plugin, struct err *err)
+static enum code ask_validate(struct external *plugin, const char *text, struct arena *arena, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	Pb__PluginValidateResponse *answer;
-	const char *text;
-	enum code rc;
+	enum code rc = ask_config(plugin, "Validate", text, &pb__plugin_validate_response__descriptor, arena,
+				  (void **)&answer, err);
 
-	TRY(read_text(plugin, arena, &text, err));
-	if (!plugin->has_config)
-		return text == NULL ? CODE_OK : err_set(err, CODE_FAILED_PRECONDITION, "no supported configuration interface found");
-	rc = ask_config(plugin, "Validate", text, &pb__plugin_validate_response__descriptor, arena, (void **)&answer,
-			err);
 	if (rc == CODE_UNIMPLEMENTED)
 		return CODE_OK;
 	TRY(rc);
 	if (answer->valid)
 		return CODE_OK;
 	return err_set(err, CODE_INVALID_ARGUMENT, "%s", strings_join(arena, answer->notes, answer->n_notes, "; "));
+}
+
+static enum code validate(struct external *plugin, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct scratch_files files = { .arena = arena, .directory = plugin->host->folder };
+	enum code rc;
+
+	TRY(read_text(plugin, arena, &files.text, err));
+	if (!plugin->has_config)
+		return files.text == NULL
+			       ? CODE_OK
+			       : err_set(err, CODE_FAILED_PRECONDITION, "no supported configuration interface found");
+	if (plugin->validates) /* otherwise this is the program itself, and Configure has used the real paths */
+		scratch_files_substitute(&files);
+	rc = ask_validate(plugin, files.text, arena, err);
+	if (files.n == 0)
+		return rc;
+	scratch_files_remove(&files);
+	return rc == CODE_OK ? rc : err_set(err, rc, "%s", scratch_files_restore(&files, err->text));
 }
 
 /* Some plugins, such as awssecret, also answer INVALID_ARGUMENT when their service fails. */
