@@ -37,10 +37,13 @@
 	}
 
 #define NOT_BUILT_IN "the plugin is not built in; " BUILD_IT
+#define NOT_RELEASED "the plugin is not built in, and the plugin archive does not have it; set plugin_cmd"
 #define KEYS_ELSEWHERE NOT_BUILT_IN ", or use KeyManager \"disk\", \"memory\" or \"pkcs11\""
 #define NO_ATTESTOR                                                                                                    \
 	NOT_BUILT_IN ", remove the block, or use NodeAttestor \"join_token\", \"x509pop\", \"k8s_psat\" or \"oidc\""
 #define NO_UPSTREAM NOT_BUILT_IN ", use UpstreamAuthority \"disk\" or \"spire\", or remove the block"
+#define NO_NOTIFIER "the plugin is not built in, so it sends no notifications; "
+#define NO_PUBLISHER "the plugin is not built in, so it does not publish the bundle; "
 
 #define DECLARE(row) extern const struct plugin plugin_##row;
 #define ADDRESS(row) &plugin_##row,
@@ -53,7 +56,7 @@ const struct plugin *const plugin_table[] = {
 	LACKS("KeyManager", "azure_key_vault", KEYS_ELSEWHERE),
 	LACKS("KeyManager", "gcp_kms", KEYS_ELSEWHERE),
 	LACKS("KeyManager", "hashicorp_vault", KEYS_ELSEWHERE),
-	LACKS("KeyManager", "kmip", "the plugin is not built in; set plugin_cmd, or use KeyManager \"pkcs11\""),
+	LACKS("KeyManager", "kmip", NOT_RELEASED ", or use KeyManager \"pkcs11\""),
 	LACKS("NodeAttestor", "aws_iid", NO_ATTESTOR),
 	LACKS("NodeAttestor", "azure_imds", NO_ATTESTOR),
 	LACKS("NodeAttestor", "azure_msi", NO_ATTESTOR),
@@ -68,9 +71,10 @@ const struct plugin *const plugin_table[] = {
 	LACKS("UpstreamAuthority", "gcp_cas", NO_UPSTREAM),
 	LACKS("UpstreamAuthority", "vault", NO_UPSTREAM),
 	LACKS("CredentialComposer", NULL, "the plugin is not built in; set plugin_cmd, or remove the block"),
-	GOES_WITHOUT("Notifier", NULL, "the plugin is not built in, so it sends no notifications; " BUILD_IT),
-	GOES_WITHOUT("BundlePublisher", NULL,
-		     "the plugin is not built in, so it does not publish the bundle; " BUILD_IT),
+	GOES_WITHOUT("Notifier", "gcs_bundle", NO_NOTIFIER BUILD_IT ", or remove the block"),
+	GOES_WITHOUT("Notifier", NULL, NO_NOTIFIER "set plugin_cmd, or remove the block"),
+	GOES_WITHOUT("BundlePublisher", "azure_blob", NO_PUBLISHER BUILD_IT ", or remove the block"),
+	GOES_WITHOUT("BundlePublisher", NULL, NO_PUBLISHER "set plugin_cmd, or remove the block"),
 	NULL,
 };
 

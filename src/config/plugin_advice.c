@@ -34,3 +34,12 @@ const char *plugin_advice(const char *remark, struct arena *arena)
 	page = strchr(advice, '(');
 	return arena_printf(arena, "%.*sfrom %s %s", (int)(page - remark), remark, plugin_source(), page);
 }
+
+const char *plugin_advice_for(const char *type, const char *name, struct arena *arena)
+{
+	for (const struct plugin *const *row = plugin_table; *row != NULL; row++)
+		if ((*row)->remark != NULL && strcmp((*row)->type, type) == 0 &&
+		    ((*row)->name == NULL || strcmp((*row)->name, name) == 0))
+			return plugin_advice((*row)->remark, arena);
+	return NULL;
+}

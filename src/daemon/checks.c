@@ -265,8 +265,7 @@ static void warn_of_missing_publishers(struct preflight *preflight)
 		    (strcmp(plugin->type, "Notifier") == 0 || strcmp(plugin->type, "BundlePublisher") == 0))
 			preflight_warn(preflight, PREFLIGHT_OUTAGE, "The published bundle would not be updated",
 				       plugin->type, plugin->name,
-				       plugin_advice("the plugin is not built in; " BUILD_IT ", or remove the block",
-						     preflight->arena));
+				       plugin_advice_for(plugin->type, plugin->name, preflight->arena));
 	}
 }
 

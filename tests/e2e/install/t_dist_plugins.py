@@ -66,10 +66,11 @@ def missing(w):
             status, text = output(*command, env=env)
             same("the exit status of %s" % command, status, 1)
             has(" ".join(command), " ".join(text.split()), source)
-    publisher = w.server("publisher", home="publisher", plugins='Notifier "gcs_bundle" {}')
-    has("a missing publisher", output(SERVER, "validate", "-config", publisher.conf)[1], ARCHIVE)
-    custom = w.server("custom", home="custom", plugins='CredentialComposer "custom" {}')
-    has("a plugin that SPIRE lacks", output(SERVER, "validate", "-config", custom.conf)[1], "set plugin_cmd")
+    for kind, name, is_released in (("Notifier", "gcs_bundle", True), ("BundlePublisher", "azure_blob", True),
+                                    ("Notifier", "custom", False), ("BundlePublisher", "custom", False),
+                                    ("CredentialComposer", "custom", False), ("KeyManager", "kmip", False)):
+        text = output(SERVER, "validate", "-config", w.server(plugins='%s "%s" {}' % (kind, name)).conf)[1]
+        same(text, (ARCHIVE in text, "set plugin_cmd" in text), (is_released, not is_released))
 
 
 @test("plugins-pinned-version")
