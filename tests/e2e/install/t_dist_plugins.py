@@ -16,15 +16,15 @@ ARCHIVE = "trefoil-plugins-%s-linux-%s.tar.gz" % (VERSION, ARCH)
 ATTESTOR = 'NodeAttestor "http_challenge" { plugin_data {} }'
 VULNERABLE = "The plugins are from a SPIRE release with known vulnerabilities"
 OUTSIDE_POD = {name: value for name, value in os.environ.items() if name != "KUBERNETES_SERVICE_HOST"}
+PINS = "tests/peer/pins/spire"
+PINNED = re.search(r"(?m)^\tgithub.com/spiffe/spire v(\S+)", Path(ROOT, PINS, "go.mod").read_text())[1]
 PATH = os.environ["PATH"] + ":/usr/local/go/bin"
-# Takes the place of Go: the pinned release is requested, but the build yields the file $BUILT.
+# Takes the place of Go: the pinned modules must be requested, but the build yields the file $BUILT.
 OTHER_BUILD = """#!/bin/sh
 case "$1 $2" in
-"mod download") printf '"Sum": "%s"' "$SUM" ;;
-"env GOMODCACHE") echo "$MODULES" ;;
 "list -m") echo "$PINNED" ;;
 "list "*) ;;
-"build "*) cp "$BUILT" plugins ;;
+"build "*) cmp go.mod "$PINS/go.mod" && cmp go.sum "$PINS/go.sum" && cp "$BUILT" plugins ;;
 *) exec "$GO" "$@" ;;
 esac
 """
@@ -39,13 +39,18 @@ def output(*argv, env=OUTSIDE_POD):
     return status, out + err
 
 
+def modules_of(binary):
+    return {(name.decode(), version.decode())
+            for name, version in re.findall(rb"\ndep\t(\S+)\t(\S+)", Path(binary).read_bytes())}
+
+
 def with_version(w, version):
     """Returns a plugin directory with the tests' binary, in which Go's record names another SPIRE release."""
     line = b"\ndep\tgithub.com/spiffe/spire\tv"
     directory = Path(w.dir, "plugins-" + version)
     shutil.copytree(Path(peer_tool("plugins")).parents[1], directory, symlinks=True)
     binary = directory / "spire-plugins"
-    binary.write_bytes(binary.read_bytes().replace(line + b"1.13.3", line + version.encode()))
+    binary.write_bytes(binary.read_bytes().replace(line + PINNED.encode(), line + version.encode()))
     return directory
 
 
@@ -75,12 +80,26 @@ def missing(w):
 
 @test("plugins-pinned-version")
 def pinned_version(w):
-    """The release's limit is also that of the programs, and the pin satisfies it."""
+    """The release, the programs, the build script and the manual agree with the tests' pin."""
     oldest = re.search(r"(?m)^OLDEST_SPIRE=v(\S+)", read("deploy/dist/plugins"))[1]
     has("the programs", read("src/preflight/plugin_version.h"), 'PLUGIN_VERSION_OLDEST "%s"' % oldest)
-    pinned = read("deploy/dist/spire.sum").split()[1]
-    has("deploy/plugins", read("deploy/plugins"), "default_spire=%s " % pinned)
-    check([*map(int, pinned[1:].split("."))] >= [*map(int, oldest.split("."))], pinned + " is too old")
+    has("the release", read("deploy/dist/plugins"), '-m "$ROOT/%s"' % PINS)
+    has("deploy/plugins", read("deploy/plugins"), "default_spire=v%s " % PINNED)
+    has("the manual", read("docs/install.md"), "the plugins of SPIRE " + PINNED)
+    check([*map(int, PINNED.split("."))] >= [*map(int, oldest.split("."))], PINNED + " is too old")
+
+
+@test("plugins-default-modules", needs="plugins")
+def default_modules(w):
+    """Without -m, deploy/plugins uses the versions in SPIRE's own go.mod. They must be those that the tests use."""
+    status, path, err = run([shutil.which("go", path=PATH), "list", "-C", os.path.join(ROOT, PINS), "-m", "-f",
+                             "{{.GoMod}}", "github.com/spiffe/spire"])
+    same(err, status, 0)
+    go_mod = Path(path.strip()).read_text()
+    same("the modules that SPIRE does not require in that version",
+         modules_of(peer_tool("plugins")) - set(re.findall(r"(?m)^\t(\S+) (\S+)", go_mod)),
+         {("github.com/spiffe/spire", "v" + PINNED)})
+    has("deploy/plugins", read("deploy/plugins"), "default_go=%s " % re.search(r"(?m)^go (\S+)", go_mod)[1])
 
 
 @test("plugins-archive", limit=400, agent=True, needs="plugins")
@@ -101,18 +120,18 @@ def archive(w):
     for program, conf in (server, s.conf), (agent, a.conf):
         status, text = output(program, "validate", "-config", conf)
         same(text, status, 0)
-        has("validate", text, "The plugins are from SPIRE 1.13.3.", VULNERABLE, ARCHIVE)
+        has("validate", text, "The plugins are from SPIRE %s." % PINNED)
+        check(VULNERABLE not in text, text)
     item = doctor(s)["plugin-version"]
-    same("doctor", item["result"], "warning")
-    has("doctor", item["findings"][0]["text"], "from SPIRE 1.13.3")
+    same("doctor", (item["result"], [f["text"] for f in item["findings"]]),
+         ("ok", ["the installed plugins are from SPIRE " + PINNED]))
 
     binary, sbom = prefix / "lib/trefoil/plugins/spire-plugins", prefix / "share/doc/trefoil-plugins/sbom.cdx.json"
     same("the copy of the SBOM", sha256(sbom), sha256(path.replace(".tar.gz", ".cdx.json")))
     components = {c["name"]: c for c in json.loads(sbom.read_text())["components"]}
     same("the digest", components.pop("spire-plugins")["hashes"][0]["content"], sha256(binary))
     has("the standard library", components.pop("stdlib")["purl"], "pkg:golang/stdlib@v1.")
-    modules = {(name.decode(), version.decode())
-               for name, version in re.findall(rb"\ndep\t(\S+)\t(\S+)", binary.read_bytes())}
+    modules = modules_of(binary)
     same("the modules", {(name, c["version"]) for name, c in components.items()}, modules)
     notices = binary.with_name("third-party.txt").read_text(errors="replace")
     unlicensed = [name for name, version in modules if "===== %s %s: " % (name, version) not in notices]
@@ -120,17 +139,19 @@ def archive(w):
     check("github.com/spiffe/spire" not in unlicensed, "SPIRE's license is missing")
 
 
-@test("plugins-version-current", limit=200, needs="plugins")
-def current(w):
-    """A recent release is shown without a warning, and a custom plugin has no version."""
-    directory = with_version(w, "1.15.3")
-    s = w.server(server='plugin_dir = "%s"' % directory, plugins=ATTESTOR).start()
-    text = output(SERVER, "validate", "-config", s.conf)[1]
-    has("validate", text, "The plugins are from SPIRE 1.15.3.")
-    check(VULNERABLE not in text, text)
+@test("plugins-version-vulnerable", limit=200, needs="plugins")
+def vulnerable(w):
+    """An old release gets a warning, and a custom plugin has no version."""
+    directory = with_version(w, "1.15.2")
+    setting = 'plugin_dir = "%s"' % directory
+    s = w.server(server=setting, plugins=ATTESTOR).start()
+    for program, conf in (SERVER, s.conf), (OUR_AGENT, our_agent(w, s, ATTESTOR, agent=setting).conf):
+        status, text = output(program, "validate", "-config", conf)
+        same(text, status, 0)
+        has("validate", text, "The plugins are from SPIRE 1.15.2.", VULNERABLE, ARCHIVE)
     item = doctor(s)["plugin-version"]
-    same("doctor", (item["result"], [f["text"] for f in item["findings"]]),
-         ("ok", ["the installed plugins are from SPIRE 1.15.3"]))
+    same("doctor", item["result"], "warning")
+    has("doctor", item["findings"][0]["text"], "from SPIRE 1.15.2")
     os.replace(directory / "spire-plugins", directory / "NodeAttestor/http_challenge")
     same("a custom plugin", doctor(s)["plugin-version"]["findings"], [])
 
@@ -138,24 +159,16 @@ def current(w):
 @test("plugins-release-refused", limit=200, needs="plugins dpkg")
 def release_refused(w):
     """The release judges the binary, whichever version the build was asked for."""
-    _, pinned, checksum = read("deploy/dist/spire.sum").split()[:3]
-    source = Path(w.dir, "modules/github.com/spiffe/spire@" + pinned)
-    source.mkdir(parents=True)
-    (source / "go.mod").write_text("module github.com/spiffe/spire\n\ngo 1.21\n")
-    (source / "go.sum").touch()
-    shutil.copytree(ROOT + "/deploy", w.dir + "/clone/deploy", symlinks=True)
+    for directory in "deploy", PINS:
+        shutil.copytree(Path(ROOT, directory), Path(w.dir, "clone", directory), symlinks=True)
     shutil.copy(ROOT + "/Makefile", w.dir + "/clone")
     os.mkdir(w.dir + "/bin")
     os.chmod(w.write("bin/go", OTHER_BUILD), 0o755)
-    env = {**os.environ, "PATH": w.dir + "/bin:" + PATH, "GO": shutil.which("go", path=PATH), "PINNED": pinned,
-           "MODULES": w.dir + "/modules", "SUM": checksum}
-    status, _, err = run([w.dir + "/clone/deploy/dist/plugins", w.dir + "/out", ARCH], env={**env, "SUM": "h1:other"})
-    same("another checksum", (status, "is not the one in deploy/dist/spire.sum" in err), (1, True))
-    for binary, text in ((peer_tool("plugins"), "contain SPIRE v1.13.3, but a release needs v1.15.3 or later"),
-                         (with_version(w, "1.15.2") / "spire-plugins", "contain SPIRE v1.15.2, but"),
+    env = {**os.environ, "PATH": w.dir + "/bin:" + PATH, "GO": shutil.which("go", path=PATH),
+           "PINNED": "v" + PINNED, "PINS": os.path.join(ROOT, PINS)}
+    for binary, text in ((with_version(w, "1.15.2") / "spire-plugins", "v1.15.2, but a release needs v1.15.3 or later"),
                          ("/bin/true", "contain SPIRE of an unknown version"),
-                         # The tests' binary has the C library's resolver.
-                         (with_version(w, "1.15.3") / "spire-plugins", "need a shared library")):
+                         (peer_tool("plugins"), "need a shared library")):  # it has the C library's resolver
         status, _, err = run(["make", "-s", "-C", w.dir + "/clone", "dist", "WITH_PLUGINS=1", "ARCHS=" + ARCH],
                              seconds=100, env={**env, "BUILT": str(binary)})
         check(status != 0, "the release has accepted %s" % binary)
