@@ -22,7 +22,7 @@
 	ROW(publish_gcs)                                                                                               \
 	ROW(publish_anchor)                                                                                            \
 	ROW(publish_configmap)                                                                                         \
-	ROW(publish_trust_bundle)                                                                              \
+	ROW(publish_trust_bundle)                                                                                      \
 	ROW(notify_k8sbundle)                                                                                          \
 	ROW(publish_external)                                                                                          \
 	ROW(notify_external)                                                                                           \

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/redact.h"
+#include "base/span_text.h"
 #include "base/url.h"
 
 #include <openssl/err.h>

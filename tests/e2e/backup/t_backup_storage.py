@@ -438,6 +438,26 @@ Latest: 2020-03-01T10:00:00Z on n1-r2, revision 90
         has(name, show("-name", name, status=1), "cannot list s3://", message)
 
 
+@test("aws-ignored-variables")
+def aws_ignored_variables(w):
+    """The start warns once, and only if a built-in feature calls AWS."""
+    s3 = S3Mock()
+    env = dict(QUIET, AWS_CA_BUNDLE="ca.pem", AWS_USE_FIPS_ENDPOINT="true", AWS_USE_DUALSTACK_ENDPOINT="False",
+               AWS_ENDPOINT_URL=s3.url)
+    backup = block(w, s3.block())
+    bucket = 'BundlePublisher "aws_s3" { plugin_data { region = "r" bucket = "b" } }'
+    anchor = 'BundlePublisher "aws_rolesanywhere_trustanchor" { plugin_data { region = "r" trust_anchor_id = "a" } }'
+    for top, plugins, count in (backup, "", 1), ("", bucket, 1), ("", anchor, 1), (backup, bucket, 1), ("", "", 0):
+        server = w.server(top=top, plugins=plugins, env=env)
+        since = server.mark() if os.path.exists(server.path) else 0
+        server.start().stop()
+        warnings = re.findall(".*ignore some AWS environment variables.*", server.log(since))
+        same("the warnings for " + top + plugins, len(warnings), count)
+        for warning in warnings:
+            has("the warning", warning, "AWS_CA_BUNDLE (use SSL_CERT_FILE", "AWS_USE_FIPS_ENDPOINT")
+            check("DUALSTACK" not in warning, warning)
+
+
 @test("aws-unsupported-features")
 def aws_unsupported(w):
     """Each user of AWS credentials says that it reads no profile. A service without path-style addresses is named."""

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # flake8: noqa: E501
 """Object stores and settings for the BundlePublisher "aws_s3"."""
+import base64
 import hashlib
 import http.server
 import json
@@ -18,6 +19,14 @@ from s3_mock import KEY, SECRET, TOKEN, signature, signature_error
 DOCUMENT = {"Code": "Success", "AccessKeyId": KEY, "SecretAccessKey": SECRET, "Token": TOKEN}
 XML = "<R><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken>%s</SessionToken></Credentials></R>" % (
     KEY, SECRET, TOKEN)
+
+
+def checksum_error(headers, body):
+    """A bucket with Object Lock requires a checksum. The AWS SDK sends one of its own kinds."""
+    if any(name.lower().startswith(("x-amz-checksum-", "x-amz-trailer")) for name in headers):
+        return None
+    digest = base64.b64encode(hashlib.new("md5", body).digest()).decode()
+    return None if headers.get("Content-MD5") == digest else "InvalidDigest"
 
 
 class Store:
@@ -77,7 +86,7 @@ class Store:
                 if self.path == "/latest/api/token":
                     return self.reply(200 if self.headers.get("X-aws-ec2-metadata-token-ttl-seconds") else 400, "m1")
                 store.puts.append(body)
-                why = store.broken or signature_error(self, body)
+                why = store.broken or signature_error(self, body) or checksum_error(self.headers, body)
                 if why:
                     return self.reply(403, "<?xml version=\"1.0\"?><Error><Code>%s</Code><Message>No &amp; no.</Message></Error>" % why)
                 path, headers = self.path.partition("?")[0], self.headers  # the AWS SDK adds a query
