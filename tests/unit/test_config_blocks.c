@@ -328,7 +328,7 @@ TEST(external_plugins_get_their_data_as_it_is_written)
 	static const struct {
 		const char *block, *text;
 	} cases[] = {
-		{ "plugin_data {}", "" },
+		{ "plugin_data {}", NULL },
 		{ "", NULL },
 		{ "plugin_data { a = 1 # } one\n b { c = \"}\" } }", " a = 1 # } one\n b { c = \"}\" } " },
 		{ "plugin_data = { a = <<E\n}\nE\n}", " a = <<E\n}\nE\n" },

@@ -15,7 +15,7 @@ files that `roots` names as its bundle.
 CredentialComposer adds the extension in FOLDER/extension to a CA, if that file exists.
 BundlePublisher and Notifier post each request to the HOST:PORT in FOLDER/destination, if that file exists.
 """
-import base64, http.client, json, os, signal, socket, struct, subprocess, sys, threading, time
+import base64, http.client, json, os, re, signal, socket, struct, subprocess, sys, threading, time
 
 sys.dont_write_bytecode = True
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -214,7 +214,13 @@ class Plugin:
         call.send({})
 
     def Validate(call):
-        refused = "refuse" in call.recv().get("hcl_configuration", "")
+        text = call.recv().get("hcl_configuration", "")
+        for key, path in re.findall(r'(created|read)_(?:file|path)"?\s*[=:]\s*"(.*?)"', text):
+            try:
+                open(path, "a" if key == "created" else "r").close()
+            except OSError as error:
+                return call.send({"valid": False, "notes": ["open %s: %s" % (path, error.strerror.lower())]})
+        refused = "refuse" in text
         call.send({"valid": not refused, "notes": ["plugin_data says so"] if refused else []})
 
     def Deinit(call):

@@ -302,6 +302,28 @@ def keeps_the_keys(w):
     same("the CA after a restart", json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["active"], show)
 
 
+@test("plugin-validate-creates-nothing")
+def validate_creates_nothing(w):
+    """A file that the plugin creates in Validate would belong to the caller, and stop the server's next start."""
+    os.mkdir(w.dir + "/tmp")
+    env, created, missing = dict(os.environ, TMPDIR=w.dir + "/tmp"), w.dir + "/identifier", w.dir + "/missing.pem"
+
+    def validate(block):
+        status, out, err = run([SERVER, "validate", "-config", w.server(plugins=block).conf], env=env)
+        same("the leftovers", (os.path.exists(created), os.listdir(w.dir + "/tmp")), (False, []))
+        return status, out + err
+    for data in ('created_file = "%s"' % created, 'nested { created_path = "%s" }' % created,
+                 'created_file = "%s/data/identifier"' % w.dir, 'read_file = "%s"' % w.write("existing", "")):
+        status, text = validate(Plugin(w, data=data).block)
+        same(text, status, 0)
+    data_file = w.write("data.json", json.dumps({"created_file": created}))
+    status, text = validate(Plugin(w, data="").block.replace("plugin_data {  }", 'plugin_data_file = "%s"' % data_file))
+    same(text, status, 0)
+    status, text = validate(Plugin(w, data='read_file = "%s"' % missing).block)
+    same(text, status, 1)
+    has("the error", text, "open %s: no such file or directory" % missing)
+
+
 @test("plugin-found-by-name", limit=60, needs="plugins")
 def found_by_name(w):
     """A plugin of SPIRE's that is not built in is found as a program, and the configuration stays as it is."""
