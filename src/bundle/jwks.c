@@ -355,9 +355,13 @@ static enum code put_certs(struct buf *out, const Pb__X509Certificate *certs, en
 	return CODE_OK;
 }
 
-static const char *algorithm_of(EVP_PKEY *key)
+static const char *algorithm_of(EVP_PKEY *key) /* NULL: no server signs with such a key */
 {
-	return EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA ? "RS256" : EVP_PKEY_get_bits(key) == 384 ? "ES384" : "ES256";
+	int type = EVP_PKEY_get_base_id(key), bits = EVP_PKEY_get_bits(key);
+
+	if (type == EVP_PKEY_EC)
+		return bits == 256 ? "ES256" : bits == 384 ? "ES384" : NULL;
+	return type == EVP_PKEY_RSA && bits >= 2048 ? "RS256" : NULL;
 }
 
 static enum code put_jwt_key(struct buf *out, const Pb__JWTKey *jwt, enum jwks_rules rules, struct err *err)

@@ -42,6 +42,20 @@ TEST(documents_are_compact)
 	check_document(bundle, PUBLISH_JWKS, 0, "{\"keys\":[]}");
 }
 
+TEST(oidc_jwks_names_no_algorithm_for_other_keys)
+{
+#define OTHER "\"kty\":\"OKP\",\"kid\":\"k\",\"crv\":\"Ed25519\",\"x\":\"" X "\""
+	static const char text[] = "{\"keys\": [{\"use\": \"jwt-svid\", " OTHER "}]}";
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err err = { 0 };
+	Pb__Bundle *bundle;
+
+	CHECK_CODE(jwks_read((struct span){ (const uint8_t *)text, sizeof text - 1 }, NULL, JWKS_GO_SPIFFE, "a.test",
+			     arena, &bundle, &(struct jwks_passed){ 0 }, &err),
+		   CODE_OK);
+	check_document(bundle, PUBLISH_OIDC_JWKS, 0, "{\"keys\":[{\"use\":\"sig\"," OTHER "}]}");
+}
+
 TEST(aws_has_partitions)
 {
 	CHECK_STR(aws_domain("us-gov-west-1"), "amazonaws.com");
