@@ -24,6 +24,7 @@ struct comparison {
 		struct span *items;
 		size_t n;
 	} created, trusted;
+	Pb__Bundle *bundle;
 	Pb__Revocations *revocations;
 	Pb__RestoreRecord *restore;
 
@@ -62,7 +63,6 @@ static enum code read_state(struct comparison *c, const struct server *server, s
 {
 	OWN_STRUCT(view) view = NULL;
 	Pb__Member **members;
-	Pb__Bundle *bundle;
 	size_t n;
 
 	TRY(view_open(reader, &view, err));
@@ -71,11 +71,11 @@ static enum code read_state(struct comparison *c, const struct server *server, s
 		TRY(read_journal(c, view, members[i]->node_id, err));
 	TRY(read_journal(c, view, server->node, err)); /* a single server is not listed as a member */
 	TRY(read_journal(c, view, JOURNAL_OF_SPIRE, err));
-	TRY(view_bundle(view, server->td, c->arena, &bundle, err));
-	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
-		add(&c->trusted, bundle->x509_authorities[i]->asn1, c->arena);
-	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
-		add(&c->trusted, bundle->jwt_authorities[i]->public_key, c->arena);
+	TRY(view_bundle(view, server->td, c->arena, &c->bundle, err));
+	for (size_t i = 0; i < c->bundle->n_x509_authorities; i++)
+		add(&c->trusted, c->bundle->x509_authorities[i]->asn1, c->arena);
+	for (size_t i = 0; i < c->bundle->n_jwt_authorities; i++)
+		add(&c->trusted, c->bundle->jwt_authorities[i]->public_key, c->arena);
 	TRY(view_record(view, RECORD_OF_REVOCATIONS, &pb__revocations__descriptor, c->arena, &c->revocations, err));
 	return view_record(view, RECORD_OF_RESTORE, &pb__restore_record__descriptor, c->arena, &c->restore, err);
 }
@@ -106,6 +106,15 @@ static void compare_jwt_key(struct comparison *c, struct span der)
 	c->has_unknown_key |= !contains(&c->trusted, der);
 }
 
+/* For a type of key that cannot be read here, such as ML-DSA. The format "oidc_jwks" may have no other authority. */
+static void compare_key_id(struct comparison *c, const char *key_id)
+{
+	for (size_t i = 0; i < c->bundle->n_jwt_authorities; i++)
+		if (same_text(c->bundle->jwt_authorities[i]->key_id, key_id))
+			return;
+	c->has_unknown_key |= key_id[0] != '\0';
+}
+
 /* The readers in src/bundle do not fit: they skip the keys of the formats "jwks" and "oidc_jwks", and one bad
  * certificate must not hide the others. */
 static void compare_document(struct comparison *c, struct span document)
@@ -121,13 +130,14 @@ static void compare_document(struct comparison *c, struct span document)
 	for (const struct json *entry = json_first(json, "keys", JSON_ARRAY); entry != NULL; entry = entry->next) {
 		OWN_JWK jwk = { 0 };
 		OWN_BUF der = { 0 };
+		enum code rc = jwk_read(entry, true, c->arena, &jwk, NULL);
 
-		if (jwk_read(entry, true, c->arena, &jwk, NULL) != CODE_OK)
-			continue;
-		if (jwk.n_certs > 0)
+		if (rc == CODE_OK && jwk.n_certs > 0)
 			compare_ca(c, jwk.cert);
-		else if (jwk.key != NULL && key_public_der(jwk.key, &der, NULL) == CODE_OK)
+		else if (rc == CODE_OK && jwk.key != NULL && key_public_der(jwk.key, &der, NULL) == CODE_OK)
 			compare_jwt_key(c, buf_span(&der));
+		else if (rc == CODE_OK || rc == CODE_UNIMPLEMENTED)
+			compare_key_id(c, json_text_of(entry, "kid"));
 	}
 }
 

@@ -157,6 +157,11 @@ def oidc_jwks(w):
     s.stop()
     store.objects[OBJECT] = old
     check(kid not in await_bundle(store, s.start())[0], "the revoked key is still published")
+    theirs = (json.dumps({"keys": [{"kty": "AKP", "alg": "ML-DSA-44", "kid": "theirs", "use": "sig",
+                                    "pub": base64.urlsafe_b64encode(bytes(1312)).decode().rstrip("=")}]}),)
+    store.objects[OBJECT] = theirs
+    refuses(s)
+    same("the object with a key of another type", store.objects[OBJECT], theirs)
     del store.objects[OBJECT]
     await_bundle(store, s)
 
