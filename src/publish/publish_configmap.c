@@ -97,7 +97,8 @@ static enum code check_map(struct check *c, const struct map *map, struct err *e
 		if (required[i].value == NULL)
 			return WRONG(err, "missing %s in %s", required[i].what, where);
 	TRY(publish_read_format(c, where, map->format, &place.format, err));
-	TRY(publish_read_hint(arena_printf(c->arena, " from %s", where), map->refresh_hint, &place.refresh_hint_s, err));
+	TRY(publish_read_hint(arena_printf(c->arena, " from %s", where), map->refresh_hint, &place.refresh_hint_s,
+			      err));
 	publish_add(c, &place);
 	return CODE_OK;
 }
