@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `debug getinfo`: SPIRE's, of one server. `debug tasks`: a line for each task of it, and for each of its external plugins (peers.md "Commands"). */
+/* `debug getinfo`: SPIRE's, of one server. `debug tasks`: a line for each task of it, and for each of its external
+ * plugins (peers.md "Commands"). */
 #include "cli/cli.h"
 #include "cmd/commands.h"
 
 #include "base/gotext.h"
-#include "base/gotime.h"
+#include "cli/debug_info.h"
 #include "cli/print.h"
 #include "cli/table.h"
 
@@ -117,24 +118,14 @@ struct info_options {
 
 static void print_info(const Pb__GetInfoResponse *info)
 {
-	char text[GO_DURATION_MAX], when[GO_TIME_MAX];
+	char text[GO_DURATION_MAX];
 
 	printf("Server Debug Info:\n");
 	printf("  Uptime:                  %s\n", go_format_duration(info->uptime * INT64_C(1000000000), text));
 	printf("  Registered Agents:       %d\n", info->agents_count);
 	printf("  Registration Entries:    %d\n", info->entries_count);
 	printf("  Federated Bundles:       %d\n", info->federated_bundles_count);
-	if (info->n_svid_chain > 0)
-		printf("  SVID Chain:\n");
-	for (size_t i = 0; i < info->n_svid_chain; i++) {
-		const Pb__GetInfoResponse__Cert *cert = info->svid_chain[i];
-
-		printf("    [%zu] SPIFFE ID:  ", i);
-		if (cert->id != NULL)
-			printf("spiffe://%s%s", printable(cert->id->trust_domain), printable(cert->id->path));
-		printf("\n        Subject:    %s\n", printable(cert->subject));
-		printf("        Expires At: %s\n", go_time_rfc3339(cert->expires_at, when));
-	}
+	print_svid_chain(info->svid_chain, info->n_svid_chain);
 }
 
 static enum code run_getinfo(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
