@@ -196,6 +196,22 @@ const char *client_find_socket(const struct client_sockets *sockets, bool quiet)
 	return sockets->spire;
 }
 
+enum code client_instance_socket(const char *variable, const char *instance, struct arena *arena, const char **out,
+				 struct err *err)
+{
+	const char *rest = getenv(variable);
+
+	if (rest == NULL || rest[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "you must define %s to use the instance flag", variable);
+	if (strstr(rest, "%i") == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "failed to find %%i in %s", variable);
+	*out = "";
+	for (const char *mark; (mark = strstr(rest, "%i")) != NULL; rest = mark + strlen("%i"))
+		*out = arena_printf(arena, "%s%.*s%s", *out, (int)(mark - rest), rest, instance);
+	*out = arena_printf(arena, "%s%s", *out, rest);
+	return CODE_OK;
+}
+
 void client_close(struct client *client)
 {
 	if (client == NULL)

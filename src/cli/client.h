@@ -45,6 +45,10 @@ struct client_sockets {
  * paths are in use. Open the result with is_default_path. */
 const char *client_find_socket(const struct client_sockets *sockets, bool quiet);
 
+/* The socket for -instance: the template in the environment variable `variable`, with `instance` for each %i. */
+enum code client_instance_socket(const char *variable, const char *instance, struct arena *arena, const char **out,
+				 struct err *err);
+
 /* Sets metadata for all later calls, or with `value` NULL removes it. The name is lowercase. Both are copied. */
 void client_metadata(struct client *client, const char *name, const char *value);
 /* Sets the timeout of each later call; 0, as at first: none. */

@@ -195,18 +195,9 @@ static const char *usual_socket(bool quiet)
 /* spire-operation.md 2.1. "": nobody names one. */
 static enum code named_socket(const struct cli_flags *flags, struct arena *arena, const char **out, struct err *err)
 {
-	const char *template = env_text(CLI_TEMPLATE_VARIABLE), *place;
-
 	*out = types_a_socket(flags) ? flags->socket_path : env_text(CLI_OWN_SOCKET_VARIABLE);
-	if (!names_a_socket(flags) && flags->instance[0] != '\0') {
-		if (template[0] == '\0')
-			return err_set(err, CODE_INVALID_ARGUMENT,
-				       "you must define " CLI_TEMPLATE_VARIABLE " to use the instance flag");
-		place = strstr(template, "%i");
-		if (place == NULL)
-			return err_set(err, CODE_INVALID_ARGUMENT, "failed to find %%i in " CLI_TEMPLATE_VARIABLE);
-		*out = arena_printf(arena, "%.*s%s%s", (int)(place - template), template, flags->instance, place + 2);
-	}
+	if (!names_a_socket(flags) && flags->instance[0] != '\0')
+		TRY(client_instance_socket(CLI_TEMPLATE_VARIABLE, flags->instance, arena, out, err));
 	if ((*out)[0] == '\0')
 		*out = env_text(CLI_SOCKET_VARIABLE);
 	return CODE_OK;
