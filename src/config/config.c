@@ -363,10 +363,15 @@ static void note_long_ttls(struct check *c)
 		c->out->agent_ttl_s = c->out->default_x509_svid_ttl_s;
 }
 
-static enum code check_key_type(struct check *c, const char *key, const char *text, const char **out, struct err *err)
+enum code check_key_type(struct check *c, const char *key, const char *text, const char **out, struct err *err)
 {
 	static const char *const types[] = { "rsa-2048", "rsa-4096", "ec-p256", "ec-p384" };
 
+	if (strncasecmp(text, "ml-dsa-", strlen("ml-dsa-")) == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "%s is %s, but Trefoil does not sign with ML-DSA; use ec-p256, ec-p384, rsa-2048 or "
+			       "rsa-4096",
+			       key, go_quoted(c->arena, text));
 	for (size_t i = 0; i < sizeof types / sizeof types[0]; i++) {
 		if (strcasecmp(text, types[i]) != 0)
 			continue;

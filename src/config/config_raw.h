@@ -278,6 +278,8 @@ enum code read_seconds(const char *what, const char *text, int64_t *out, struct 
 /* What the files of servers and of agents have in common. */
 enum code parse_file(const char *path, bool expand_env, const struct section *root, struct check *c, struct raw_config *raw, struct err *err);
 void lay_over(const char **field, const char *flag); /* a flag that is given wins */
+/* Sets *out to the type's name in lower case. Errors name the configuration key `key`. */
+enum code check_key_type(struct check *c, const char *key, const char *text, const char **out, struct err *err);
 enum code check_log(struct check *c, const char *level, const char *file, const char *format, struct err *err);
 extern const struct section section_log_rotation;
 enum code check_log_rotation(struct check *c, const struct raw_log_rotation *raw,
