@@ -260,15 +260,18 @@ ATTEST_TEST(a_user_cannot_claim_a_container_by_naming_a_cgroup_after_it)
 	CHECK(logged("controlled by user 1000"));
 }
 
-ATTEST_TEST(a_rootless_container_is_inspected_at_its_users_podman_service)
+ATTEST_TEST(a_rootless_container_is_inspected_only_with_use_rootless_podman)
 {
-	const char *data = FORMAT("docker_socket_path = \"unix://%s\" podman_socket_path_template = \"unix://%s\"",
-				  path_of("absent.sock"), path_of("%d.sock"));
+	const char *sockets = FORMAT("docker_socket_path = \"unix://%s\" podman_socket_path_template = \"unix://%s\"",
+				     path_of("absent.sock"), path_of("%d.sock"));
 
 	start_docker();
 	set_cgroup(CALLER, USER_SLICE "/libpod-" ID_A ".scope");
 	set_cgroup(CONTAINER_INIT, USER_SLICE "/libpod-" ID_A ".scope");
-	CHECK_STR(attest("docker", data), DOCKER_SELECTORS);
+	CHECK_STR(attest("docker", FORMAT("%s use_rootless_podman = true", sockets)), DOCKER_SELECTORS);
+	CHECK_STR(attest("docker", FORMAT("%s use_rootless_podman = false", sockets)), "");
+	CHECK(logged("use_rootless_podman is off"));
+	CHECK_STR(attest("docker", FORMAT("podman_socket_path = \"unix://%s\"", path_of("1000.sock"))), "");
 }
 
 /* --- k8s --- */

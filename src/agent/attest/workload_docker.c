@@ -2,6 +2,7 @@
 /* WorkloadAttestor "docker": labels, environment and image of a process's container, as Docker or Podman tells them. */
 #include "agent/attest/container.h"
 
+#include "agent/attest/caller_log.h"
 #include "base/clock.h"
 #include "base/gojson.h"
 #include "base/task.h"
@@ -9,10 +10,12 @@
 
 #define UNIX "unix://"
 #define TCP "tcp://"
+#define ROOTLESS_SOCKET UNIX "/run/user/%d/podman/podman.sock"
 enum { ANSWER_MS = 10 * 1000, ANSWER_MAX = 8 << 20, FIRST_PAUSE_MS = 100, LAST_PAUSE_MS = 400 };
 
 struct docker_keys {
 	const char *docker, *podman, *podman_of_user, *version;
+	enum tri rootless;
 	struct locator locator;
 };
 
@@ -23,9 +26,12 @@ static const struct option options[] = {
 	OPT(STRING, docker_keys, podman, "podman_socket_path", NULL,
 	    "Address of the Podman service, starting with `unix://` or `tcp://`. Default: `docker_socket_path` if "
 	    "that is set, otherwise `unix:///run/podman/podman.sock`"),
+	OPT(BOOL, docker_keys, rootless, "use_rootless_podman", NULL,
+	    "Attest rootless Podman containers. The agent then trusts what each user's own service reports, so any "
+	    "user can claim any `docker` selector. Default: false (SPIRE 1.16)"),
 	OPT(STRING, docker_keys, podman_of_user, "podman_socket_path_template", NULL,
-	    "Address of each user's rootless Podman service, where `%d` is the user ID. If you set this key, the agent "
-	    "trusts the labels, environment and image that each user's own service reports"),
+	    "Address of each user's rootless Podman service, where `%d` is the user ID. Also set "
+	    "`use_rootless_podman`. Default: `" ROOTLESS_SOCKET "`"),
 	OPT(STRING, docker_keys, version, "docker_version", NULL,
 	    "Docker API version to request, such as `1.41`. Default: the daemon's version"),
 	OPT(STRINGS, docker_keys, locator.matchers, "container_id_cgroup_matchers", NULL,
@@ -40,14 +46,17 @@ static const char *after(const char *text, const char *prefix)
 	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
 }
 
+static bool is_rootless_podman(const struct container *container)
+{
+	return container->of_podman && container->user[0] != '\0';
+}
+
 static const char *daemon_of(const struct docker_keys *keys, const struct container *container, struct arena *arena)
 {
-	const char *pattern = keys->podman_of_user, *mark = pattern == NULL ? NULL : strstr(pattern, "%d");
+	const char *pattern = keys->podman_of_user, *mark = strstr(pattern, "%d");
 
-	if (!container->of_podman)
-		return keys->docker;
-	if (mark == NULL || container->user[0] == '\0')
-		return keys->podman;
+	if (!is_rootless_podman(container))
+		return container->of_podman ? keys->podman : keys->docker;
 	return arena_printf(arena, "%.*s%s%s", (int)(mark - pattern), pattern, container->user, mark + strlen("%d"));
 }
 
@@ -152,6 +161,13 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 	TRY(container_locate(&keys->locator, workload, &container, err));
 	if (container.id[0] == '\0')
 		return CODE_OK;
+	if (is_rootless_podman(&container) && keys->rootless != TRI_TRUE) {
+		log_for_caller(
+			LOG_WARN, task_owner(),
+			"A rootless Podman container gets no docker selectors, because use_rootless_podman is off",
+			KV_NUM("pid", workload->pid), KV("container_id", container.id));
+		return CODE_OK;
+	}
 	for (int64_t pause_ms = FIRST_PAUSE_MS;; pause_ms *= 2) {
 		enum code rc = ask(keys, &container, to, selectors, err);
 
@@ -182,7 +198,7 @@ static enum code probe(const struct workload_attestor *attestor, const struct wo
 {
 	const struct docker_keys *keys = attestor->keys;
 
-	if (keys->podman_of_user != NULL ||
+	if (keys->rootless == TRI_TRUE ||
 	    (keys->podman != keys->docker && ping(keys->podman, agent->pool, err) == CODE_OK))
 		return CODE_OK;
 	return ping(keys->docker, agent->pool, err);
@@ -205,6 +221,14 @@ static enum code check(struct check *c, void *data, struct err *err)
 	TRY(check_daemon("podman_socket_path_template", keys->podman_of_user, err));
 	if (keys->podman_of_user != NULL && strstr(keys->podman_of_user, "%d") == NULL)
 		return WRONG(err, "podman_socket_path_template must contain %%d, the placeholder for the user ID");
+	/* Such a file turns rootless Podman on in SPIRE 1.15, and leaves it off in SPIRE 1.16. */
+	if (keys->podman_of_user != NULL && keys->rootless == TRI_UNSET)
+		return WRONG(
+			err,
+			"podman_socket_path_template needs use_rootless_podman = true or false; with true, the agent "
+			"attests rootless containers, and any user can claim any docker selector");
+	if (keys->podman_of_user == NULL)
+		keys->podman_of_user = ROOTLESS_SOCKET;
 	if (keys->podman == NULL)
 		keys->podman = keys->docker != NULL ? keys->docker : UNIX "/run/podman/podman.sock";
 	if (keys->docker == NULL)

@@ -172,7 +172,12 @@ def docker(w):
         first.wait_log("up", 10)
         for name in ("podman", "podman1000", "podman1001"):
             daemon(w, name, 1, pid=first.pid)
-        a = started(w, s, "docker", data + 'podman_socket_path = "unix://{0}/podman.sock" podman_socket_path_template = "unix://{0}/podman%d.sock"'.format(w.dir))
+        data += 'podman_socket_path = "unix://{0}/podman.sock" '.format(w.dir)
+        data += 'podman_socket_path_template = "unix://{0}/podman%d.sock" '.format(w.dir)
+        a = started(w, s, "docker", data + "use_rootless_podman = false")
+        same("selectors of a rootless container", selectors(a, inside(of_user % (1000, "libpod"))), [])
+        has("the log", a.log(), "use_rootless_podman is off")
+        a = started(w, s, "docker", data + "use_rootless_podman = true")
         check("docker:image_id:podman:1" in selectors(a, inside("/libpod-%s.scope" % cid(1))), "root's Podman")
         check("docker:image_id:podman1000:1" in selectors(a, inside(of_user % (1000, "libpod"))), "a user's")
         for runtime in ("libpod", "docker"):

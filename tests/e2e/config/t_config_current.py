@@ -76,6 +76,7 @@ EVERY_AGENT_KEY = agent(COMMON + """
     verbose_container_locator_logs = true enable_namespace_labels = true disable_kubelet_client = false
     exclude_completed_pods = true experimental { api_server { cache { enabled = true } } }""") +
                         plugin("WorkloadAttestor", "docker", """docker_socket_path = "unix:///d" docker_version = "1.41"
+    use_rootless_podman = true
     podman_socket_path = "unix:///p" podman_socket_path_template = "unix:///run/user/%d/p" docker_host = "npipe:" """),
                         TELEMETRY)
 
