@@ -18,6 +18,8 @@ void print_svid_chain(Pb__GetInfoResponse__Cert *const *chain, size_t n)
 		printf("    [%zu] SPIFFE ID:  ", i);
 		if (cert->id != NULL)
 			printf("spiffe://%s%s", printable(cert->id->trust_domain), printable(cert->id->path));
+		else
+			printf("(none)");
 		printf("\n        Subject:    %s\n", printable(cert->subject));
 		printf("        Expires At: %s\n", go_time_rfc3339(cert->expires_at, when));
 	}
