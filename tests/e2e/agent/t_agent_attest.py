@@ -150,7 +150,9 @@ def daemon(w, name, *numbers, pid=0):
 def docker(w):
     with groups(w) as inside:
         s, mock, data = w.server().start(), daemon(w, "docker", 1, 2), 'docker_socket_path = "unix://%s/docker.sock" ' % w.dir
-        both = [started(w, s, "docker", data, b) for b in (OUR_AGENT, None)]
+        # Only in trefoil-agent, podman_socket_path defaults to docker_socket_path.
+        both = [started(w, s, "docker", data, OUR_AGENT),
+                started(w, s, "docker", data + data.replace("docker_socket_path", "podman_socket_path"), None)]
         for path in ("/docker/%s", "/system.slice/docker-%s.scope", "/machine.slice/libpod-%s.scope/container"):
             alike(*both, inside(path % cid(1)), "docker:env:A=[redacted]")
         for path, wanted in (("/docker/" + cid(2), "docker:image_id:docker:2"), ("/docker/" + cid(3), None), ("/plain", None)):
@@ -165,7 +167,7 @@ def docker(w):
         for path, wanted in (("/own/x/%s", "docker:env:ALONE"), ("/own/x/%s/below", None), ("/docker/%s", None)):
             alike(*both, inside(path % cid(1)), wanted)
         same("requests", sorted(mock.asked),
-             [("/v1.41/containers/%s/json" % cid(1), None)] * 2 + [("/v1.41/images/docker:1/json", None)])
+             [("/v1.41/containers/%s/json" % cid(1), None)] * 2 + [("/v1.41/images/docker:1/json", None)] * 2)
 
         of_user = "/user.slice/user@%d.service/%s-" + cid(1) + ".scope"
         first = Process(w, "first", inside(of_user % (1000, "libpod")) + ["sh", "-c", "echo up; exec sleep 600"]).spawn()
