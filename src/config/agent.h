@@ -43,7 +43,7 @@ struct config_agent {
 
 	int64_t sync_interval_ms, availability_target_s;
 	bool syncs_whole; /* by GetAuthorizedEntries */
-	const char *workload_key_type;
+	const char *agent_key_type, *workload_key_type; /* NULL: not set; see agent/sync/key_types.c */
 	size_t x509_cache_max, jwt_cache_max;
 	bool allow_unauthenticated_verifiers, serves_workload_api, serves_sds;
 	int64_t rate_limits[RATE_LIMITS]; /* calls per second; 0: no limit */

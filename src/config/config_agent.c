@@ -37,7 +37,7 @@ struct raw_agent {
 	bool there;
 	const char *trust_domain, *data_dir, *socket_path, *admin_socket_path, *server_address, *join_token, *join_token_file, *plugin_dir;
 	const char *bundle_path, *bundle_url, *bundle_socket, *bundle_format, *rebootstrap_mode, *rebootstrap_delay;
-	const char *log_file, *log_format, *log_level, *key_type, *availability_target;
+	const char *log_file, *log_format, *log_level, *agent_key_type, *workload_key_type, *availability_target;
 	int64_t server_port, x509_max, jwt_max;
 	int default_port; /* from an enrollment token */
 	enum tri insecure, retry, unauthenticated, no_workload_api, no_sds, follow_members, confinement;
@@ -101,7 +101,7 @@ static const struct option agent_options[] = {
 	OPT(STRING, raw_agent, socket_path, "socket_path", CONFIG_AGENT_SOCKET,
 	    "Unix socket on which the agent serves the Workload API and Envoy's SDS"),
 	OPT(STRING, raw_agent, admin_socket_path, "admin_socket_path", NULL,
-	    "Unix socket for the Delegated Identity API and the Debug API. It must not be in or below the directory "
+	    "Unix socket for the Delegated Identity, Debug and Logger APIs. It must not be in or below the directory "
 	    "of `socket_path`. Default: these APIs are off"),
 	OPT(STRING, raw_agent, server_address, "server_address", NULL,
 	    "DNS name or IP address of the servers. Required, unless the join token is an enrollment token. For "
@@ -153,8 +153,12 @@ static const struct option agent_options[] = {
 	    "Log format: `text` or `json`. Default: text, with timestamps in seconds instead of nanoseconds"),
 	OPT(STRING, raw_agent, log_level, "log_level", "INFO",
 	    "Lowest severity to log: `DEBUG`, `INFO`, `WARN` or `ERROR`. `DEBUG` shows the selectors of each caller"),
-	OPT(STRING, raw_agent, key_type, "workload_x509_svid_key_type", "ec-p256",
-	    "Key type of workload X509-SVIDs: `ec-p256`, `ec-p384` or `rsa-2048`"),
+	OPT(STRING, raw_agent, agent_key_type, "agent_svid_key_type", NULL,
+	    "Type of the agent's next keys: `ec-p256`, `ec-p384`, `rsa-2048` or `rsa-4096`. Default: the type of its "
+	    "previous key, or `ec-p256` for a new agent (SPIRE 1.16)"),
+	OPT(STRING, raw_agent, workload_key_type, "workload_x509_svid_key_type", NULL,
+	    "Key type of workload X509-SVIDs, with the same values. Default: `ec-p384` if the agent's key has that "
+	    "type, otherwise `ec-p256`"),
 	OPT(STRING, raw_agent, availability_target, "availability_target", "0s",
 	    "Renew SVIDs while at least this much of their lifetime is left, so that workloads survive a server outage "
 	    "of that length. Must be `0s` (renew at half of the lifetime) or at least 24h. Applies only to SVIDs whose "
@@ -493,7 +497,6 @@ static enum code check_sockets(struct check *c, const struct raw_agent *raw, str
 
 static enum code check_svids(struct check *c, const struct raw_agent *raw, struct err *err)
 {
-	static const char *types[] = { "ec-p256", "ec-p384", "rsa-2048" };
 	struct config_agent *out = c->out->agent;
 	int64_t ns;
 
@@ -509,12 +512,11 @@ static enum code check_svids(struct check *c, const struct raw_agent *raw, struc
 		return BAD("%s_svid_cache_max_size should not be negative", raw->x509_max < 0 ? "x509" : "jwt");
 	out->x509_cache_max = (size_t)raw->x509_max;
 	out->jwt_cache_max = (size_t)raw->jwt_max;
-	for (size_t i = 0; i < sizeof types / sizeof types[0]; i++)
-		if (strcasecmp(raw->key_type, types[i]) == 0)
-			out->workload_key_type = types[i];
-	if (out->workload_key_type == NULL)
-		return BAD("key type %s is unknown; must be one of [rsa-2048, ec-p256, ec-p384]",
-			   go_quoted(c->arena, raw->key_type));
+	if (raw->agent_key_type != NULL)
+		TRY(check_key_type(c, "agent_svid_key_type", raw->agent_key_type, &out->agent_key_type, err));
+	if (raw->workload_key_type != NULL)
+		TRY(check_key_type(c, "workload_x509_svid_key_type", raw->workload_key_type, &out->workload_key_type,
+				   err));
 	return CODE_OK;
 }
 
@@ -527,6 +529,19 @@ static void check_rates(struct check *c, const struct raw_rates *raw)
 		else
 			c->out->agent->rate_limits[i] = raw->per_second[i];
 	}
+}
+
+static enum code check_serves_something(const struct config *config, struct err *err)
+{
+	const struct config_agent *agent = config->agent;
+
+	if (agent->serves_workload_api || agent->serves_sds || agent->admin_socket_path != NULL)
+		return CODE_OK;
+	for (size_t i = 0; i < config->n_plugins; i++)
+		if (config->plugins[i].enabled && strcmp(config->plugins[i].type, "SVIDStore") == 0)
+			return CODE_OK;
+	return BAD("the agent would serve nothing: the Workload API and SDS are disabled, and there is no "
+		   "admin_socket_path and no SVIDStore; remove disable_workload_api or disable_sds_api");
 }
 
 static enum code check_agent(struct check *c, const struct raw_agent *raw, struct err *err)
@@ -544,6 +559,7 @@ static enum code check_agent(struct check *c, const struct raw_agent *raw, struc
 	check_rates(c, &raw->experimental.rates);
 	c->out->agent->log_selectors = raw->log_selectors;
 	TRY(check_plugin_blocks(c, err));
+	TRY(check_serves_something(c->out, err));
 	TRY(check_health(c, err));
 	TRY(check_telemetry(c, err));
 	TRY(check_tls(c, &raw->tls, err));

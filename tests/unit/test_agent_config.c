@@ -5,13 +5,14 @@
 #include "lib/agent_fixture.h"
 
 #define PLUGIN_BLOCK(type, name, data) type " \"" name "\" { plugin_data { " data " } } "
+#define NO_PUBLIC_API "disable_workload_api = true disable_sds_api = true "
 #define WITH_ATTESTOR(name, data) KEYS_MEMORY JOIN_TOKEN PLUGIN_BLOCK("WorkloadAttestor", name, data)
 
 AGENT_TEST(the_defaults_are_those_of_spire_agent)
 {
 	CHECK_CODE(load_config(INSECURE, PLUGINS), CODE_OK);
 	CHECK_STR(config.socket_path, "/tmp/spire-agent/public/api.sock");
-	CHECK_STR(config.agent->workload_key_type, "ec-p256");
+	CHECK(config.agent->agent_key_type == NULL && config.agent->workload_key_type == NULL);
 	CHECK_NUM(config.agent->sync_interval_ms, 5000);
 	CHECK_NUM(config.agent->x509_cache_max, 1000);
 	CHECK_NUM(config.agent->jwt_cache_max, 1000);
@@ -26,7 +27,7 @@ AGENT_TEST(keys_replace_the_defaults)
 {
 	CHECK_CODE(load_config("trust_bundle_path = \"/b\" trust_bundle_format = \"spiffe\" "
 			       "rebootstrap_mode = \"auto\" rebootstrap_delay = \"90s\" availability_target = \"48h\" "
-			       "workload_x509_svid_key_type = \"RSA-2048\" "
+			       "workload_x509_svid_key_type = \"RSA-2048\" agent_svid_key_type = \"rsa-4096\" "
 			       "x509_svid_cache_max_size = 7 jwt_svid_cache_max_size = 8 "
 			       "socket_path = \"/run/a/api.sock\" admin_socket_path = \"/run/admin/api.sock\" "
 			       "authorized_delegates = [\"spiffe://example.org/d\"] "
@@ -38,6 +39,7 @@ AGENT_TEST(keys_replace_the_defaults)
 	CHECK_NUM(config.agent->rebootstrap_delay_s, 90);
 	CHECK_NUM(config.agent->availability_target_s, 48 * HOUR_S);
 	CHECK_STR(config.agent->workload_key_type, "rsa-2048");
+	CHECK_STR(config.agent->agent_key_type, "rsa-4096");
 	CHECK_NUM(config.agent->x509_cache_max, 7);
 	CHECK_NUM(config.agent->jwt_cache_max, 8);
 	CHECK_STR(config.agent->admin_socket_path, "/run/admin/api.sock");
@@ -103,12 +105,26 @@ AGENT_TEST(invalid_keys_are_rejected)
 		{ INSECURE "availability_target = \"23h\"", "must be at least 24h" },
 		{ INSECURE "x509_svid_cache_max_size = -1", "x509_svid_cache_max_size should not be negative" },
 		{ INSECURE "workload_x509_svid_key_type = \"rsa-1024\"", "is unknown" },
+		{ INSECURE "agent_svid_key_type = \"ec-p521\"",
+		  "agent_svid_key_type: key type \"ec-p521\" is unknown" },
+		{ INSECURE "agent_svid_key_type = \"ml-dsa-65\"", "ML-DSA" },
+		{ INSECURE "workload_x509_svid_key_type = \"ML-DSA-44\"", "ML-DSA" },
+		{ INSECURE NO_PUBLIC_API, "the agent would serve nothing" },
 		{ "trust_bundle_configmap {}", "agent.trust_bundle_configmap = {...} (line 1) is not supported" },
 		{ INSECURE "no_such_key = 1", "unknown configuration detected" },
 	};
 
 	for (size_t i = 0; i < LENGTH(cases); i++)
 		CHECK_ERROR(load_config(cases[i][0], PLUGINS), CODE_INVALID_ARGUMENT, cases[i][1]);
+}
+
+AGENT_TEST(an_agent_without_public_apis_needs_another_consumer)
+{
+	CHECK_CODE(load_config(INSECURE NO_PUBLIC_API "admin_socket_path = \"/run/admin.sock\"", PLUGINS), CODE_OK);
+	CHECK_CODE(load_config(INSECURE NO_PUBLIC_API, PLUGINS " SVIDStore \"x\" { plugin_cmd = \"/x\" }"), CODE_OK);
+	CHECK_ERROR(
+		load_config(INSECURE NO_PUBLIC_API, PLUGINS " SVIDStore \"x\" { plugin_cmd = \"/x\" enabled = false }"),
+		CODE_INVALID_ARGUMENT, "the agent would serve nothing");
 }
 
 AGENT_TEST(invalid_plugins_are_rejected)
@@ -127,6 +143,8 @@ AGENT_TEST(invalid_plugins_are_rejected)
 		{ WITH_ATTESTOR("k8s", "certificate_path = \"/c\""), "must be set together" },
 		{ WITH_ATTESTOR("docker", "docker_socket_path = \"/s\""), "must start with unix:// or tcp://" },
 		{ WITH_ATTESTOR("docker", "podman_socket_path_template = \"unix:///s\""), "must contain %d" },
+		{ WITH_ATTESTOR("docker", "podman_socket_path_template = \"unix:///%d\""),
+		  "needs use_rootless_podman" },
 		{ WITH_ATTESTOR("docker", "container_id_cgroup_matchers = [\"/<id>\"]"), "use_new_container_locator" },
 		{ WITH_ATTESTOR("docker", "use_new_container_locator = false container_id_cgroup_matchers = [\"/*\"]"),
 		  "exactly once" },

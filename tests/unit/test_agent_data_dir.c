@@ -92,6 +92,46 @@ AGENT_TEST(a_corrupt_data_file_is_an_error)
 	}
 }
 
+/* --- key types --- */
+
+static void store_svid_with_key(enum key_type type)
+{
+	OWN(EVP_PKEY) key = NULL;
+
+	CHECK_CODE(start_with_disk_keys(), CODE_OK);
+	CHECK_CODE(key_generate(type, &key, &err), CODE_OK);
+	key_table_put(&agent.keys, "agent-svid-A", key, true);
+	obtain_svid(new_ca("one"), true);
+}
+
+static void check_key_types(const char *keys, const char *plugins, enum key_type own, enum key_type workload)
+{
+	CHECK_CODE(open_agent(FORMAT(INSECURE "%s", keys), plugins), CODE_OK);
+	CHECK_NUM(agent.own_key_type, own);
+	CHECK_NUM(agent.workload_key_type, workload);
+}
+
+AGENT_TEST(new_keys_keep_the_stored_type_unless_a_type_is_set)
+{
+	const char *disk = plugins_with_disk_keys();
+
+	check_key_types("", disk, KEY_EC_P256, KEY_EC_P256);
+	check_key_types("agent_svid_key_type = \"ec-p384\"", disk, KEY_EC_P384, KEY_EC_P384);
+	store_svid_with_key(KEY_EC_P384);
+	check_key_types("", disk, KEY_EC_P384, KEY_EC_P384);
+	check_key_types("", PLUGINS, KEY_EC_P384, KEY_EC_P384); /* KeyManager "memory" has only the certificate */
+	check_key_types("agent_svid_key_type = \"ec-p256\"", disk, KEY_EC_P256, KEY_EC_P256);
+	check_key_types("workload_x509_svid_key_type = \"ec-p256\"", disk, KEY_EC_P384, KEY_EC_P256);
+	write_text(DATA_FILE, "{\"svid\":null}"); /* after a denial */
+	check_key_types("", disk, KEY_EC_P384, KEY_EC_P384);
+}
+
+AGENT_TEST(workloads_do_not_inherit_an_rsa_key_type)
+{
+	store_svid_with_key(KEY_RSA_2048);
+	check_key_types("", plugins_with_disk_keys(), KEY_RSA_2048, KEY_EC_P256);
+}
+
 /* --- files of other agents --- */
 
 /* Returns the contents of agent-data.json. */

@@ -66,10 +66,12 @@ struct agent {
 	struct node_attestor attestor;
 	struct uplink *uplink, *stranger; /* with its SVID; without, for attestations */
 	int64_t started_ms;
+	enum log_level configured_log_level; /* a reload can change it */
 	struct members members;
 	int64_t leader_search_ms; /* the agent does not look for a server with a leader before then */
 
 	struct node_svid own;
+	enum key_type own_key_type, workload_key_type; /* of new keys (key_types.c) */
 	struct key_table keys;
 	struct key_table former_keys; /* former_keys.c; `node` is the agent ID */
 	struct persist persist;

@@ -251,6 +251,7 @@ enum code data_dir_load(struct agent *agent, struct err *err)
 		return file_access_error(err, CODE_INVALID_ARGUMENT, errno, "write to data_dir", dir);
 	TRY(svid_key_load(agent, err));
 	TRY(read_data(dir, arena, &stored, err));
+	TRY(key_types_choose(agent, stored.n_svid > 0 ? stored.svid[0] : (struct span){ 0 }, err));
 	former_keys_load(agent);
 	is_withdrawn = stored.is_denied && agent->former_keys.n == 0; /* see own_svid_deny */
 	restore(agent, &stored, arena);

@@ -24,12 +24,17 @@ static enum code find_public_key(struct span csr, struct span *out, struct err *
 	return CODE_OK;
 }
 
+enum code fresh_pair(enum key_type type, EVP_PKEY **out, struct err *err)
+{
+	return type == KEY_EC_P256 ? key_generate(type, out, err) : new_pair(type, out, err);
+}
+
 enum code fresh_key_make(enum key_type type, struct fresh_key **out, struct err *err)
 {
 	OWN_STRUCT(fresh_key) key = xcalloc(1, sizeof *key);
 	OWN(EVP_PKEY) pair = NULL;
 
-	TRY(type == KEY_EC_P256 ? key_generate(type, &pair, err) : new_pair(type, &pair, err));
+	TRY(fresh_pair(type, &pair, err));
 	TRY(key_private_der(pair, &key->key, err));
 	TRY(request_for_pair(pair, &key->csr, err));
 	TRY(find_public_key(buf_span(&key->csr), &key->public_key, err));

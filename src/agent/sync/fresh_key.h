@@ -11,7 +11,9 @@ struct fresh_key {
 	struct span public_key; /* the SubjectPublicKeyInfo in `csr` */
 };
 
-enum code fresh_key_make(enum key_type type, struct fresh_key **out, struct err *err); /* RSA is waited for */
+/* For all types except P-256, these two wait for a worker thread. */
+enum code fresh_pair(enum key_type type, EVP_PKEY **out, struct err *err);
+enum code fresh_key_make(enum key_type type, struct fresh_key **out, struct err *err);
 void fresh_keys_free(struct fresh_key *first);
 OWNABLE_STRUCT(fresh_key, fresh_keys_free)
 

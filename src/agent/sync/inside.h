@@ -26,11 +26,15 @@ enum code persist_svid(struct agent *agent, const struct node_svid *svid, bool i
 void persist_watch(struct agent *agent);           /* logs a write that fails or hangs */
 int64_t own_svid_due_s(const struct agent *agent); /* own.renew_at_s, or later while the disk fails */
 
+/* key_types.c: sets the agent's two key types. agent->keys is loaded; `stored_svid` is the leaf in DER, or empty. */
+enum code key_types_choose(struct agent *agent, struct span stored_svid, struct err *err);
+
 /* svid_key.c */
 enum code svid_key_load(struct agent *agent, struct err *err); /* fills agent->keys */
 struct key_entry *svid_key_spare(const struct agent *agent);   /* the slot that the SVID does not use; NULL: empty */
 EVP_PKEY *svid_key_pending(const struct agent *agent);         /* the key of an unfinished attempt, or NULL */
-/* Returns the key for the agent's next SVID, which agent->keys owns. Returns the same key until an SVID uses it. */
+/* Returns the key for the agent's next SVID, which agent->keys owns. Returns the same key until an SVID uses it.
+ * May wait for a worker thread. */
 enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 
 /* former_keys.c */

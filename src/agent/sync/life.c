@@ -33,6 +33,7 @@ enum code agent_open(struct agent *agent, struct err *err)
 	enum code rc;
 
 	agent->started_ms = clock_mono_ms();
+	agent->configured_log_level = agent->config->log.level;
 	agent->cache = cache_new(agent->config->agent->jwt_cache_max);
 	agent->attestor = node_attestor_of(agent->config);
 	condition_init(&agent->work);
@@ -679,6 +680,9 @@ enum code agent_live(struct agent *agent, struct err *err)
 
 	log_info(agent->has_cached_bundle ? "Bundle loaded" : "Bundle is not found", ATTESTOR, KV("trust_domain_id", agent->config->trust_domain));
 	log_info(agent->own.arena != NULL ? "SVID loaded" : "SVID is not found. Starting node attestation", ATTESTOR, KV("spiffe_id", agent->own.spiffe_id));
+	log_info("Selected the types of new keys", MANAGER,
+		 KV("agent_svid_key_type", key_type_name(agent->own_key_type)),
+		 KV("workload_x509_svid_key_type", key_type_name(agent->workload_key_type)));
 	while (agent->own.arena == NULL) {
 		if (condition_wait(&agent->work, agent->own_backoff.until_ms) == CODE_CANCELLED)
 			return CODE_OK;

@@ -154,12 +154,10 @@ static int64_t choose(struct agent *agent, size_t awaited_max, size_t others_max
 static enum code keep_spare(struct agent *agent, size_t wanted, struct err *err)
 {
 	struct fresh_key **at = &agent->spare_keys;
-	enum key_type type;
 
-	TRY(key_type_parse(agent->config->agent->workload_key_type, &type, err));
 	for (size_t i = 0; i < wanted; i++, at = &(*at)->next)
 		if (*at == NULL)
-			TRY(fresh_key_make(type, at, err));
+			TRY(fresh_key_make(agent->workload_key_type, at, err));
 	return CODE_OK;
 }
 
@@ -273,7 +271,7 @@ static enum code sign(struct agent *agent, const struct batch *batch, struct err
 
 static bool has_quick_keys(const struct agent *agent)
 {
-	return strcmp(agent->config->agent->workload_key_type, "ec-p256") == 0;
+	return agent->workload_key_type == KEY_EC_P256;
 }
 
 static void count_expiring(const struct agent *agent, const struct batch *batch)
@@ -284,17 +282,21 @@ static void count_expiring(const struct agent *agent, const struct batch *batch)
 
 enum code sign_some(struct agent *agent, struct err *err)
 {
-	bool is_quick = strncmp(agent->config->agent->workload_key_type, "ec-", 3) == 0;
+	bool is_quick = agent->workload_key_type == KEY_EC_P256 || agent->workload_key_type == KEY_EC_P384;
+	/* An RSA-4096 key takes seconds, and no sync runs during a batch. */
+	size_t smallest = agent->workload_key_type == KEY_RSA_4096 ? 1 : BATCH_MIN;
 	int64_t began_ms = clock_mono_ms(), next_s;
 	struct batch batch;
 	enum code rc;
 
-	agent->batch = agent->batch == 0 || !is_quick ? BATCH_MIN : agent->batch < BATCH_MAX ? 2 * agent->batch : BATCH_MAX;
-	next_s = choose(agent, is_quick ? BATCH_MAX : BATCH_MIN, agent->batch, &batch);
+	agent->batch = agent->batch == 0 || !is_quick ? smallest
+		       : agent->batch < BATCH_MAX     ? 2 * agent->batch
+						      : BATCH_MAX;
+	next_s = choose(agent, is_quick ? BATCH_MAX : smallest, agent->batch, &batch);
 	if (batch.n == 0) {
 		agent->batch = 0;
 		agent->sign_due_s = next_s;
-		return keep_spare(agent, BATCH_MIN, err);
+		return keep_spare(agent, smallest, err);
 	}
 	count_expiring(agent, &batch);
 	rc = sign(agent, &batch, err);

@@ -56,7 +56,7 @@ enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err)
 	*out = svid_key_pending(agent);
 	if (*out != NULL)
 		return CODE_OK;
-	TRY(key_generate(KEY_EC_P256, &key, err));
+	TRY(fresh_pair(agent->own_key_type, &key, err));
 	key_table_put(&agent->keys, spare_slot(agent), key, true);
 	*out = key;
 	return CODE_OK;
