@@ -7,6 +7,8 @@
 #include "agent/run.h"
 #include "cli/command.h"
 
+#define ADMIN_SOCKET ASK_SERVICE_DIRECTORY "/admin.sock" /* in examples */
+
 static const struct command commands[] = {
 	{ "api fetch", "Fetches SVIDs; X509-SVIDs by default", &cmd_fetch_x509,
 	  .description = "Fetches the caller's X509-SVIDs from the local agent. The same as `api fetch x509`.",
@@ -17,6 +19,9 @@ static const struct command commands[] = {
 	  .examples = "api fetch jwt -audience vault\n"
 		      "# Only the token, for a script\n"
 		      "api fetch jwt -audience vault -raw" },
+	{ "api fetch wit", "Fails, because WIT-SVIDs are not supported", &cmd_fetch_wit,
+	  .description = "Reports that Trefoil does not support WIT-SVIDs, and exits with 1.",
+	  .examples = "api fetch wit" },
 	{ "api fetch x509", "Fetches the caller's X509-SVIDs", &cmd_fetch_x509,
 	  .description = "Fetches the caller's X509-SVIDs from the local agent. Run it as the workload's user, "
 			 "because the agent attests the calling process. With `-output json`, the output includes "
@@ -32,6 +37,10 @@ static const struct command commands[] = {
 			 "is unavailable, the command keeps retrying.",
 	  .examples = "api watch" },
 	COMMAND_COMPLETE,
+	{ "debug getinfo", "Shows the agent's uptime, last sync, cache and SVID", &cmd_agent_getinfo,
+	  .description = "Shows the agent's uptime, its last sync, the number of cached SVIDs, and the chain of its "
+			 "own SVID. It needs the admin socket; `status` shows more, and does not.",
+	  .examples = "debug getinfo -socketPath " ADMIN_SOCKET },
 	{ "enroll", "Sets up and starts the agent with one token", &cmd_agent_enroll, .ours = true,
 	  .description = "Writes the configuration, starts the service, and waits until the agent has attested. Run "
 			 "it as root, with the token that `trefoil agent token` prints on a server. It is safe to "
@@ -48,6 +57,15 @@ static const struct command commands[] = {
 	{ "healthcheck", "Checks the health of the agent", &cmd_agent_healthcheck,
 	  .description = "Checks whether the agent on this machine is healthy, and exits with 0 if it is.",
 	  .examples = "healthcheck" },
+	{ "logger get", "Shows the log level", &cmd_agent_logger_get,
+	  .description = "Shows the agent's current and configured log levels. It needs the admin socket.",
+	  .examples = "logger get -socketPath " ADMIN_SOCKET },
+	{ "logger reset", "Restores the configured log level", &cmd_agent_logger_reset,
+	  .description = "Sets the agent's log level back to the configured one. It needs the admin socket.",
+	  .examples = "logger reset -socketPath " ADMIN_SOCKET },
+	{ "logger set", "Sets the log level", &cmd_agent_logger_set,
+	  .description = "Sets the agent's log level until the agent restarts. It needs the admin socket.",
+	  .examples = "logger set -level debug -socketPath " ADMIN_SOCKET },
 	{ "manual", "Prints the manual page", .about = cmd_manual, .flags = &manual_flags, .ours = true,
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil-agent(1), or `markdown` for the "
 			 "command reference in Markdown.",
@@ -75,6 +93,8 @@ static const struct command commands[] = {
 static const struct term groups[] = {
 	{ "api", "Calls the Workload API, as a workload does" },
 	{ "api validate", "Validates SVIDs" },
+	{ "debug", "Shows the agent's internal state" },
+	{ "logger", "Shows and changes the log level" },
 	{ 0 },
 };
 
@@ -93,6 +113,8 @@ static const struct term environment[] = {
 	{ ASK_SOCKET_VARIABLE,
 	  "Address of the agent's socket as unix:///PATH, for `api`, `files`, `healthcheck` and `status`. "
 	  "-socketPath overrides it." },
+	{ ASK_SPIRE_VARIABLE, "Path of the same socket, as for SPIRE. It overrides " ASK_SOCKET_VARIABLE "." },
+	{ ASK_TEMPLATE_VARIABLE, "Path of the socket for -instance, with %i for the instance's name." },
 	{ "TREFOIL_FLAGS",
 	  "Additional flags for `run` or `files`. The systemd unit reads this variable; the program does not." },
 	{ "RUNTIME_DIRECTORY",

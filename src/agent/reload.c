@@ -57,8 +57,8 @@ static void on_hangup(void *arg)
 		config_reload_log_failure(&err);
 		return;
 	}
-	changed = config_reload_log_level(reloader->level, reload->config.log.level);
-	reloader->level = reload->config.log.level;
+	changed = config_reload_log_level(*reloader->level, reload->config.log.level);
+	*reloader->level = reload->config.log.level;
 	config_reload_log_success(reload->config.path, (struct strings){ reloadable, changed }, reload->pending, arena);
 }
 
@@ -124,10 +124,10 @@ static void serve_hangups(void *reloader)
 	hangup_serve(on_hangup, reloader);
 }
 
-void agent_reloader_start(struct agent_reloader *reloader, const struct config *running)
+void agent_reloader_start(struct agent_reloader *reloader, const struct config *running, enum log_level *level)
 {
 	reloader->running = running;
-	reloader->level = running->log.level;
+	reloader->level = level;
 	task_spawn(loop_self(), "reload on SIGHUP", serve_hangups, reloader);
 	next_start_watch(running, check_next_start, reloader);
 }

@@ -55,7 +55,11 @@ static const struct flag flag_rows[] = {
 	TEXT_FLAG(trust_bundle_format, "trustBundleFormat", "Format of the bootstrap trust bundle: 'pem' or 'spiffe'"),
 	BOOL_FLAG(insecure_bootstrap, "insecureBootstrap",
 		  "Bootstrap without verifying the server's certificate (insecure)"),
-	BOOL_FLAG(retry_bootstrap, "retryBootstrap", "Ignored: the agent always retries"),
+	{ .name = "retryBootstrap",
+	  .type = FLAG_TYPE_BOOL,
+	  .offset = offsetof(struct config_agent_flags, retry_bootstrap),
+	  .ours = true, /* SPIRE has removed it */
+	  .help = "Ignored: the agent always retries" },
 	TEXT_FLAG(rebootstrap_mode, "rebootstrapMode",
 		  "Whether to bootstrap again when the server's certificate is untrusted: 'never', 'auto' or 'always'"),
 	TEXT_FLAG(rebootstrap_delay, "rebootstrapDelay",
@@ -68,16 +72,8 @@ static const struct flag flag_rows[] = {
 	  .ours = true,
 	  .help = "Allow core dumps and debuggers, which expose private keys (by default only root can attach a "
 		  "debugger)" },
-	{ .name = "disableWorkloadAPI",
-	  .type = FLAG_TYPE_BOOL,
-	  .offset = offsetof(struct config_agent_flags, disable_workload_api),
-	  .ours = true,
-	  .help = "Do not serve the Workload API" },
-	{ .name = "disableSDSAPI",
-	  .type = FLAG_TYPE_BOOL,
-	  .offset = offsetof(struct config_agent_flags, disable_sds_api),
-	  .ours = true,
-	  .help = "Do not serve Envoy's SDS" },
+	BOOL_FLAG(disable_workload_api, "disableWorkloadAPI", "Do not serve the Workload API"),
+	BOOL_FLAG(disable_sds_api, "disableSDSAPI", "Do not serve Envoy's SDS"),
 	{ .name = "handover",
 	  .type = FLAG_TYPE_BOOL,
 	  .offset = offsetof(struct config_agent_flags, handover),
@@ -212,7 +208,7 @@ static void live(void *arg)
 		uv_signal_start(&run->signals[i], heard, signal_numbers[i]);
 	}
 	mask_user_signals(SIG_UNBLOCK);
-	agent_reloader_start(&run->reloader, &run->config);
+	agent_reloader_start(&run->reloader, &run->config, &run->agent.configured_log_level);
 	sockets_open_status(&run->agent);
 	/* Outside of Kubernetes, an attestor's service may be optional, or may start only after the agent is ready. */
 	attestor_probes_start(&run->config, run->agent.pool,

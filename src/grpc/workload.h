@@ -29,6 +29,9 @@ struct channel_stream *workload_watch(struct channel *channel, int64_t deadline_
  * that writes a file for each trust domain needs these names. Libraries would reject such a response. */
 #define METADATA_EMPTY_BUNDLES NAME "-empty-bundles"
 
+/* The error of the Workload API's methods for WIT-SVIDs, and of `api fetch wit`. */
+#define WORKLOAD_NO_WIT "Trefoil does not support WIT-SVIDs; use X509-SVIDs or JWT-SVIDs"
+
 /* The same for any method of the Workload API. `more` has further metadata, and may be NULL. */
 struct channel_stream *workload_call(struct channel *channel, const char *method, const void *request,
 				     struct header *more, int64_t deadline_ms);

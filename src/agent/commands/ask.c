@@ -15,9 +15,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#define WAITING "Waiting for the agent"
 #define NO_AGENT "No agent is listening at " CONFIG_AGENT_SOCKET " or " ASK_SERVICE_SOCKET ".\n"
 
 const char ask_default_socket[] = CONFIG_AGENT_SOCKET;
+const char ask_default_admin_socket[] = ASK_ADMIN_SOCKET;
 
 static struct {
 	const char *named; /* by the flag or the variable; "": by neither; NULL: not determined yet */
@@ -28,13 +30,27 @@ static struct {
 
 /* --- finding the socket, in the same order as cli/reach.c --- */
 
+enum code ask_set_instance(void *field, const char *text, struct arena *arena, struct err *err)
+{
+	*(const char **)field = "";
+	return text[0] == '\0' ? CODE_OK : client_instance_socket(ASK_TEMPLATE_VARIABLE, text, arena, field, err);
+}
+
 static const char *named_socket(struct cli *cli)
 {
 	const char *typed = cli->flags->socket_path, *address = getenv(ASK_SOCKET_VARIABLE), *path;
+	const char *instance = cli->flags->instance, *spire = getenv(ASK_SPIRE_VARIABLE);
 	struct err why = { 0 };
 
+	if (instance[0] != '\0') {
+		if (typed[0] == '\0' || strcmp(typed, CONFIG_AGENT_SOCKET) == 0)
+			return instance;
+		terminal_say("Warning: -instance is ignored, because -socketPath is given");
+	}
 	if (typed != ask_default_socket && typed[0] != '\0')
 		return typed;
+	if (spire != NULL && spire[0] != '\0')
+		return spire;
 	if (address == NULL || address[0] == '\0')
 		return "";
 	if (config_workload_api_path(ASK_SOCKET_VARIABLE, address, cli->arena, &path, &why) == CODE_OK)
@@ -69,11 +85,11 @@ const char *ask_trusted_socket(struct cli *cli)
 	return ASK_SERVICE_SOCKET;
 }
 
-/* `is_early`: the command has also tried the socket that an agent opens before it has attested. */
-static void note_advice(const char *path, bool is_early, const struct err *err)
+/* Returns false if the cause is not known: probably no agent listens at `path`. */
+static bool note_socket_advice(const char *path, const struct err *err)
 {
 	if (err->reason == REASON_SOCKET_OWNER) /* that error has its remedy */
-		return;
+		return true;
 	if (err->reason == REASON_NO_HANDSHAKE)
 		snprintf(discovery.advice, sizeof discovery.advice,
 			 "The agent at %s does not answer. Check whether its process is stopped or hung",
@@ -84,7 +100,23 @@ static void note_advice(const char *path, bool is_early, const struct err *err)
 			 "command as root",
 			 printable(path));
 	else
-		discovery.misses_service = discovery.named[0] == '\0' || strcmp(path, ASK_SERVICE_SOCKET) == 0;
+		return false;
+	return true;
+}
+
+static void note_admin_advice(void)
+{
+	snprintf(discovery.advice, sizeof discovery.advice,
+		 "This command needs the agent's admin socket. Set admin_socket_path in the agent's configuration, "
+		 "and pass that path with -socketPath");
+}
+
+/* `is_early`: the command has also tried the socket that an agent opens before it has attested. */
+static void note_advice(const char *path, bool is_early, const struct err *err)
+{
+	if (note_socket_advice(path, err))
+		return;
+	discovery.misses_service = discovery.named[0] == '\0' || strcmp(path, ASK_SERVICE_SOCKET) == 0;
 	if (discovery.misses_service && discovery.named[0] == '\0')
 		snprintf(discovery.advice, sizeof discovery.advice,
 			 NO_AGENT "Start the agent, or specify its socket (-socketPath or " ASK_SOCKET_VARIABLE ").\n"
@@ -117,10 +149,15 @@ void ask_print_advice(void)
 	terminal_say("%s", discovery.advice);
 }
 
-/* Searches for each connection, because `api watch` may run before the agent starts. */
-static enum code connect_to_agent(struct cli *cli, const char *fallback, int64_t ms, struct err *err)
+static int64_t timeout_ms(const struct cli *cli)
 {
-	struct client_options options = { .plain_path = true, .connect_timeout_ms = ms };
+	return cli->flags->timeout_ns > 0 ? (cli->flags->timeout_ns - 1) / 1000000 + 1 : 0;
+}
+
+/* Searches for each connection, because `api watch` may run before the agent starts. */
+static enum code connect_to_agent(struct cli *cli, const char *fallback, struct err *err)
+{
+	struct client_options options = { .plain_path = true, .connect_timeout_ms = timeout_ms(cli) };
 	struct err ignored;
 	bool searches;
 	enum code rc;
@@ -147,15 +184,25 @@ static enum code connect_to_agent(struct cli *cli, const char *fallback, int64_t
 	return rc;
 }
 
+static enum code connect_to_admin(struct cli *cli, struct err *err)
+{
+	const char *path = cli->flags->socket_path[0] != '\0' ? cli->flags->socket_path : ask_default_admin_socket;
+	const struct client_options options = { .unix_path = path,
+						.is_default_path = path == ask_default_admin_socket,
+						.plain_path = true,
+						.connect_timeout_ms = timeout_ms(cli) };
+	enum code rc = client_open(&options, &cli->client, err);
+
+	if (rc != CODE_OK && !note_socket_advice(path, err))
+		note_admin_advice();
+	return rc;
+}
+
 /* --- calls --- */
 
-static enum code begin(struct cli *cli, const char *fallback, struct rpc rpc, struct err *err)
+static enum code begin(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	int64_t ms = cli->flags->timeout_ns > 0 ? (cli->flags->timeout_ns - 1) / 1000000 + 1 : 0;
-
-	client_close(TAKE(cli->client));
-	TRY(connect_to_agent(cli, fallback, ms, err));
-	client_timeout(cli->client, ms);
+	client_timeout(cli->client, timeout_ms(cli));
 	client_metadata(cli->client, "workload.spiffe.io", "true");
 	client_metadata(cli->client, METADATA_EMPTY_BUNDLES, "true"); /* so the numbers of -write do not shift */
 	TRY(client_stream(cli->client, rpc.method, err));
@@ -179,13 +226,27 @@ enum code ask_next(struct cli *cli, struct rpc rpc, struct err *err)
 	return CODE_OK;
 }
 
+/* `connected` is the result of the attempt to connect. */
+static enum code first_answer(struct cli *cli, enum code connected, struct rpc rpc, struct err *err)
+{
+	enum code rc = connected == CODE_OK ? begin(cli, rpc, err) : connected;
+
+	return rc == CODE_OK ? ask_next(cli, rpc, err) : cli_refusal(rc, err);
+}
+
 enum code ask_or_fall_back(struct cli *cli, const char *fallback, struct rpc rpc, struct err *err)
 {
-	enum code rc;
+	client_close(TAKE(cli->client));
+	return BUSY(WAITING, first_answer(cli, connect_to_agent(cli, fallback, err), rpc, err));
+}
 
-	terminal_busy("Waiting for the agent");
-	rc = begin(cli, fallback, rpc, err);
-	return terminal_idle_after(rc == CODE_OK ? ask_next(cli, rpc, err) : cli_refusal(rc, err));
+enum code ask_admin(struct cli *cli, struct rpc rpc, struct err *err)
+{
+	enum code rc = BUSY(WAITING, first_answer(cli, connect_to_admin(cli, err), rpc, err));
+
+	if (rc == CODE_UNIMPLEMENTED) /* probably the Workload API socket */
+		note_admin_advice();
+	return rc;
 }
 
 enum code ask(struct cli *cli, struct rpc rpc, struct err *err)

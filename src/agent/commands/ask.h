@@ -13,23 +13,42 @@
 #define ASK_SERVICE_SOCKET ASK_SERVICE_DIRECTORY "/public/api.sock" /* of deploy/agent.conf */
 #define ASK_REFUSAL_ADVICE "To see why, run `" NAME " agent refusals` on a server, or with a login"
 #define ASK_SOCKET_VARIABLE "SPIFFE_ENDPOINT_SOCKET"
+#define ASK_SPIRE_VARIABLE "SPIRE_AGENT_PUBLIC_SOCKET"
+#define ASK_TEMPLATE_VARIABLE ASK_SPIRE_VARIABLE "_TEMPLATE"
+#define ASK_ADMIN_SOCKET "/tmp/spire-agent/private/admin.sock"
 
-/* CONFIG_AGENT_SOCKET as the default of -socketPath. Its address distinguishes it from a typed path. */
-extern const char ask_default_socket[];
+/* The defaults of -socketPath. Their addresses distinguish them from typed paths. */
+extern const char ask_default_socket[], ask_default_admin_socket[];
+
+/* Stores the path of the instance's socket, so that a bad template fails like any bad flag. */
+flag_set_fn ask_set_instance;
 
 #define ASK_SOCKET_FLAG(options)                                                                                       \
 	FLAG_STRING(options, cli.socket_path, "socketPath", ask_default_socket,                                        \
 		    "Path of the agent's Workload API socket (environment: " ASK_SOCKET_VARIABLE "). If you set "      \
-		    "neither, the command also finds the service's socket, " ASK_SERVICE_SOCKET)
+		    "neither, the command also finds the service's socket, " ASK_SERVICE_SOCKET),                      \
+	{                                                                                                              \
+		.name = "instance", .type = FLAG_TYPE_STRING, .offset = offsetof(options, cli.instance), .text = "",   \
+		.set = ask_set_instance,                                                                               \
+		.help = "Name of a local agent instance; it replaces %i in " ASK_TEMPLATE_VARIABLE                     \
+	}
 #define ASK_FLAGS(options)                                                                                             \
 	ASK_SOCKET_FLAG(options), CLI_OUTPUT_FLAG(options),                                                            \
 		FLAG_DURATION(options, cli.timeout_ns, "timeout", 5 * GO_SECOND,                                       \
 			      "Time limit for each call; 0 means no limit")
+#define ASK_ADMIN_FLAGS(options)                                                                                       \
+	FLAG_STRING(options, cli.socket_path, "socketPath", ask_default_admin_socket,                                  \
+		    "Path of the agent's admin socket (admin_socket_path)"),                                           \
+		CLI_OUTPUT_FLAG(options),                                                                              \
+		CLI_OURS(options, cli.timeout_ns, "timeout", FLAG_TYPE_DURATION, NULL, CLI_TIMEOUT_NS,                 \
+			 "Time limit for the call")
 
 /* The first answer, on a new connection. */
 enum code ask(struct cli *cli, struct rpc rpc, struct err *err);
 /* The same. If the service's Workload API socket is not open, the call goes to `fallback`. */
 enum code ask_or_fall_back(struct cli *cli, const char *fallback, struct rpc rpc, struct err *err);
+/* The same on the admin socket, for a command with ASK_ADMIN_FLAGS. */
+enum code ask_admin(struct cli *cli, struct rpc rpc, struct err *err);
 /* The next one of that call. Its end is an error, too. */
 enum code ask_next(struct cli *cli, struct rpc rpc, struct err *err);
 

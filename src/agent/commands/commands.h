@@ -7,6 +7,9 @@
 extern const struct cli_command cmd_fetch_x509, cmd_watch;       /* x509.c */
 extern const struct cli_command cmd_fetch_jwt, cmd_validate_jwt; /* jwt.c */
 extern const struct cli_command cmd_agent_healthcheck;           /* health.c */
+extern const struct cli_command cmd_fetch_wit;                   /* wit.c */
 extern const struct cli_command cmd_agent_enroll, cmd_agent_status;
+/* admin.c */
+extern const struct cli_command cmd_agent_logger_get, cmd_agent_logger_set, cmd_agent_logger_reset, cmd_agent_getinfo;
 
 #endif

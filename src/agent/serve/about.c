@@ -80,9 +80,9 @@ static enum code get_info(struct rpc_call *call, const void *request __attribute
 			add_cert(&out, der, &root, arena);
 	}
 	out.uptime = (int32_t)((clock_mono_ms() - agent->started_ms + 999) / 1000);
-	out.svids_count = out.x509_svids = (int32_t)(agent->cache->n_svids - agent->cache->n_stored);
-	out.stored_svids = (int32_t)agent->cache->n_stored;
-	out.jwt_svids = (int32_t)agent->cache->n_jwts;
+	out.svids_count = out.cached_x509_svids_count = (int32_t)(agent->cache->n_svids - agent->cache->n_stored);
+	out.cached_svidstore_x509_svids_count = (int32_t)agent->cache->n_stored;
+	out.cached_jwt_svids_count = (int32_t)agent->cache->n_jwts;
 	out.last_sync_success = agent_synced_at_s(agent);
 	return rpc_send(call, &out, err);
 }

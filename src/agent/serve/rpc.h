@@ -39,7 +39,7 @@ struct rpc_service {
 	const struct rpc_method *methods; /* ends with one that has no name */
 };
 extern const struct rpc_service workload_service, sds_service, health_service, delegated_service, debug_service;
-extern const struct rpc_service status_service, probe_service;
+extern const struct rpc_service logger_service, status_service, probe_service;
 
 struct rpc_socket {
 	struct agent *agent;

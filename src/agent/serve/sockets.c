@@ -248,7 +248,7 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	sockets->are_open = true;
 	if (admin == NULL)
 		return CODE_OK;
-	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service } };
+	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service, &logger_service } };
 	sockets->admin.max[RESOURCE_CONNECTIONS] = reserve_for_admin(&sockets->public.max[RESOURCE_CONNECTIONS]);
 	sockets->admin.max[RESOURCE_BYTES] = BYTES_MAX;
 	TRY(open_socket(&sockets->admin, admin, err));

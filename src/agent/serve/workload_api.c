@@ -5,6 +5,7 @@
 
 #include "base/id.h"
 #include "base/reason.h"
+#include "grpc/workload.h"
 #include "proto/holding_key.h"
 #include "proto/pb.h"
 
@@ -159,6 +160,12 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 	return CODE_INVALID_ARGUMENT;
 }
 
+static enum code refuse_wit(struct rpc_call *call __attribute__((unused)), const void *request __attribute__((unused)),
+			    struct arena *arena __attribute__((unused)), struct err *err)
+{
+	return err_set(err, CODE_UNIMPLEMENTED, WORKLOAD_NO_WIT);
+}
+
 static const struct rpc_method methods[] = {
 	{ "FetchX509SVID", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_x509_svids, .uses = list_used },
 	{ "FetchX509Bundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_x509_bundles,
@@ -167,6 +174,8 @@ static const struct rpc_method methods[] = {
 	{ "FetchJWTBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_jwt_bundles,
 	  .uses = list_used },
 	{ "ValidateJWTSVID", GRPC_UNARY, &pb__workload_validate_request__descriptor, validate },
+	{ "FetchWITSVID", GRPC_SERVER_STREAM, &pb__empty__descriptor, refuse_wit },
+	{ "FetchWITBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, refuse_wit },
 	{ 0 },
 };
 const struct rpc_service workload_service = { "SpiffeWorkloadAPI", "WorkloadAPI", "workload_api", "workload_api_connection", true, methods };

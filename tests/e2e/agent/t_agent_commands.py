@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The agent's commands beside the stock ones, at either agent; and as `trefoil agent ...` (docs/operate/using-the-cli.md)."""
 from lib import *
+from workloads import API, admin_of, ask, create, entry, field, joined, served
 
 AS_SPIRE = os.path.join(os.path.dirname(SERVER), "spire-agent")
 
@@ -29,7 +30,8 @@ def compare_at(w, binary):
     tool(*"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=root".split(), "-keyout", key, "-out", root)
     s = w.server(plugins='UpstreamAuthority "disk" { plugin_data { cert_file_path = "%s" key_file_path = "%s" } }' % (root, key)).start()
     s.cli("bundle", "set", "-id", "spiffe://other.org", "-path", root)
-    a = w.agent(s, binary=binary).start(s.cli("token", "generate").split()[1])
+    admin = admin_of(w, "agent")
+    a = w.agent(s, binary=binary, agent='admin_socket_path = "%s"' % admin).start(s.cli("token", "generate").split()[1])
     at = "-socketPath", a.sock
     alike(1, "api", "fetch", *at)
     alike(1, "api", "fetch", "jwt", "-audience", "a", *at)
@@ -59,6 +61,21 @@ def compare_at(w, binary):
     alike(1, "api", "fetch", "-write", w.dir + "/none", *at)
     alike(0, "healthcheck", "-verbose", "-shallow", *at)
     same("-write", *(written(cli, w.dir + "/out", a.sock) for cli in (AS_SPIRE, STOCK_AGENT)))
+    compare_admin_commands(admin)
+
+
+def compare_admin_commands(admin):
+    for output in "pretty", "json":
+        at = "-output", output, "-socketPath", admin
+        for status, line in ((0, "get"), (0, "set -level WARN"), (0, "get"), (0, "reset"), (0, "get"), (1, "set"),
+                             (1, "set -level loud")):
+            alike(status, "logger", *line.split(), *at)
+
+        def same_info():  # the uptime and the time of the last sync can change between the calls
+            return len({tool(cli, "debug", "getinfo", *at) for cli in (AS_SPIRE, STOCK_AGENT)}) == 1
+        until("both programs print the same debug information as " + output, same_info, 30)
+    info = json.loads(tool(STOCK_AGENT, "debug", "getinfo", *at))
+    same("cached X509-SVIDs", info["cached_x509_svids_count"], 2)
 
 
 @test("agent-commands-at-ours", agent=True)
@@ -83,9 +100,83 @@ def alone(w):
         mute.listen()
         for line in "api fetch", "healthcheck":
             same(line, run([OUR_AGENT, *line.split(), "-timeout", "50ms", "-socketPath", sock])[:2], (1, ""))
-    for line in ("", "--version", "api", "api fetch x509 -h", "api fetch jwt -h", "api validate jwt -no", "api watch -h", "healthcheck -h", "run -h"):
-        same("flags and commands of %r" % line, *((code, out, set(re.findall(r"(?m)^(?:  -|    )\w+", err)))
+    # SPIRE 1.16 added `api fetch wit`.
+    for line in ("", "--version", "api", "api fetch x509 -h", "api fetch jwt -h", "api validate jwt -no", "api watch -h", "healthcheck -h", "run -h",
+                 "logger", "logger get -h", "logger set -h", "logger reset -h", "debug getinfo -h"):
+        same("flags and commands of %r" % line, *((code, out, set(re.findall(r"(?m)^(?:  -|    )\w+", err)) - {"    wit"})
                                                   for code, out, err in (run([cli, *line.split()]) for cli in (AS_SPIRE, STOCK_AGENT))))
+
+
+@test("agent-commands-logger")
+def logger(w):
+    s, admin = w.server().start(), admin_of(w, "agent")
+    create(s, entry("web"))
+    a = joined(w, s, agent='admin_socket_path = "%s"' % admin)
+    served(a, "web")
+
+    def levels(*words):
+        got = json.loads(tool(OUR_AGENT, "logger", *words, "-output", "json", "-socketPath", admin))
+        return got["current_level"], got["launch_level"]
+
+    def logs_a_fetch():
+        mark = a.mark()
+        tool(OUR_AGENT, "api", "fetch", "jwt", "-audience", "a", "-socketPath", a.sock)
+        return "Fetched JWT SVID" in a.log(mark)
+
+    same("after set", (levels("set", "error"), logs_a_fetch()), (("ERROR", "DEBUG"), False))
+    has("the log", a.log(), "Log level changed", "caller_uid=%d new_log_level=error" % os.getuid())
+    same("after reset", (levels("reset"), logs_a_fetch()), (("DEBUG", "DEBUG"), True))
+    for level, text in (0, "cannot be LogLevel_UNSPECIFIED"), (8, "unsupported log level"):
+        has("a bad level", ask(a, "/spire.api.agent.logger.v1.Logger/SetLogLevel", field(1, level), path=admin)[1], text)
+
+    with open(a.conf) as f:
+        w.write("agent.conf", f.read().replace('"DEBUG"', '"INFO"'))
+    a.child.send_signal(signal.SIGHUP)
+    until("a reload changes the level that a reset restores", lambda: levels("get") == ("INFO", "INFO"), 20)
+
+    for sock in a.sock, w.dir + "/none.sock":  # a workload cannot change the level
+        for line in "logger set -level panic", "debug getinfo":
+            code, _, err = run([OUR_AGENT, *line.split(), "-socketPath", sock])
+            same(line, code, 1)
+            has("its error", err, "Set admin_socket_path")
+    same("the levels", levels("get"), ("INFO", "INFO"))
+
+
+@test("agent-commands-instance")
+def instance(w):
+    s = w.server().start()
+    create(s, entry("web"))
+    a = joined(w, s, "blue-blue")
+    served(a, "web")
+    none, variable = w.dir + "/none.sock", "SPIRE_AGENT_PUBLIC_SOCKET"
+    others = {variable: none, "SPIFFE_ENDPOINT_SOCKET": "unix://" + none}
+    template = {**others, variable + "_TEMPLATE": w.dir + "/%i-%i.sock"}
+
+    def outcome(line, env, *flags):
+        code, _, err = run([OUR_AGENT, *line.split(), *flags], env={**os.environ, **env})
+        return code, err
+
+    for line in "healthcheck", "status", "api fetch jwt -audience a", "files -once -dir %s/files" % w.dir:
+        same(line + " -instance", outcome(line, template, "-instance", "blue")[0], 0)
+        same(line + " with " + variable, outcome(line, {**others, variable: a.sock})[0], 0)
+    same("another instance", outcome("healthcheck", template, "-instance", "green")[0], 1)
+    same("-socketPath comes first", outcome("healthcheck", template, "-instance", "green", "-socketPath", a.sock),
+         (0, "Warning: -instance is ignored, because -socketPath is given\n"))
+    for value, text in ("", "you must define"), (a.sock, "failed to find %i"):
+        code, err = outcome("api watch", {**others, variable + "_TEMPLATE": value}, "-instance", "blue")
+        same("exit code with a bad template", code, 1)
+        has("its error", err, text, variable + "_TEMPLATE")
+
+
+@test("agent-commands-wit")
+def wit(w):
+    refusal = "Trefoil does not support WIT-SVIDs; use X509-SVIDs or JWT-SVIDs"
+    a = joined(w, w.server().start())
+    for method in "FetchWITSVID", "FetchWITBundles":
+        status, text = ask(a, API + method, field(1, "spiffe://%s/web" % TD))
+        same(method, (int(status), text), (12, refusal))
+    for program in OUR_AGENT, AS_SPIRE:
+        same("api fetch wit", run([program, "api", "fetch", "wit", "-socketPath", a.sock]), (1, "", refusal + "\n"))
 
 
 @test("agent-commands-handed-over")
@@ -122,7 +213,7 @@ def validate(w):
         plugins = {kind: [{name: {"plugin_data": None}}] for kind, name in (("KeyManager", "memory"), ("NodeAttestor", "join_token"), ("WorkloadAttestor", "unix"))}
         return "validate", "-config", w.write("agent.json", json.dumps({"agent": agent, "plugins": plugins, "health_checks": {"bind_port": "9982", "listener_enabled": True},
                                                                         "telemetry": [{"Prometheus": [{"host": "127.0.0.1", "port": 9988}]}]}))
-    for keys in ({"sds": {"default_bundle_name": "null", "default_all_bundles_name": "ROOTCA"}, "retry_bootstrap": True}, {"workload_x509_svid_key_type": "RSA-2048"},
+    for keys in ({"sds": {"default_bundle_name": "null", "default_all_bundles_name": "ROOTCA"}}, {"workload_x509_svid_key_type": "RSA-2048"},
                  {"socket_path": "/api.sock", "admin_socket_path": "/run/admin.sock"}):
         alike(0, *words(**keys))
     for keys in ({"server_address": ""}, {"insecure_bootstrap": True}, {"availability_target": "1h"}, {"rebootstrap_mode": "x"},
