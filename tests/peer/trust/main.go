@@ -7,6 +7,7 @@
 //	workload.go  workloads that ask each other by mTLS, and what the Workload API tells them
 //	probe.go     a workload that keeps making new Workload API calls
 //	consumer.go  a workload that a test controls through its input
+//	broker.go    a client of the Broker API
 //	authorities.go  generated CAs and keys, with Go's verdicts
 package main
 
@@ -26,8 +27,8 @@ import (
 var (
 	fs = flag.NewFlagSet("trust", flag.ExitOnError)
 
-	td      = fs.String("td", "example.org", "fetch, watch, serve: trust domain of the bundle")
-	url     = fs.String("url", "", "fetch, watch: bundle endpoint; ask: whom (https with -workload; http without)")
+	td      = fs.String("td", "example.org", "fetch, watch, serve: trust domain of the bundle; broker: of a partner")
+	url     = fs.String("url", "", "fetch, watch: bundle endpoint; ask: whom (https with -workload; http without); broker: the Broker API")
 	spiffe  = fs.String("spiffe", "", "fetch, watch: SPIFFE ID of the endpoint (profile https_spiffe); ask: of who answers")
 	bundle  = fs.String("bundle", "", "fetch, watch: file with the bundle that -spiffe is verified with; serve: the bundle, read for each answer")
 	roots   = fs.String("roots", "", "fetch, watch: PEM file of the roots of profile https_web; authorities: CAs")
@@ -35,9 +36,10 @@ var (
 	addr    = fs.String("addr", "127.0.0.1:0", "serve, answer: where to listen")
 	cert    = fs.String("cert", "", "serve: PEM file of the certificate")
 	key     = fs.String("key", "", "serve: PEM file of its key")
-	socket  = fs.String("workload", "", "answer, ask, bundles, probe, consume: path of the Workload API's socket")
+	socket  = fs.String("workload", "", "answer, ask, bundles, probe, consume, broker: path of the Workload API's socket")
 	allow   = fs.String("allow", "", "answer: SPIFFE IDs and trust domains, with commas between, that are answered")
-	timeout = fs.Duration("timeout", 10*time.Second, "fetch, ask, probe: of one request")
+	timeout = fs.Duration("timeout", 10*time.Second, "fetch, ask, probe, broker: of one request")
+	pid     = fs.Int("pid", 0, "broker: the process whose SVIDs to fetch")
 	seed    = fs.Uint64("seed", 1, "authorities: of the mutations")
 	count   = fs.Int("n", 1000, "authorities: how many mutations")
 )
@@ -54,6 +56,7 @@ var commands = []struct {
 	{"bundles", "follow the Workload API: a line for each set of X.509-SVIDs (their authorities) and bundles", bundles},
 	{"probe", "fetch an X509-SVID and a new JWT-SVID at each interval; a line for each round", probe},
 	{"consume", "hold an X.509 source and a JWT source, and answer the commands on the input", consume},
+	{"broker", "fetch and verify another process's SVIDs through the Broker API", broker},
 	{"authorities", "print the CAs of -roots, and generated CAs and keys, each with Go's verdict", authorities},
 }
 
