@@ -77,15 +77,14 @@ static enum code read_files(struct job *job, struct err *err)
 	return CODE_OK;
 }
 
-static enum code probe_server(struct job *job, struct apply_rules *rules, struct err *err)
+static enum code probe_server(struct job *job, struct err *err)
 {
 	enum code rc = plan_begin(job->cli, &job->plan, err);
 
 	if (rc != CODE_UNIMPLEMENTED)
 		return rc;
 	job->server = SERVER_BATCHES;
-	rules->is_spire = true;
-	if (!rules->adopt)
+	if (!job->o->rules.adopt)
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "-adopt needs atomic changes, but the server does not support them. Delete the similar entries "
@@ -110,7 +109,6 @@ static void add_remedies(struct job *job)
 
 static enum code make_plan(struct job *job, struct err *err)
 {
-	struct apply_rules rules = job->o->rules;
 	struct cli *cli = job->cli;
 
 	TRY(check_flags(job, err));
@@ -119,8 +117,9 @@ static enum code make_plan(struct job *job, struct err *err)
 	memory_for_input("the plan for these files");
 	job->plan = (struct plan){ .arena = cli->arena, .set = job->o->set };
 	job->planned_ms = clock_boot_ms();
-	TRY(probe_server(job, &rules, err));
-	TRY(BUSY("Comparing with the server", apply_plan(cli, &job->desired, &rules, &job->plan, &job->counts, err)));
+	TRY(probe_server(job, err));
+	TRY(BUSY("Comparing with the server",
+		 apply_plan(cli, &job->desired, &job->o->rules, &job->plan, &job->counts, err)));
 	if (job->server == SERVER_ATOMIC)
 		TRY(plan_check(cli, &job->plan, err));
 	else

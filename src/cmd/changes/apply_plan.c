@@ -9,7 +9,6 @@
 #include "bundle/bundle_facts.h"
 #include "cli/client.h"
 #include "cli/listing.h"
-#include "cli/terminal.h"
 #include "cmd/changes/plan_order.h"
 #include "cmd/changes/withdrawal.h"
 #include "cmd/explain/federation_warnings.h"
@@ -86,7 +85,6 @@ struct comparison {
 	struct extra_entry **extras;  /* only those that are in the set or similar */
 	size_t n_extras;
 	struct strings paths; /* of the desired entries, sorted; only for pruning */
-	bool saw_attributes;
 };
 
 static const struct desired_entry *similar_in_files(struct comparison *c, const Pb__Entry *entry)
@@ -109,7 +107,6 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 	c->count->stored += owned;
 	if (owned && strings_sorted_have(c->paths.items, c->paths.n, entry->spiffe_id->path))
 		c->count->any_remains = true;
-	c->saw_attributes |= entry->additional_attributes != NULL;
 	if (wanted != NULL) {
 		struct match *match = &c->matches[wanted - c->desired->entries];
 
@@ -142,31 +139,6 @@ static enum code read_entries(struct cli *cli, struct comparison *c, struct err 
 	c->extras = (struct extra_entry **)list.kept;
 	c->n_extras = list.n_kept;
 	return CODE_OK;
-}
-
-/* SPIRE has no call that reports its version. If no stored entry has attributes, the server probably drops them, and
- * a write for them alone would be repeated on every run. */
-static void ignore_dropped_attributes(struct comparison *c)
-{
-	size_t n = 0;
-
-	for (size_t i = 0; i < c->desired->n_entries; i++) {
-		Pb__Entry known = *c->desired->entries[i].entry;
-
-		if (known.additional_attributes == NULL ||
-		    protobuf_c_message_get_packed_size(&known.additional_attributes->base) == 0)
-			continue;
-		n++;
-		known.additional_attributes = NULL;
-		if (c->matches[i].differing != NULL &&
-		    same_content(PB__OBJECT_KIND__ENTRY, c->matches[i].differing, &known, c->plan->arena))
-			c->matches[i].differing = NULL;
-	}
-	if (n > 0)
-		terminal_say(
-			"Warning: %zu %s additional_attributes, which SPIRE 1.13 does not store. They are sent, but "
-			"not compared",
-			n, cli_plural(n, "entry has", "entries have"));
 }
 
 static const char *conflict_text(const struct comparison *c, const Pb__Entry *similar)
@@ -399,8 +371,6 @@ enum code apply_plan(struct cli *cli, const struct desired *desired, const struc
 	/* A caller whose role covers only one kind of object may not list the other. */
 	if (rc != CODE_OK && (rc != CODE_PERMISSION_DENIED || desired->n_entries > 0 || rules->prune))
 		return rc;
-	if (rules->is_spire && !c.saw_attributes)
-		ignore_dropped_attributes(&c);
 	plan_entries(&c);
 	if (desired->n_relationships > 0 || rules->prune_federation) {
 		TRY(plan_relationships(cli, desired, rules->prune_federation, plan, &counts->relationships, err));

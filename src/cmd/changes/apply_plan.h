@@ -9,7 +9,6 @@
 
 struct apply_rules {
 	bool prune, prune_federation, adopt;
-	bool is_spire; /* the server may be an older SPIRE, which drops the newer fields of an entry */
 };
 
 /* The numbers of one kind of object, for the guard against mass deletions. */

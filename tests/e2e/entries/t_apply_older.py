@@ -22,10 +22,14 @@ def works_with_batches(w, s):
     converges(s, folder, says=[NOT_ATOMIC, "Created 124,"])
 
     changed = dict(entry("full"), dns_names=["m.example", "z.example", "a.example"])
-    entries_file(w, "in/a.json", [changed] + [dict(e, entry_id="new-" + e["entry_id"]) for e in many(119)])
+    renamed = [dict(e, entry_id="new-" + e["entry_id"]) for e in many(119)]
+    entries_file(w, "in/a.json", [changed] + renamed)
     w.write("in/f.yaml", relationship(url="https://127.0.0.1:2/", bundle=bundle_of(s)))
     converges(s, folder, "-prune", "-pruneFederation", says="Created 119, changed 2, deleted 121")
     same("the relationships", related(s), {PARTNER: "https://127.0.0.1:2/"})
+    changed["additional_attributes"] = full["additional_attributes"]
+    entries_file(w, "in/a.json", [changed] + renamed)
+    converges(s, folder, says="changed 1")
 
     by_hand = create_entry(s, "manual", ID + "/node", "unix:user:manual")
     path = entries_file(w, "b.json", [entry("manual")])
