@@ -35,6 +35,7 @@
 #include "raft/state_files.h"
 #include "store/store.h"
 
+#include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -129,7 +130,7 @@ static enum code check_key_exchange(struct preflight *preflight, struct err *err
 	return err_set(err, why.code, "server.experimental.require_pq_kem = true: %s", why.text);
 }
 
-enum code checks_endpoint(struct preflight *preflight, struct err *err)
+static enum code check_endpoint(struct preflight *preflight, struct err *err)
 {
 	const struct config_bundle_endpoint *endpoint = &preflight->config->bundle_endpoint;
 
@@ -383,7 +384,7 @@ static const struct preflight_step steps[] = {
 	{ preflight_log_file, .predicts = true },
 	{ preflight_log_rotation, .predicts = true },
 	{ preflight_plugin_versions, .predicts = true },
-	{ checks_endpoint, .predicts = true },
+	{ check_endpoint, .predicts = true },
 	{ check_issuer_files, .predicts = true },
 	{ check_bootstrap_bundles, .predicts = true },
 	{ check_data_dir, .predicts = true },
@@ -415,4 +416,25 @@ enum code checks_run(struct preflight *preflight, const struct attestor_check **
 		service_environment_load();
 	preflight_permissions(preflight, preflight->config->key_manager->file);
 	return preflight_run(preflight, steps, err);
+}
+
+enum code checks_one_plugin(const struct config *loaded, const struct config_plugin *plugin, struct arena *arena,
+			    struct err *err)
+{
+	static const struct preflight_step plugin_steps[] = {
+		{ check_attestors }, { check_publishers }, { check_composers }, { check_upstream }, { 0 },
+	};
+	struct config *config = arena_memdup(arena, loaded, sizeof *loaded);
+	struct preflight preflight = { PREFLIGHT_VALIDATE, config, arena };
+	enum code rc;
+
+	if (plugin->data_file != NULL && access(plugin->data_file, R_OK) != 0) {
+		err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", plugin->data_file);
+		rc = err_wrap(err, CODE_INVALID_ARGUMENT, "failed to read plugin configuration"); /* SPIRE's text */
+	} else {
+		rc = config_one_plugin(config, plugin->type, plugin->name, arena, err);
+	}
+	if (rc == CODE_OK && config->key_manager != NULL)
+		rc = check_keys(&preflight, err);
+	return rc == CODE_OK ? preflight_run(&preflight, plugin_steps, err) : preflight_excuse(&preflight, rc, err);
 }

@@ -10,7 +10,8 @@
  * Sets *attestors also on failure, unless `attestors` is NULL. */
 enum code checks_run(struct preflight *preflight, const struct attestor_check **attestors, struct err *err);
 
-/* The only step that `spire-server validate` performs: loads the bundle endpoint's certificate. */
-enum code checks_endpoint(struct preflight *preflight, struct err *err);
+/* Validates one plugin as if there were no others. `loaded` is a configuration that config_plugins has not seen. */
+enum code checks_one_plugin(const struct config *loaded, const struct config_plugin *plugin, struct arena *arena,
+			    struct err *err);
 
 #endif

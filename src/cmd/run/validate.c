@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `validate`: reads the configuration as `run` does, and starts nothing. What this version refuses to run with
- * (config.h) it names. Plugins and their data are judged, too; called as spire-server they are not, as in SPIRE 1.13.3. */
+ * (config.h) it names. It also checks the plugins and their files. */
+#include "base/gotext.h"
 #include "base/json_writer.h"
 #include "cli/cli.h"
 #include "cmd/run/run_flags.h"
@@ -43,11 +44,33 @@ static void find_config(struct config_flags *flags)
 	fprintf(stderr, "Checking %s\n", service_config);
 }
 
+/* The checks stop at the first error. If several plugins are invalid, this lists them all, as SPIRE does. */
+static void list_plugin_errors(const struct config *loaded, struct arena *arena)
+{
+	OWN_BUF list = { 0 };
+	size_t n = 0;
+
+	log_set_level(LOG_FATAL); /* do not repeat the warnings */
+	for (size_t i = 0; i < loaded->n_plugins; i++) {
+		const struct config_plugin *plugin = &loaded->plugins[i];
+		struct err why = { 0 };
+
+		if (!plugin->enabled || checks_one_plugin(loaded, plugin, arena, &why) == CODE_OK)
+			continue;
+		buf_printf(&list, "\t%s %s:\n\t\t%s\n", plugin->type, go_quoted(arena, plugin->name),
+			   plain_error(why.text));
+		n++;
+	}
+	if (n > 1)
+		fprintf(stderr, "Validation errors:\n%s", buf_text(&list));
+}
+
 static enum code load(const struct config_flags *flags, struct arena *arena, struct config *config, struct err *err)
 {
 	struct preflight preflight = { PREFLIGHT_VALIDATE, config, arena };
 	struct err ignored = { 0 };
 	struct config_notes notes;
+	const struct config *loaded;
 	enum code rc;
 
 	preflight_assume_credentials();
@@ -61,13 +84,16 @@ static enum code load(const struct config_flags *flags, struct arena *arena, str
 		log_open(&config->log, &ignored);
 	config_notes_log(&notes);
 	TRY(rc);
-	if (flags_are_spires())
-		return checks_endpoint(&preflight, err);
+	if (flags_are_spires() && log_enabled(LOG_INFO))
+		log_set_level(LOG_WARN); /* for a correct file, SPIRE prints only the verdict */
+	loaded = arena_memdup(arena, config, sizeof *config);
 	rc = config_plugins(config, arena, &notes, err);
 	config_notes_log(&notes);
-	if (rc != CODE_OK) /* the other checks need the settings in a hidden plugin_data_file */
-		return preflight_excuse(&preflight, rc, err);
-	return checks_run(&preflight, NULL, err);
+	/* The other checks need the settings in a hidden plugin_data_file. */
+	rc = rc == CODE_OK ? checks_run(&preflight, NULL, err) : preflight_excuse(&preflight, rc, err);
+	if (rc != CODE_OK)
+		list_plugin_errors(loaded, arena);
+	return rc;
 }
 
 static const char *what_it_is(const struct config_plugin *plugin)

@@ -223,15 +223,15 @@ def bundles_validate_files(w):
 plugins { KeyManager "memory" { plugin_data {} } NodeAttestor "x509pop" { plugin_data { ca_bundle_path = "%(ca)s" } }
   UpstreamAuthority "disk" { plugin_data { cert_file_path = "%(cert)s" key_file_path = "%(key)s" } } }
 """
-    for name, changes, words, spires in (("all is there", {}, "", False), ("endpoint", {"web": "/nowhere.crt"}, "/nowhere.crt", True),
-                                         ("x509pop", {"ca": "/nowhere.pem"}, "/nowhere.pem", False), ("upstream", {"cert": "/nowhere.up"}, "/nowhere.up", False),
-                                         ("an encrypted key", {"key": w.dir + "/locked.key"}, "/locked.key", True)):
+    for name, changes, words in (("all is there", {}, ""), ("endpoint", {"web": "/nowhere.crt"}, "/nowhere.crt"),
+                                 ("x509pop", {"ca": "/nowhere.pem"}, "/nowhere.pem"), ("upstream", {"cert": "/nowhere.up"}, "/nowhere.up"),
+                                 ("an encrypted key", {"key": w.dir + "/locked.key"}, "/locked.key")):
         path = w.write("files.conf", conf % dict(dict(good, web=good["cert"], port=free_port(), dir=w.dir), **changes))
         status, out, err = run([SERVER, "validate", "-config", path])
         check(status == (1 if words else 0) and words in err, lambda: "%s: %d %r" % (name, status, err))
         os.symlink(SERVER, w.dir + "/spire-server") if not os.path.exists(w.dir + "/spire-server") else None
         status, out, err = run([w.dir + "/spire-server", "validate", "-config", path])
-        same("as spire-server: " + name, status, 1 if spires else 0)
+        same("as spire-server: " + name, status, 1 if words else 0)
         if words and name not in ("endpoint", "x509pop"):  # the server starts without these
             status, out, err = run([SERVER, "run", "-config", path])
             check(status == 1 and words in out + err, lambda: "run: %s: %d %r" % (name, status, out + err))
