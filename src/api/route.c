@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of RPCs: SPIRE 1.13.3's surface (spire-api.md 2.3), besides PostStatus for agents as from 1.14 on.
+/* The table of RPCs: those of SPIRE 1.15.5 (spire-api.md 2.3), and Trefoil's own.
  * One row an RPC: who may call it, what answers it, what goes in and out. The rows of a service stand together. */
 #include "api/route.h"
 
@@ -76,6 +76,7 @@ enum { ROLE_SHIFT = 8 };
 #define READ(service, method, who, tcp, audit, run, in, out) ROW(service, method, who, tcp, 1, audit, run, NULL, in, out)
 #define STREAM(service, method, who, tcp, audit, run, in, out) ROW(service, method, who, tcp, 0, audit, NULL, run, in, out)
 #define ABSENT(service, method, who, tcp, in, out) ROW(service, method, who, tcp, 0, AUDIT_NOT, NULL, NULL, in, out)
+#define WIT(service, method, who) UNARY(service, method, who, TCP, AUDIT_CALL, svid_refuse_wit, empty, empty)
 
 const struct route routes[] = {
 	READ(AGENT, "CountAgents", ADMINS | ROLE(AGENTS_READ), TCP, AUDIT_CALL, agent_count, count_agents_request,
@@ -98,6 +99,7 @@ const struct route routes[] = {
 	UNARY(BUNDLE, "AppendBundle", ADMINS, TCP, AUDIT_CALL, bundle_append, append_bundle_request, bundle),
 	UNARY(BUNDLE, "PublishJWTAuthority", DOWNSTREAM, TCP, AUDIT_CALL, bundle_publish_jwt,
 	      publish_jwtauthority_request, publish_jwtauthority_response),
+	WIT(BUNDLE, "PublishWITAuthority", DOWNSTREAM),
 	READ(BUNDLE, "ListFederatedBundles", ADMINS | ROLE(FEDERATION_READ), TCP, AUDIT_CALL, bundle_list_federated,
 	     list_federated_bundles_request, list_federated_bundles_response),
 	READ(BUNDLE, "GetFederatedBundle", READERS | ROLE(FEDERATION_READ), TCP, AUDIT_CALL, bundle_get_federated,
@@ -135,6 +137,8 @@ const struct route routes[] = {
 	UNARY(SVID, "NewJWTSVID", AGENTS, TCP, AUDIT_CALL, svid_new_jwt, new_jwtsvidrequest, new_jwtsvidresponse),
 	UNARY(SVID, "NewDownstreamX509CA", DOWNSTREAM, TCP, AUDIT_CALL, svid_new_downstream_ca,
 	      new_downstream_x509_carequest, new_downstream_x509_caresponse),
+	WIT(SVID, "MintWITSVID", ADMINS),
+	WIT(SVID, "BatchNewWITSVID", AGENTS),
 
 	READ(TRUST_DOMAIN, "ListFederationRelationships", ADMINS | ROLE(FEDERATION_READ), TCP, AUDIT_CALL, td_list,
 	     list_federation_relationships_request, list_federation_relationships_response),
@@ -173,6 +177,11 @@ const struct route routes[] = {
 	      taint_x509_upstream_authority_request, taint_x509_upstream_authority_response),
 	UNARY(AUTHORITY, "RevokeX509UpstreamAuthority", ADMINS, TCP, AUDIT_CALL, authority_revoke_x509_upstream,
 	      revoke_x509_upstream_authority_request, revoke_x509_upstream_authority_response),
+	WIT(AUTHORITY, "GetWITAuthorityState", ADMINS),
+	WIT(AUTHORITY, "PrepareWITAuthority", ADMINS),
+	WIT(AUTHORITY, "ActivateWITAuthority", ADMINS),
+	WIT(AUTHORITY, "TaintWITAuthority", ADMINS),
+	WIT(AUTHORITY, "RevokeWITAuthority", ADMINS),
 
 	UNARY(DEBUG, "GetInfo", LOCAL, UDS_ONLY, AUDIT_NOT, debug_get_info, get_info_request, get_info_response),
 

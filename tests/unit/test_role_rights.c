@@ -41,7 +41,8 @@ static const struct {
 	      "TaintJWTAuthority RevokeJWTAuthority PrepareX509Authority ActivateX509Authority TaintX509Authority "
 	      "RevokeX509Authority TaintX509UpstreamAuthority RevokeX509UpstreamAuthority GetInfo GetLogger "
 	      "SetLogLevel ResetLogLevel Check Watch List Diagnostics BeginRotation RetireAuthorities Token Remove "
-	      "Isolate "
+	      "Isolate MintWITSVID BatchNewWITSVID PublishWITAuthority GetWITAuthorityState PrepareWITAuthority "
+	      "ActivateWITAuthority TaintWITAuthority RevokeWITAuthority "
 	      "Leave Promote Demote Replace PauseAutopilot Transfer SnapshotSave SnapshotRestore SnapshotBackup "
 	      "RotateKey Tasks LoginCreate LoginList RoleSet RoleDelete RoleList RoleCheck Settings SettingsChange" },
 };

@@ -21,7 +21,7 @@ unary_handler entry_count, entry_list, entry_get, entry_batch_create, entry_batc
 stream_handler entry_sync_authorized;
 
 /* svc_svid.c */
-unary_handler svid_mint_x509, svid_mint_jwt, svid_new_x509, svid_new_jwt, svid_new_downstream_ca;
+unary_handler svid_mint_x509, svid_mint_jwt, svid_new_x509, svid_new_jwt, svid_new_downstream_ca, svid_refuse_wit;
 unary_handler svid_new_x509_for_keys; /* for News.Sync: each `csr` of the batch is a bare public key */
 
 /* svc_news.c */

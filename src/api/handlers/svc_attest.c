@@ -560,7 +560,6 @@ static bool has_version(struct call *call, const char *version)
 	       strcmp(record.agent_version, version) == 0;
 }
 
-/* From SPIRE 1.14 on; 1.13.3 denies it to everybody. */
 enum code agent_post_status(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__PostStatusRequest *req = request;

@@ -499,3 +499,10 @@ enum code svid_new_downstream_ca(struct call *call, const void *request, void *r
 		       KV("serial_num", arena_strdup(call->arena, ca.svid.serial)));
 	return CODE_OK;
 }
+
+/* Answers every WIT method, with the status code of a SPIRE server that has WIT-SVIDs turned off. */
+enum code svid_refuse_wit(struct call *call, const void *request __attribute__((unused)),
+			  void *reply __attribute__((unused)))
+{
+	return err_set(call->err, CODE_UNIMPLEMENTED, "Trefoil does not issue WIT-SVIDs; use X509-SVIDs or JWT-SVIDs");
+}
