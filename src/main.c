@@ -197,7 +197,7 @@ static const struct command commands[] = {
 	  .description = "Makes a context the current one. The name `local` selects the server on this machine.",
 	  .examples = "context use staging\n"
 		      "context use local" },
-	{ "debug getinfo", "Shows the server's uptime, counts and certificates", &cmd_debug_getinfo, .later = true,
+	{ "debug getinfo", "Shows the server's uptime, counts and certificates", &cmd_debug_getinfo,
 	  .description = "Shows the server's uptime, its certificate chain, and the number of agents, entries and "
 			 "federated bundles.",
 	  .examples = "debug getinfo" },
@@ -845,6 +845,11 @@ int main(int argc, char **argv)
 		      "To restore entries into a running cluster, run `" NAME " snapshot restore FILE`.\n",
 		      stderr);
 		return 127;
+	}
+	/* SPIRE 1.17 has `wit mint`. It is not in the table, so that the help does not offer it. */
+	if (argc > 1 && strcmp(argv[1], "wit") == 0) {
+		fputs("Error: " NO_WIT_SVIDS "\n", stderr);
+		return 1;
 	}
 	cli_expand_ids = short_forms_expand;
 	console_commands = commands;

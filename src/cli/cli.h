@@ -75,8 +75,8 @@ flag_set_fn cli_set_output, cli_set_table_output, cli_set_note;
 	  .ours = true,                                                                                                \
 	  .only_ours = true }
 #define CLI_SERVER_FLAGS(options, default_timeout_ns)                                                                  \
-	CLI_OURS(options, cli.instance, "instance", FLAG_TYPE_STRING, "", 0,                                           \
-		 "Name of a local server instance; it replaces %i in " CLI_TEMPLATE_VARIABLE),                         \
+	FLAG_STRING(options, cli.instance, "instance", "",                                                             \
+		    "Name of a local server instance; it replaces %i in " CLI_TEMPLATE_VARIABLE),                      \
 		CLI_OURS(options, cli.context, "context", FLAG_TYPE_STRING, "", 0,                                     \
 			 "Login to use instead of the current context, or `local` for this machine's socket "          \
 			 "(environment: " CLI_CONTEXT_VARIABLE ")"),                                                   \

@@ -59,7 +59,7 @@ static bool is_there(const struct line *line, const struct command *command)
 
 static bool is_listed(const struct line *line, const struct command *command)
 {
-	return is_there(line, command) && command->about == NULL && (!command->later || !line->spire);
+	return is_there(line, command) && command->about == NULL;
 }
 
 /* Whether `words` are those of the command, or (group) the first of them. */

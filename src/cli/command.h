@@ -21,7 +21,6 @@ struct command {
 	int (*about)(const struct program *program, int argc, char **argv);
 	bool of_agent;                     /* or: the agent runs it, without the first word (cli/hand_over.h) */
 	bool ours;                         /* SPIRE has no such command: unknown under the name spire-server */
-	bool later;                        /* added after SPIRE 1.13: spire-server has it, but does not list it */
 	bool is_list;                      /* it also answers with `list` or `show` behind its words */
 	const char *description; /* one to three sentences: what it does, where to run it, what cannot be undone */
 	const char *examples;    /* lines: a "# comment", or a command line without the program's name */

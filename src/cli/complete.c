@@ -32,7 +32,7 @@ static const char *rest_behind(const struct command *command, const char *words)
 
 static bool is_shown(const struct begun *begun, const struct command *command)
 {
-	return command->about == NULL && !(begun->spire && (command->ours || command->later));
+	return command->about == NULL && !(begun->spire && command->ours);
 }
 
 static const struct flag *find_flag(const struct command *commands, const char *words, const char *text)

@@ -60,7 +60,7 @@ struct flag {
 	flag_set_fn *set; /* of a value */
 	const char *help;
 	const char *spire_help; /* replaces `help` under the name spire-server; NULL: it does not */
-	bool ours;   /* SPIRE 1.13 has no such flag: it works under the name spire-server, too, but is not in the list */
+	bool ours;              /* SPIRE 1.15.5 lacks the flag: it works under SPIRE's names, but their help omits it */
 	bool only_ours; /* under that name it is refused, as SPIRE does */
 	bool secret; /* every user of the machine can read our arguments: the text is taken out of them at once */
 	enum flag_form form;

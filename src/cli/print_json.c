@@ -12,8 +12,8 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdio.h>
-#include <string.h>
 
 static const void *at(const ProtobufCMessage *message, unsigned offset)
 {
@@ -28,12 +28,6 @@ static bool is_repeated(const ProtobufCFieldDescriptor *field)
 static size_t count_of(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field)
 {
 	return *(const size_t *)at(message, field->quantifier_offset);
-}
-
-/* Fields that 1.13.3 does not know. */
-static bool is_later(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field)
-{
-	return message->descriptor == &pb__agent__descriptor && strcmp(field->name, "agent_version") == 0;
 }
 
 static bool is_empty_string(const void *member)
@@ -53,9 +47,7 @@ static bool is_absent(const ProtobufCMessage *message, const ProtobufCFieldDescr
 	if ((field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0 &&
 	    *(const uint32_t *)at(message, field->quantifier_offset) != field->id)
 		return true;
-	if (field->type == PROTOBUF_C_TYPE_MESSAGE)
-		return *(const ProtobufCMessage *const *)member == NULL;
-	return is_later(message, field) && is_empty_string(member);
+	return field->type == PROTOBUF_C_TYPE_MESSAGE && *(const ProtobufCMessage *const *)member == NULL;
 }
 
 static void put_message(struct buf *out, const char *key, const ProtobufCMessage *message);
@@ -129,6 +121,9 @@ static void put_message(struct buf *out, const char *key, const ProtobufCMessage
 
 		if (is_absent(message, field))
 			continue;
+		/* SPIRE prints this list before x509_authorities. Trefoil's Bundle has no such field. */
+		if (type == &pb__bundle__descriptor && field->offset == offsetof(Pb__Bundle, x509_authorities))
+			json_write(out, J_BEGIN_ARRAY("wit_authorities"), J_END_ARRAY);
 		if (field->descriptor == &pb__workload_bundle__descriptor)
 			put_bundles(out, field->name, *(Pb__WorkloadBundle *const *const *)member,
 				    count_of(message, field));

@@ -8,7 +8,7 @@
 
 /* A message as the commands' `-output json` shows it (spire-operation.md 2.2): proto field names sorted,
  * nothing left out but messages that are not set, 64-bit numbers as strings, bytes as base64, enums by name; one line,
- * no newline. A field that came with a later release than 1.13.3 is shown when it holds something. */
+ * no newline. A bundle also gets SPIRE's field wit_authorities, which is always empty. */
 void print_json(struct buf *out, const ProtobufCMessage *message);
 
 #endif

@@ -55,4 +55,6 @@ extern const struct cli_command cmd_x509_mint;
 enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, const Pb__JoinToken **out, struct err *err);
 void token_note_holders(struct cli *cli, Pb__SPIFFEID *alias);
 
+#define NO_WIT_SVIDS "Trefoil does not issue WIT-SVIDs; use X509-SVIDs or JWT-SVIDs"
+
 #endif

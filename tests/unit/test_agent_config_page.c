@@ -9,7 +9,7 @@ static const char intro[] =
 	"# Agent configuration reference\n"
 	"\n"
 	"This page lists every key of the configuration file of `trefoil-agent`. The agent accepts the keys of SPIRE\n"
-	"Agent 1.13.3 with the same meanings and defaults. To set up an agent, see the\n"
+	"Agent 1.15.5 with the same meanings and defaults. To set up an agent, see the\n"
 	"[agent guide](../deploy/agent.md).\n"
 	"\n"
 	"`deploy/agent.conf` is a commented sample. The Debian package installs it in `/usr/share/trefoil`.\n"

@@ -8,7 +8,7 @@ static const char intro[] =
 	"# Server configuration reference\n"
 	"\n"
 	"This page lists every key of the server's configuration file. Trefoil accepts the keys of SPIRE Server\n"
-	"1.17 with the same meanings, and adds some keys of its own. See\n"
+	"1.15.5 with the same meanings and defaults, and adds some keys of its own. See\n"
 	"[SPIRE compatibility](spire-compatibility.md) for the differences, and the\n"
 	"[agent configuration reference](agent-config.md) for the agent.\n"
 	"\n"

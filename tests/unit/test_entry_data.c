@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The files of -data and -file. The texts are those of spire-server 1.13.3. */
+/* The files of -data and -file. The texts are those of spire-server. */
 #include "cmd/admin/entry_data.h"
 #include "cmd/admin/federation_data.h"
 #include "proto/pb.h"

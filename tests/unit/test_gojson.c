@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The texts are what spire-server 1.13.3 answers for the same input. */
+/* The texts are what spire-server answers for the same input. */
 #include "base/gojson.h"
 
 #include "lib/test.h"

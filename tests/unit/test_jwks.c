@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The bundle document and PEM: the texts are those of spire-server 1.13.3 for the same input (`bundle set -format
+/* The bundle document and PEM: the texts are those of spire-server for the same input (`bundle set -format
  * spiffe`). */
 #include "bundle/jwks.h"
 #include "bundle/pem.h"

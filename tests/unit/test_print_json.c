@@ -74,7 +74,7 @@ TEST(numbers_enums_and_bytes)
 	CHECK_JSON(bundle, "{\"jwt_authorities\":[{\"expires_at\":\"-9223372036854775808\",\"key_id\":\"k\",\"public_"
 			   "key\":\"//4A\","
 			   "\"tainted\":true}],\"refresh_hint\":\"0\",\"sequence_number\":\"18446744073709551615\","
-			   "\"trust_domain\":\"\",\"x509_authorities\":[]}");
+			   "\"trust_domain\":\"\",\"wit_authorities\":[],\"x509_authorities\":[]}");
 	logger.current_level = PB__LOG_LEVEL__WARN;
 	logger.launch_level = (Pb__LogLevel)42;
 	CHECK_JSON(logger, "{\"current_level\":\"WARN\",\"launch_level\":42}");
@@ -99,12 +99,12 @@ TEST(of_a_oneof_the_arm_that_is_set)
 				 "domain\":\"td\"}");
 }
 
-TEST(a_later_field_is_shown_when_it_holds_something)
+TEST(the_agent_version_is_shown_even_if_it_is_empty)
 {
 	Pb__Agent agent = PB__AGENT__INIT;
 
-	CHECK_JSON(agent, "{\"attestation_type\":\"\",\"banned\":false,\"can_reattest\":false,\"selectors\":[],"
-			  "\"x509svid_expires_at\":\"0\",\"x509svid_serial_number\":\"\"}");
+	CHECK_JSON(agent, "{\"agent_version\":\"\",\"attestation_type\":\"\",\"banned\":false,\"can_reattest\":false,"
+			  "\"selectors\":[],\"x509svid_expires_at\":\"0\",\"x509svid_serial_number\":\"\"}");
 	agent.agent_version = "1.14.0";
 	CHECK_JSON(agent,
 		   "{\"agent_version\":\"1.14.0\",\"attestation_type\":\"\",\"banned\":false,\"can_reattest\":false,"

@@ -80,7 +80,7 @@ static void show_json(const struct expired *agents, size_t n)
 		json_write_object(&list, J_STR("agent_id", printable(agents[i].id)),
 				  J_BOOL("deleted", agents[i].deleted),
 				  J_IF(agents[i].error != NULL, J_STR("error", agents[i].error)));
-	print_document(stdout, J_ARRAY(NULL, J_OBJECT(NULL, J_ARRAY("expired_agents", J_FROM(&list)))));
+	print_object(stdout, J_ARRAY("expired_agents", J_FROM(&list)));
 }
 
 static void show_some(const char *title, const struct expired *agents, size_t n, bool deleted)

@@ -5,7 +5,8 @@
 #include "base/gotext.h"
 #include "ca/x509.h"
 
-enum code csr_make(const char *uri, const struct strings *dns_names, struct buf *csr, struct buf *key, struct err *err)
+enum code csr_make(enum key_type type, const char *uri, const struct strings *dns_names, struct buf *csr,
+		   struct buf *key, struct err *err)
 {
 	const struct x509_attributes attributes = { .dns_names = dns_names->items, .n_dns_names = dns_names->n };
 	OWN_STRUCT(arena) arena = arena_new();
@@ -16,7 +17,7 @@ enum code csr_make(const char *uri, const struct strings *dns_names, struct buf 
 			if ((unsigned char)*c >= 0x80)
 				return err_set(err, CODE_INVALID_ARGUMENT, "x509: %s cannot be encoded as an IA5String",
 					       go_quoted(arena, dns_names->items[i]));
-	TRY(key_generate(KEY_EC_P256, &pair, err));
+	TRY(key_generate(type, &pair, err));
 	TRY(key_private_der(pair, key, err));
 	return x509_write_csr(pair, uri, &attributes, csr, err);
 }

@@ -4,10 +4,12 @@
 
 #include "base/buf.h"
 #include "base/err.h"
+#include "ca/key.h"
 #include "config/config.h"
 
-/* A new P-256 key and a request for a certificate with the URI and the DNS names (SANs, no subject), both DER; the key
+/* A new key and a request for a certificate with the URI and the DNS names (SANs, no subject), both DER; the key
  * is PKCS #8, the caller wipes it. */
-enum code csr_make(const char *uri, const struct strings *dns_names, struct buf *csr, struct buf *key, struct err *err);
+enum code csr_make(enum key_type type, const char *uri, const struct strings *dns_names, struct buf *csr,
+		   struct buf *key, struct err *err);
 
 #endif

@@ -29,6 +29,7 @@ struct write_options {
 	const char *data, *entry_id, *parent_id, *spiffe_id;
 	struct strings selectors;
 	bool node, no_prefetch, include_jti, yes;
+	int64_t wit_ttl;
 	struct entry_input in;
 };
 
@@ -47,6 +48,13 @@ struct write_options {
 
 #define DATA_FLAG                                                                                                      \
 	FLAG_STRING(struct write_options, data, "data", "", "JSON file with the entries, or - for standard input")
+#define WIT_FLAG                                                                                                       \
+	{ .name = "witSVIDTTL",                                                                                        \
+	  .type = FLAG_TYPE_INT,                                                                                       \
+	  .offset = offsetof(struct write_options, wit_ttl),                                                           \
+	  .help = "Lifetime of WIT-SVIDs in seconds, or as a duration. Must be 0, because Trefoil issues none",        \
+	  .ours = true,                                                                                                \
+	  .form = FORM_SECONDS }
 #define WRITE_FLAGS                                                                                                    \
 	ENTRY_INPUT_FIELDS(INPUT_FLAG)                                                                                 \
 	CLI_CHANGE_FLAGS(struct write_options),                                                                        \
@@ -54,10 +62,12 @@ struct write_options {
 		FLAG_ID(struct write_options, spiffe_id, "spiffeID", FORM_ID,                                          \
 			"SPIFFE ID to issue to matching workloads"),                                                   \
 		FLAG_STRINGS(struct write_options, selectors, "selector", "Selector, as type:value (repeatable)"),     \
-		CLI_OURS(struct write_options, no_prefetch, "disableX509SVIDPrefetch", FLAG_TYPE_BOOL, NULL, 0,        \
-			 "Make agents fetch the X509-SVID only when a workload requests it"),                          \
-		CLI_OURS(struct write_options, include_jti, "jwtSVIDIncludeJTI", FLAG_TYPE_BOOL, NULL, 0,              \
-			 "Give each JWT-SVID a unique ID (jti); agents do not cache these SVIDs")
+		FLAG_BOOL(struct write_options, no_prefetch, "disableX509SVIDPrefetch",                                \
+			  "Make agents fetch the X509-SVID only when a workload requests it"),                         \
+		FLAG_BOOL(struct write_options, include_jti, "jwtSVIDIncludeJTI",                                      \
+			  "Give each JWT-SVID a unique ID (jti). Only trefoil-agent does not cache these SVIDs")
+
+#define GIVEN(flag) strings_have(&cli->rest.given, flag)
 
 static enum code invalid(const char *text, struct err *err)
 {
@@ -94,6 +104,8 @@ static enum code check_both(const struct write_options *o, struct err *err)
 		return invalid("a positive x509-SVID TTL is required", err);
 	if (o->in.jwt_svid_ttl < 0)
 		return invalid("a positive JWT-SVID TTL is required", err);
+	if (o->wit_ttl != 0)
+		return invalid("-witSVIDTTL must be 0: " NO_WIT_SVIDS, err);
 	return CODE_OK;
 }
 
@@ -133,21 +145,38 @@ static void set_attributes(const struct write_options *o, Pb__Entry *entry, stru
 	entry->additional_attributes->jwt_svid_include_jti = o->include_jti;
 }
 
-/* An update replaces both: the one that no flag sets stays what it is. */
-static enum code keep_attributes(struct cli *cli, Pb__Entry *entry, struct err *err)
+static bool has_attribute_flag(const struct cli *cli)
 {
-	Pb__Entry__AdditionalAttributes *given = entry->additional_attributes;
-	Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
-	Pb__Entry *now;
+	return GIVEN("disableX509SVIDPrefetch") || GIVEN("jwtSVIDIncludeJTI");
+}
 
-	if (given == NULL || (given->disable_x509_svid_prefetch && given->jwt_svid_include_jti))
+/* An update replaces both attributes, so one without a flag gets its stored value. */
+static void merge_attributes(struct cli *cli, const struct write_options *o, const Pb__Entry *stored, Pb__Entry *entry)
+{
+	const Pb__Entry__AdditionalAttributes *old = stored->additional_attributes;
+	struct write_options merged = *o;
+
+	if (old != NULL && !GIVEN("disableX509SVIDPrefetch"))
+		merged.no_prefetch = old->disable_x509_svid_prefetch;
+	if (old != NULL && !GIVEN("jwtSVIDIncludeJTI"))
+		merged.include_jti = old->jwt_svid_include_jti;
+	set_attributes(&merged, entry, cli->arena);
+}
+
+/* As in SPIRE, `entry update` clears both attributes if it has neither flag. */
+static enum code keep_attributes(struct cli *cli, const struct write_options *o, Pb__Entry *entry, struct err *err)
+{
+	Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
+	Pb__Entry *stored;
+	enum code rc;
+
+	if (!has_attribute_flag(cli))
 		return CODE_OK;
 	request.id = entry->id;
-	TRY(cli_call(cli, RPC(GetEntry, &request, &now), err));
-	if (now->additional_attributes != NULL) {
-		given->disable_x509_svid_prefetch |= now->additional_attributes->disable_x509_svid_prefetch;
-		given->jwt_svid_include_jti |= now->additional_attributes->jwt_svid_include_jti;
-	}
+	rc = cli_call(cli, RPC(GetEntry, &request, &stored), err);
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "failed to fetch existing entry to merge additional attributes");
+	merge_attributes(cli, o, stored, entry);
 	return CODE_OK;
 }
 
@@ -357,7 +386,6 @@ static enum code confirm_file(struct cli *cli, struct entry_file *file, bool yes
 
 /* --- flags beside -data, which have no effect --- */
 
-#define GIVEN(flag) strings_have(&cli->rest.given, flag)
 #define INPUT_NAME(field, type, key, flag, ...) flag,
 
 struct ignored_flags {
@@ -437,7 +465,8 @@ static enum code check_ignored_flags(struct ignored_flags *flags, struct entry_f
 					     "selector",
 					     "node",
 					     "disableX509SVIDPrefetch",
-					     "jwtSVIDIncludeJTI" };
+					     "jwtSVIDIncludeJTI",
+					     "witSVIDTTL" };
 	struct cli *cli = flags->cli;
 	struct strings given = { 0 };
 
@@ -485,7 +514,7 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 		TRY(check_both(o, err));
 		TRY(from_flags(o, update, cli->arena, &entry, err));
 		if (update) {
-			TRY(keep_attributes(cli, &entry, err));
+			TRY(keep_attributes(cli, o, &entry, err));
 			TRY(widening_confirm(cli, &(struct entry_write){ entry.id, .after = &entry }, 1, o->yes, err));
 		}
 		rc = run(&w, &(struct entry_part){ .entries = entries, .n = 1, .arena = cli->arena }, err);
@@ -522,7 +551,7 @@ static enum code read_edits(struct cli *cli, const struct write_options *o, Pb__
 	mask->spiffe_id = GIVEN("spiffeID");
 	mask->parent_id = GIVEN("parentID");
 	mask->selectors = GIVEN("selector");
-	mask->additional_attributes = GIVEN("disableX509SVIDPrefetch") || GIVEN("jwtSVIDIncludeJTI");
+	mask->additional_attributes = has_attribute_flag(cli);
 	if (protobuf_c_message_get_packed_size(&mask->base) == 0)
 		return invalid("nothing to change; pass the flag of a field, such as -parentID or -selector", err);
 	if (o->in.x509_svid_ttl < 0 || o->in.jwt_svid_ttl < 0 || entry_input_copy(&o->in, values, NULL) != CODE_OK)
@@ -551,11 +580,7 @@ static enum code run_edit(struct cli *cli, const void *options, struct err *err)
 	TRY(read_edits(cli, &o, &values, &mask, err));
 	TRY(short_form_expand(cli, FORM_ID, "argument", &spiffe_id, err));
 	TRY(entry_choose(cli, o.entry_id, spiffe_id, &entry, err));
-	if (entry->additional_attributes != NULL && !GIVEN("disableX509SVIDPrefetch"))
-		o.no_prefetch = entry->additional_attributes->disable_x509_svid_prefetch;
-	if (entry->additional_attributes != NULL && !GIVEN("jwtSVIDIncludeJTI"))
-		o.include_jti = entry->additional_attributes->jwt_svid_include_jti;
-	set_attributes(&o, &values, cli->arena);
+	merge_attributes(cli, &o, entry, &values);
 	return entry_edit(cli, &entry, &values, &mask, o.yes, err);
 }
 
@@ -653,6 +678,7 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 static const struct flag create_flags[] = {
 	WRITE_FLAGS,
 	DATA_FLAG,
+	WIT_FLAG,
 	FLAG_STRING(struct write_options, entry_id, "entryID", "",
 		    "ID for the new entry; the server generates one if omitted"),
 	FLAG_BOOL(struct write_options, node, "node",
@@ -662,6 +688,7 @@ static const struct flag create_flags[] = {
 static const struct flag update_flags[] = {
 	WRITE_FLAGS,
 	DATA_FLAG,
+	WIT_FLAG,
 	FLAG_STRING(struct write_options, entry_id, "entryID", "", "ID of the entry to update"),
 	CLI_YES_FLAG(struct write_options, WIDENING_YES_HELP),
 	FLAG_END,

@@ -25,7 +25,7 @@
 
 struct mint_options {
 	struct cli_flags cli;
-	const char *spiffe_id, *write;
+	const char *spiffe_id, *write, *key_type;
 	struct strings dns_names, audience;
 	int64_t ttl_ns;
 };
@@ -103,7 +103,7 @@ static enum code show_minted(struct arena *arena, const struct minted *minted, c
 
 	put_chain(&chain, minted->svid);
 	put_roots(&roots, minted->bundle);
-	buf_reserve(&key, 512); /* in one piece: nothing of it stays behind in a smaller one */
+	buf_reserve(&key, 4096); /* in one piece: nothing of it stays behind in a smaller one */
 	pem_write(&key, "PRIVATE KEY", (struct span){ minted->key.data, minted->key.len });
 	if (dir[0] == '\0') {
 		printf("X509-SVID:\n%s\n", buf_text(&chain));
@@ -122,15 +122,15 @@ static void show_minted_json(const struct minted *minted)
 	Pb__X509Certificate *const *roots = minted->bundle->x509_authorities;
 	OWN_SECRET out = { 0 };
 
-	buf_reserve(&out, 4096);
-	json_write(&out, J_BEGIN_ARRAY(NULL), J_BEGIN_OBJECT(NULL), J_BEGIN_ARRAY("x509_svid"));
+	buf_reserve(&out, 16384);
+	json_write(&out, J_BEGIN_OBJECT(NULL), J_BEGIN_ARRAY("x509_svid"));
 	for (size_t i = 0; i < minted->svid->n_cert_chain; i++)
 		json_write(&out, J_BASE64(NULL, chain[i].data, chain[i].len));
 	json_write(&out, J_END_ARRAY, J_BASE64("private_key", minted->key.data, minted->key.len),
 		   J_BEGIN_ARRAY("root_cas"));
 	for (size_t i = 0; i < minted->bundle->n_x509_authorities; i++)
 		json_write(&out, J_BASE64(NULL, roots[i]->asn1.data, roots[i]->asn1.len));
-	json_write(&out, J_END_ARRAY, J_END_OBJECT, J_END_ARRAY);
+	json_write(&out, J_END_ARRAY, J_END_OBJECT);
 	buf_put(&out, '\n');
 	fwrite(out.data, 1, out.len, stdout);
 }
@@ -141,12 +141,15 @@ static enum code mint_x509(struct cli *cli, const struct mint_options *o, struct
 	Pb__GetBundleRequest get_bundle = PB__GET_BUNDLE_REQUEST__INIT;
 	Pb__MintX509SVIDResponse *reply;
 	struct spiffe_id id;
+	enum key_type key_type;
 	OWN_BUF csr = { 0 };
 	enum code rc;
 
 	TRY(id_parse(o->spiffe_id, cli->arena, &id, err));
 	TRY(convert_ttl(o, &request.ttl, err));
-	if (csr_make(id.text, &o->dns_names, &csr, &minted->key, err) != CODE_OK)
+	if (key_type_parse(o->key_type, &key_type, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid value for -keyType");
+	if (csr_make(key_type, id.text, &o->dns_names, &csr, &minted->key, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "unable to generate CSR");
 	request.csr.data = csr.data;
 	request.csr.len = csr.len;
@@ -250,6 +253,8 @@ static const struct flag x509_flags[] = {
 	FLAG_DURATION(struct mint_options, ttl_ns, "ttl", 0,
 		      "Lifetime of the X509-SVID; the server's default if omitted"),
 	FLAG_STRINGS(struct mint_options, dns_names, "dns", "DNS name to include in the X509-SVID (repeatable)"),
+	CLI_OURS(struct mint_options, key_type, "keyType", FLAG_TYPE_STRING, "ec-p256", 0,
+		 "Type of the private key: ec-p256, ec-p384, rsa-2048 or rsa-4096"),
 	FLAG_STRING(struct mint_options, write, "write", "", "Directory to write svid.pem, key.pem and bundle.pem to"),
 	FLAG_END,
 };

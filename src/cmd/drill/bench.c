@@ -334,7 +334,8 @@ static enum code learn_td(struct cli *cli, struct bench *bench, struct err *err)
 	enum code rc;
 
 	TRY(cli_trust_domain(cli, &bench->td, err));
-	rc = csr_make(arena_printf(cli->arena, "spiffe://%s/bench", bench->td), &none, &bench->csr, &key, err);
+	rc = csr_make(KEY_EC_P256, arena_printf(cli->arena, "spiffe://%s/bench", bench->td), &none, &bench->csr, &key,
+		      err);
 	if (key.len > 0)
 		explicit_bzero(key.data, key.len); /* nobody wants it */
 	return rc;

@@ -412,8 +412,9 @@ static enum code start_all(struct drill_load *load, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct strings none = { 0 };
 	OWN_BUF key = { 0 };
-	enum code rc = csr_make(arena_printf(arena, "spiffe://%s/drill/%s", load->options.td, load->options.run), &none,
-				&load->csr, &key, err);
+	enum code rc =
+		csr_make(KEY_EC_P256, arena_printf(arena, "spiffe://%s/drill/%s", load->options.td, load->options.run),
+			 &none, &load->csr, &key, err);
 
 	if (key.len > 0)
 		explicit_bzero(key.data, key.len); /* nobody wants it */

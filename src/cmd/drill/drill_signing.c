@@ -65,7 +65,7 @@ static enum code check_x509(const struct assessment *a, struct client *client, c
 	OWN_BUF csr = { 0 };
 	const Pb__MintX509SVIDResponse *reply;
 
-	TRY(csr_make(id, &(struct strings){ 0 }, &csr, &key, err));
+	TRY(csr_make(KEY_EC_P256, id, &(struct strings){ 0 }, &csr, &key, err));
 	request.csr = (ProtobufCBinaryData){ csr.len, csr.data };
 	request.ttl = SVID_TTL_S;
 	TRY(client_rpc(client, RPC(MintX509SVID, &request, &reply), a->arena, err));

@@ -49,7 +49,7 @@ static enum code make_request(const struct probe_agent *agent, struct buf *csr, 
 	OWN_STRUCT(arena) arena = arena_new();
 	const uint8_t *at;
 
-	TRY(csr_make(arena_printf(arena, "spiffe://%s/probe", agent->td), &none, csr, &der, err));
+	TRY(csr_make(KEY_EC_P256, arena_printf(arena, "spiffe://%s/probe", agent->td), &none, csr, &der, err));
 	at = der.data;
 	*key = d2i_AutoPrivateKey(NULL, &at, (long)der.len);
 	explicit_bzero(der.data, der.len);

@@ -12,7 +12,7 @@
  *   key    its key in a -data file
  *   flag   its flag of `entry create` and `entry update`
  *   label  its key in the text output, which follows the order of the rows; NULL if print_entry formats the field
- *   ours   true if SPIRE 1.13 has no such flag
+ *   ours   true if SPIRE 1.15.5 has no such flag
  *   help   the flag's description */
 /* clang-format off */
 #define ENTRY_INPUT_FIELDS(X) \

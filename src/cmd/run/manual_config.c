@@ -12,7 +12,7 @@ static const char about_configuration[] =
 	"Durations are strings such as \"90s\" or \"1h30m\".\n"
 	"With \\-expandEnv, $NAME is replaced with the value of that environment variable.\n"
 	".PP\n"
-	"Keys and their meanings are those of SPIRE Server 1.17, so you can use its files unchanged.\n"
+	"Keys, meanings and defaults are those of SPIRE Server 1.15.5, so you can use its files unchanged.\n"
 	"Trefoil adds keys of its own.\n"
 	".PP\n"
 	".B trefoil validate \\-config\n.I FILE\nreports errors in a file, and lists the keys that have no effect.\n"

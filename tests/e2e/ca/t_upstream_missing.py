@@ -22,7 +22,7 @@ def roots(node):
 def chain_length(node):
     """Of a new SVID: 1 below a self-signed CA, and 3 below the upstream CA. None: no member can sign."""
     status, out, _ = node.cli("x509", "mint", "-spiffeID", "spiffe://%s/w" % TD, "-output", "json", code=None)
-    return len(json.loads(out)[0]["x509_svid"]) if status == 0 else None
+    return len(json.loads(out)["x509_svid"]) if status == 0 else None
 
 
 def await_chain_length(node, length):
