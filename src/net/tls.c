@@ -16,6 +16,7 @@
 #include "base/reason.h"
 #include "ca/crypto.h"
 #include "ca/key.h"
+#include "config/config.h"
 #include "net/tls_policy.h"
 
 #include <openssl/err.h>
@@ -33,6 +34,7 @@ struct tls_context {
 	struct identity *identity; /* what `ssl` shows */
 	bool other_type;           /* it had one with another type of key, which `ssl` shows still */
 	unsigned char alpn[32];    /* length, name */
+	unsigned fast_groups;      /* see tls_fast_groups */
 };
 
 struct tls {
@@ -160,10 +162,9 @@ static int on_alpn(SSL *ssl, const unsigned char **out, unsigned char *out_len, 
 }
 
 /* Before a certificate is chosen: RFC 8737 section 3. The extension's body is a length of two bytes and the list. */
-static int on_client_hello(SSL *ssl, int *alert, void *arg)
+static int answer_acme(SSL *ssl, int *alert, const struct tls_context *context)
 {
 	static const unsigned char acme[] = "\0\13\12acme-tls/1";
-	const struct tls_context *context = arg;
 	OWN_STRUCT(identity) identity = NULL;
 	const unsigned char *alpn;
 	size_t len;
@@ -180,6 +181,14 @@ static int on_client_hello(SSL *ssl, int *alert, void *arg)
 		return SSL_CLIENT_HELLO_ERROR;
 	((struct tls *)SSL_get_app_data(ssl))->acme = true;
 	return SSL_CLIENT_HELLO_SUCCESS;
+}
+
+static int on_client_hello(SSL *ssl, int *alert, void *arg)
+{
+	const struct tls_context *context = arg;
+
+	tls_prefer_groups(ssl, context->fast_groups);
+	return context->options.acme != NULL ? answer_acme(ssl, alert, context) : SSL_CLIENT_HELLO_SUCCESS;
 }
 
 static int on_verify(X509_STORE_CTX *store, void *arg)
@@ -202,6 +211,17 @@ static int on_verify(X509_STORE_CTX *store, void *arg)
 static bool set_groups(SSL_CTX *ssl, bool only_pq)
 {
 	return tls_set_groups(ssl, groups, only_pq ? GROUPS_PQ : sizeof groups / sizeof *groups);
+}
+
+static unsigned find_fast_groups(SSL_CTX *ssl, const struct tls_options *options)
+{
+	const struct config_tls *policy = options->policy;
+
+	if (options->client || options->only_pq)
+		return 0;
+	if (policy != NULL && policy->groups.n > 0)
+		return tls_fast_groups(ssl, policy->groups.items, policy->groups.n);
+	return tls_fast_groups(ssl, groups, sizeof groups / sizeof *groups);
 }
 
 enum code tls_check_pq(struct err *err)
@@ -235,6 +255,7 @@ static enum code set_up(struct tls_context *context, struct err *err)
 {
 	SSL_CTX *ssl = context->ssl;
 
+	context->fast_groups = find_fast_groups(ssl, &context->options);
 	if (context->options.only_pq)
 		TRY(tls_check_pq(err));
 	SSL_CTX_set_min_proto_version(ssl, context->options.only_tls13 || context->options.only_pq ? TLS1_3_VERSION : TLS1_2_VERSION);
@@ -253,7 +274,7 @@ static enum code set_up(struct tls_context *context, struct err *err)
 		tls_offer_protocols(context, 0);
 	else
 		SSL_CTX_set_alpn_select_cb(ssl, on_alpn, context);
-	if (context->options.acme != NULL)
+	if (!context->options.client)
 		SSL_CTX_set_client_hello_cb(ssl, on_client_hello, context);
 	if (context->options.client || context->options.verify != NULL)
 		SSL_CTX_set_verify(

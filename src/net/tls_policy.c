@@ -15,6 +15,21 @@ OWNABLE(SSL_CTX, SSL_CTX_free)
 #define SSL_OP_NO_RX_CERTIFICATE_COMPRESSION SSL_OP_BIT(33)
 #endif
 
+static const struct {
+	char names[2][10];
+	unsigned id; /* in TLS */
+	int nid;
+} fast_groups[] = {
+	{ { "X25519" }, 29, NID_X25519 },
+	{ { "P-256", "secp256r1" }, 23, NID_X9_62_prime256v1 },
+};
+enum { FAST_GROUPS = sizeof fast_groups / sizeof *fast_groups };
+
+static bool is_hybrid(const char *name)
+{
+	return strstr(name, "MLKEM") != NULL;
+}
+
 static bool has_group(SSL_CTX *ssl, const char *name)
 {
 	bool has = SSL_CTX_set1_groups_list(ssl, name) == 1;
@@ -31,7 +46,7 @@ bool tls_set_groups(SSL_CTX *ssl, const char *const *names, size_t n)
 	bool has_marks = has_group(ssl, "*P-256"), was_pq = false;
 
 	for (size_t i = 0; i < n; i++) {
-		bool is_pq = strstr(names[i], "MLKEM") != NULL, is_marked = has_marks && is_pq != was_pq;
+		bool is_pq = is_hybrid(names[i]), is_marked = has_marks && is_pq != was_pq;
 
 		if (!has_group(ssl, names[i]))
 			continue;
@@ -41,6 +56,45 @@ bool tls_set_groups(SSL_CTX *ssl, const char *const *names, size_t n)
 		was_pq = is_pq;
 	}
 	return list.len > 0 && SSL_CTX_set1_groups_list(ssl, buf_text(&list)) == 1;
+}
+
+unsigned tls_fast_groups(SSL_CTX *ssl, const char *const *names, size_t n)
+{
+	unsigned fast = 0;
+
+	for (size_t i = 0; i < n; i++) {
+		if (!has_group(ssl, names[i]))
+			continue;
+		if (is_hybrid(names[i]))
+			return 0;
+		for (size_t k = 0; k < FAST_GROUPS; k++)
+			if (!strcmp(names[i], fast_groups[k].names[0]) || !strcmp(names[i], fast_groups[k].names[1]))
+				fast |= 1U << k;
+	}
+	return fast;
+}
+
+/* OpenSSL 3.0 takes any key share of a group that it has, so the session gets only the fast groups. TLS 1.2 sends no
+ * key share, and must keep all groups, because they also limit the curves of client certificates. */
+void tls_prefer_groups(SSL *ssl, unsigned fast)
+{
+	const unsigned char *ids; /* two bytes of length, and two bytes for each group */
+	int nids[FAST_GROUPS], n = 0;
+	size_t len;
+
+	if (SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_key_share, &ids, &len) != 1 ||
+	    SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_supported_groups, &ids, &len) != 1)
+		return;
+	for (size_t k = 0; k < FAST_GROUPS; k++) {
+		bool is_offered = false;
+
+		for (size_t at = 2; at + 1 < len; at += 2)
+			is_offered |= ids[at] == 0 && ids[at + 1] == fast_groups[k].id;
+		if (is_offered && (fast & 1U << k) != 0)
+			nids[n++] = fast_groups[k].nid;
+	}
+	if (n > 0)
+		SSL_set1_groups(ssl, nids, n);
 }
 
 /* Compressed certificates would let an unauthenticated peer reach zlib and zstd. No SPIFFE library sends them. */

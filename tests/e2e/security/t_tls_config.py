@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """tls_config on each listener of the server and the agent, and TLS on the agent's metrics endpoint."""
+import base64
 import os
+import re
+import socket
 import ssl
 import urllib.error
 import urllib.request
 
 from cluster import Cluster
-from lib import OUR_AGENT, TD, check, free_port, has, peer_tool, run, same, test, until
+from lib import OUR_AGENT, TD, check, free_port, has, peer_tool, run, same, test, tool, until
 from tls_probes import connects, handshake
 from workloads import create, entry, joined, served
 
@@ -42,6 +45,48 @@ def listeners(w):
                      options in accepted)
         same("the agent's exit status", a.stop(), 0)
     has("the log", s.log(), "insecure cipher suite filtered out", "TLS_RSA_WITH_RC4_128_SHA")
+
+
+@test("tls-fast-groups")
+def fast_groups(w):
+    """Without a hybrid group, a listener does not accept a slow key share if the client supports a fast group."""
+    endpoint = '\nfederation { bundle_endpoint { address = "127.0.0.1" port = %d profile "https_spiffe" {} } }'
+    classical = '"X25519", "secp256r1", "secp384r1", "secp521r1"'
+    has_hybrids = "MLKEM" in run(["openssl", "list", "-kem-algorithms"])[1]
+    # The client sends a key share for its first group.
+    choices = {"P-384:P-521:X25519:P-256": "X25519", "P-521:P-256": "prime256v1", "P-256:X25519": "prime256v1",
+               "P-384": "secp384r1", "P-521": "secp521r1"}
+    for i, (curves, choices) in enumerate([
+            (classical if has_hybrids else "", choices),
+            ('"secp384r1", "secp256r1"', {"P-384:X25519:P-256": "prime256v1", "P-384:X25519": "secp384r1"})]):
+        block = "tls_config { curve_preferences = [%s] }" % curves if curves else ""
+        bundle, metrics, agent_metrics = free_port(), free_port(), free_port()
+        s = w.server("s%d" % i, home="s%d" % i, server=block + endpoint % bundle, top=metrics_block(metrics)).start()
+        joined(w, s, "a%d" % i, agent=block, top=metrics_block(agent_metrics))
+        # The agent's static OpenSSL may have hybrid groups.
+        for port in [s.port, bundle, metrics] + [agent_metrics] * bool(curves):
+            until("the port accepts a handshake", lambda: connects(port, ""), 20)
+            for groups, chosen in choices.items():
+                out = handshake(port, "-groups " + groups, "openssl", None)
+                has("%s with %r" % (groups, block), re.search("Temp Key: .*|$", out)[0], chosen)
+
+
+@test("tls-fast-groups-tls12")
+def fast_groups_tls12(w):
+    """In TLS 1.2, the server's groups also limit the curve of the client's certificate."""
+    s = w.server().start()
+    key, csr = w.dir + "/p384.key", w.dir + "/p384.csr"
+    tool("openssl", "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-384", "-nodes", "-keyout", key,
+         "-out", csr, "-outform", "DER", "-subj", "/", "-addext", "subjectAltName=URI:spiffe://%s/w" % TD)
+    with open(csr, "rb") as f:
+        svid = s.call("SVID.MintX509SVID", {"csr": base64.b64encode(f.read()).decode()})["svid"]
+    cert = w.save_chain("p384", svid["cert_chain"])
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    context.load_cert_chain(cert, key)
+    with context.wrap_socket(socket.create_connection((s.host, s.port))) as connection:
+        same("the version", connection.version(), "TLSv1.2")
 
 
 @test("tls-config-cluster", slow=True)
