@@ -17,8 +17,8 @@ static Pb__X509Certificate *new_certificate(struct arena *arena, struct span der
 	return out;
 }
 
-enum code x509_authorities_from_proto(struct arena *arena, Pb__X509Certificate *const *from, size_t n,
-				      bool empty_passes, Pb__X509Certificate ***out, size_t *n_out, struct err *err)
+enum code x509_authorities_from_proto(struct arena *arena, Pb__X509Certificate *const *from, size_t n, bool is_partners,
+				      Pb__X509Certificate ***out, size_t *n_out, struct err *err)
 {
 	Pb__X509Certificate **all;
 	struct span **parts = arena_alloc(arena, n * sizeof *parts);
@@ -27,10 +27,10 @@ enum code x509_authorities_from_proto(struct arena *arena, Pb__X509Certificate *
 	for (size_t i = 0; i < n; i++) {
 		struct span bytes = { from[i]->asn1.data, from[i]->asn1.len };
 
-		if (bytes.len > 0 || !empty_passes) {
+		if (bytes.len > 0 || !is_partners) {
 			TRY(x509_split(bytes, arena, &parts[i], &counts[i], err));
 			for (size_t j = 0; j < counts[i]; j++)
-				TRY(trust_check_cert(parts[i][j], err));
+				TRY((is_partners ? trust_check_partner_cert : trust_check_cert)(parts[i][j], err));
 		} else {
 			parts[i] = arena_zalloc(arena, sizeof **parts);
 			counts[i] = 1;

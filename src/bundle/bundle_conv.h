@@ -16,10 +16,10 @@
  * X.509 authority: ...", "unable to parse JWT authority: ...". */
 enum code bundle_from_proto(struct arena *arena, const Pb__Bundle *from, Pb__Bundle **out, struct err *err);
 
-/* One certificate an element, whatever the client put into one. `empty_passes`: an element without bytes is kept, as
- * SPIRE does. */
-enum code x509_authorities_from_proto(struct arena *arena, Pb__X509Certificate *const *from, size_t n,
-				      bool empty_passes, Pb__X509Certificate ***out, size_t *n_out, struct err *err);
+/* One certificate an element, whatever the client put into one. In a partner's bundle, an element without bytes is
+ * kept, as SPIRE does. */
+enum code x509_authorities_from_proto(struct arena *arena, Pb__X509Certificate *const *from, size_t n, bool is_partners,
+				      Pb__X509Certificate ***out, size_t *n_out, struct err *err);
 /* Its key must be a PKIX public key; "missing key ID". */
 enum code jwt_authority_from_proto(struct arena *arena, const Pb__JWTKey *from, Pb__JWTKey **out, struct err *err);
 enum code jwt_authorities_from_proto(struct arena *arena, Pb__JWTKey *const *from, size_t n, Pb__JWTKey ***out,

@@ -27,7 +27,8 @@ static bool is_needed(struct span cert, const struct span *needed, size_t n_need
 	return false;
 }
 
-struct unusable bundle_filter(Pb__Bundle *bundle, const struct span *needed, size_t n_needed, struct arena *arena)
+struct unusable bundle_filter(Pb__Bundle *bundle, bool is_partners, const struct span *needed, size_t n_needed,
+			      struct arena *arena)
 {
 	struct unusable found = { .cause = "" };
 	Pb__Bundle kept = *bundle;
@@ -44,7 +45,7 @@ struct unusable bundle_filter(Pb__Bundle *bundle, const struct span *needed, siz
 
 			if (der_next(&rest, &cert, NULL) != CODE_OK)
 				rest.len = 0;
-			if (trust_check_cert(cert.whole, &why) != CODE_OK) {
+			if ((is_partners ? trust_check_partner_cert : trust_check_cert)(cert.whole, &why) != CODE_OK) {
 				note(&found, "CA", x509_subject_text(cert.whole, arena), &why, arena);
 				if (!is_needed(cert.whole, needed, n_needed))
 					continue;

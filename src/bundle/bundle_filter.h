@@ -18,7 +18,8 @@ struct unusable {
 };
 
 /* Removes the authorities that fail the check. A CA stays if its subject is one of `needed`, which are DER names. */
-struct unusable bundle_filter(Pb__Bundle *bundle, const struct span *needed, size_t n_needed, struct arena *arena);
+struct unusable bundle_filter(Pb__Bundle *bundle, bool is_partners, const struct span *needed, size_t n_needed,
+			      struct arena *arena);
 
 /* The time from which verifiers must not use a JWT key; 0: never. That is shortly after its expiry, or when the last CA
  * of its bundle has expired, because a partner's JWKS states no expiry. `last_ca_s` is 0 for a bundle without CAs. */

@@ -4,7 +4,9 @@
 
 #include "base/json_writer.h"
 #include "base/own.h"
+#include "base/span_text.h"
 #include "bundle/pem.h"
+#include "ca/trust_check.h"
 
 #include <openssl/bn.h>
 #include <openssl/core_names.h>
@@ -14,6 +16,7 @@
 #include <string.h>
 
 #define JOSE "go-jose/go-jose: "
+#define MISMATCH JOSE "invalid JWK, public keys in key and x5c fields do not match"
 
 OWNABLE(X509, X509_free)
 OWNABLE(EVP_PKEY, EVP_PKEY_free)
@@ -244,14 +247,39 @@ static enum code read_oct(const struct json *entry, struct jwk *jwk __attribute_
 	return CODE_OK;
 }
 
+bool jwk_is_ml_dsa(const struct json *entry)
+{
+	return strcmp(json_text_of(entry, "kty"), "AKP") == 0 &&
+	       strncmp(json_text_of(entry, "alg"), "ML-DSA-", strlen("ML-DSA-")) == 0;
+}
+
+/* RFC 9964. Only a CA may have such a key (ca/trust_check.h), so the key is only compared with the certificate's. */
+static enum code read_akp(const struct json *entry, struct jwk *jwk, struct err *err)
+{
+	struct ml_dsa_key certified;
+	OWN_BUF pub = { 0 };
+	bool has_pub;
+
+	if (json_get(entry, "priv") != NULL)
+		return bad(err, "the bundle contains a private key");
+	if (!jwk_is_ml_dsa(entry))
+		return unknown_type(err);
+	if (strcmp(jwk->use, "jwt-svid") == 0)
+		return err_set(err, CODE_UNIMPLEMENTED, ML_DSA_JWT_KEY);
+	if (strcmp(jwk->use, "x509-svid") != 0)
+		return unknown_type(err);
+	TRY(get_bytes(entry, "pub", &pub, &has_pub, err));
+	if (!ml_dsa_of_cert(jwk->cert, &certified) || strcmp(certified.name, json_text_of(entry, "alg")) != 0 ||
+	    !span_equal(certified.bytes, buf_span(&pub)))
+		return bad(err, MISMATCH);
+	return CODE_OK;
+}
+
 static const struct {
 	const char *kty;
 	enum code (*read)(const struct json *entry, struct jwk *jwk, struct err *err);
 } key_types[] = {
-	{ "EC", read_ec },
-	{ "RSA", read_rsa },
-	{ "OKP", read_okp },
-	{ "oct", read_oct },
+	{ "EC", read_ec }, { "RSA", read_rsa }, { "OKP", read_okp }, { "oct", read_oct }, { "AKP", read_akp },
 };
 
 static enum code read_key(const struct json *entry, struct jwk *jwk, struct err *err)
@@ -292,7 +320,7 @@ static enum code check_match(const struct jwk *jwk, struct err *err)
 	cert = d2i_X509(NULL, &at, (long)jwk->cert.len);
 	if (cert == NULL || jwk->key == NULL || X509_get0_pubkey(cert) == NULL ||
 	    EVP_PKEY_eq(X509_get0_pubkey(cert), jwk->key) != 1)
-		return bad(err, JOSE "invalid JWK, public keys in key and x5c fields do not match");
+		return bad(err, MISMATCH);
 	return CODE_OK;
 }
 
@@ -310,7 +338,7 @@ enum code jwk_read(const struct json *entry, bool first_only, struct arena *aren
 	TRY(jwk_string(entry, "alg", &alg, err)); /* not used, but it has to be one */
 	TRY(read_x5c(entry, first_only, arena, jwk, err));
 	TRY(read_key(entry, jwk, err));
-	return check_match(jwk, err);
+	return jwk_is_ml_dsa(entry) ? CODE_OK : check_match(jwk, err);
 }
 
 /* ---- writing ---- */
@@ -378,4 +406,10 @@ enum code jwk_put(struct buf *out, EVP_PKEY *key, const char *kid, struct err *e
 		break;
 	}
 	return err_set(err, CODE_INTERNAL, "this type of public key cannot be encoded as a JWK");
+}
+
+void jwk_put_ml_dsa(struct buf *out, const struct ml_dsa_key *key, const char *kid)
+{
+	json_write(out, J_STR("kty", "AKP"), J_OPT("kid", kid), J_STR("alg", key->name),
+		   J_BASE64URL("pub", key->bytes.data, key->bytes.len));
 }

@@ -8,6 +8,7 @@
 #include "base/json_writer.h"
 #include "base/own.h"
 #include "bundle/jwk.h"
+#include "ca/trust_check.h"
 
 #include <openssl/err.h>
 #include <openssl/evp.h>
@@ -26,7 +27,8 @@ OWNABLE(EVP_PKEY, EVP_PKEY_free)
 /* What the JSON layer refuses has another prefix with each reader. */
 static enum code unreadable(enum jwks_rules rules, struct err *err)
 {
-	return err_wrap(err, CODE_INVALID_ARGUMENT, rules == JWKS_GO_SPIFFE ? "unable to parse JWKS" : "failed to decode bundle");
+	return err_wrap(err, CODE_INVALID_ARGUMENT,
+			rules == JWKS_GO_SPIFFE ? "unable to parse JWKS" : "failed to decode bundle");
 }
 
 /* Each kind of warning appears once, with the first entry that causes it. */
@@ -146,7 +148,7 @@ static enum code read_usable(const struct json *entry, size_t index, Pb__Bundle 
 	if (entry->kind != JSON_OBJECT)
 		return err_set(err, CODE_INVALID_ARGUMENT, "found %s in place of a key", json_kind_name(entry));
 	if (jwk_read(entry, true, arena, &jwk, err) != CODE_OK)
-		return err_wrap(err, err->code, "unable to parse JWKS");
+		return err->code == CODE_UNIMPLEMENTED ? err->code : err_wrap(err, err->code, "unable to parse JWKS");
 	return add_entry(bundle, &jwk, index, JWKS_FETCHED, arena, passed, err);
 }
 
@@ -164,6 +166,8 @@ static void read_fetched(const struct json *keys, Pb__Bundle *bundle, struct are
 		if (rc == CODE_UNIMPLEMENTED) {
 			passed->n_others++;
 			warn(passed, arena, index, purpose != NULL ? purpose : err.text);
+			if (purpose == NULL && passed->unsupported == NULL)
+				passed->unsupported = arena_printf(arena, "entry %zu: %.256s", index, err.text);
 		} else if (rc != CODE_OK && passed->n_damaged++ == 0) {
 			passed->why = arena_printf(arena, "entry %zu: %s", index, err.text);
 		}
@@ -181,6 +185,11 @@ static enum code no_keys(enum jwks_rules rules, struct err *err)
 	return CODE_OK;
 }
 
+static bool is_ml_dsa_jwt_key(const struct json *entry)
+{
+	return strcmp(json_text_of(entry, "use"), "jwt-svid") == 0 && jwk_is_ml_dsa(entry);
+}
+
 /* Why the strict rules skip an entry if other keys are usable, or NULL. `rc` is the result of jwk_read. */
 static const char *tolerated(const struct json *entry, enum jwks_rules rules, enum code rc, struct arena *arena)
 {
@@ -190,7 +199,7 @@ static const char *tolerated(const struct json *entry, enum jwks_rules rules, en
 		return "found null in place of a key";
 	if (purpose != NULL && (json_text_of(entry, "use")[0] != '\0' || (rules == JWKS_GO_SPIFFE && rc == CODE_OK)))
 		return purpose;
-	return NULL;
+	return rc == CODE_UNIMPLEMENTED && is_ml_dsa_jwt_key(entry) ? ML_DSA_JWT_KEY : NULL;
 }
 
 /* SPIRE parses the whole document first, so an unreadable key is reported before a key with a wrong use. Without a
@@ -228,7 +237,9 @@ static enum code read_keys(const struct json *keys, enum jwks_rules rules, Pb__B
 	if (keys == NULL || keys->kind == JSON_NULL)
 		return no_keys(rules, err);
 	if (keys->kind != JSON_ARRAY) {
-		err_set(err, CODE_INVALID_ARGUMENT, "json: cannot unmarshal %s into Go struct field bundleDoc.JSONWebKeySet.keys of type []jose.JSONWebKey",
+		err_set(err, CODE_INVALID_ARGUMENT,
+			"json: cannot unmarshal %s into Go struct field bundleDoc.JSONWebKeySet.keys of type "
+			"[]jose.JSONWebKey",
 			json_kind_name(keys));
 		return unreadable(rules, err);
 	}
@@ -341,15 +352,20 @@ static enum code put_certs(struct buf *out, const Pb__X509Certificate *certs, en
 	do {
 		const uint8_t *from = at;
 		OWN(X509) cert = d2i_X509(NULL, &at, (long)(end - at));
+		struct ml_dsa_key ml_dsa;
+		bool is_ml_dsa = cert != NULL && ml_dsa_of_cert((struct span){ from, (size_t)(at - from) }, &ml_dsa);
 
-		if (cert == NULL || X509_get0_pubkey(cert) == NULL) {
+		if (cert == NULL || (!is_ml_dsa && X509_get0_pubkey(cert) == NULL)) {
 			ERR_clear_error();
 			return err_set(err, CODE_INTERNAL, "unable to parse root CA %zu: x509: malformed certificate",
 				       *n);
 		}
 		++*n;
 		json_write(out, J_BEGIN_OBJECT(NULL), J_IF(rules != JWKS_PLAIN, J_STR("use", "x509-svid")));
-		TRY(jwk_put(out, X509_get0_pubkey(cert), "", err));
+		if (is_ml_dsa)
+			jwk_put_ml_dsa(out, &ml_dsa, "");
+		else
+			TRY(jwk_put(out, X509_get0_pubkey(cert), "", err));
 		json_write(out, J_ARRAY("x5c", J_BASE64(NULL, from, (size_t)(at - from))), J_END_OBJECT);
 	} while (at < end);
 	return CODE_OK;
@@ -367,14 +383,22 @@ static const char *algorithm_of(EVP_PKEY *key) /* NULL: no server signs with suc
 static enum code put_jwt_key(struct buf *out, const Pb__JWTKey *jwt, enum jwks_rules rules, struct err *err)
 {
 	const uint8_t *at = jwt->public_key.data;
-	OWN(EVP_PKEY) key = d2i_PUBKEY(NULL, &at, (long)jwt->public_key.len);
+	const char *use = rules == JWKS_OIDC ? "sig" : "jwt-svid";
+	struct ml_dsa_key ml_dsa;
+	OWN(EVP_PKEY) key = NULL;
 
+	if (ml_dsa_of_key((struct span){ at, jwt->public_key.len }, &ml_dsa)) { /* from a SPIRE server or datastore */
+		json_write(out, J_BEGIN_OBJECT(NULL), J_IF(rules != JWKS_PLAIN, J_STR("use", use)));
+		jwk_put_ml_dsa(out, &ml_dsa, jwt->key_id);
+		json_write(out, J_END_OBJECT);
+		return CODE_OK;
+	}
+	key = d2i_PUBKEY(NULL, &at, (long)jwt->public_key.len);
 	if (key == NULL || at != jwt->public_key.data + jwt->public_key.len) {
 		ERR_clear_error();
 		return err_set(err, CODE_INTERNAL, "unable to parse JWT signing key '%s'", jwt->key_id);
 	}
-	json_write(out, J_BEGIN_OBJECT(NULL),
-		   J_IF(rules != JWKS_PLAIN, J_STR("use", rules == JWKS_OIDC ? "sig" : "jwt-svid")));
+	json_write(out, J_BEGIN_OBJECT(NULL), J_IF(rules != JWKS_PLAIN, J_STR("use", use)));
 	TRY(jwk_put(out, key, jwt->key_id, err));
 	json_write(out, J_OPT("alg", rules == JWKS_OIDC ? algorithm_of(key) : NULL), J_END_OBJECT);
 	return CODE_OK;

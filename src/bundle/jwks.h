@@ -16,7 +16,7 @@
 
 /* Two readers exist in SPIRE, and they differ in what they refuse. Whatever the rules: an x509-svid entry has one
  * certificate in x5c, whose key is that of the entry; a jwt-svid entry has a kid; a kty other than EC, RSA, OKP
- * (Ed25519) and oct is refused. */
+ * (Ed25519), AKP (ML-DSA) and oct is refused. */
 enum jwks_rules {
 	JWKS_GO_SPIFFE, /* the commands: `keys` must be there, entries of another use are passed over, spiffe_sequence
 			   is kept */
@@ -32,6 +32,7 @@ struct jwks_passed {
 	size_t n_damaged;     /* for SVIDs, but unusable */
 	const char *why;      /* the first that is damaged: "entry 2: ..."; "" */
 	const char *warnings; /* the cause for each kind of skipped key, joined by "; "; "" */
+	const char *unsupported; /* the first SVID key among n_others, in the form of `why`; NULL: none */
 	bool is_oidc;         /* there are keys, and all have a use of RFC 7517 or none, as an OIDC provider's do */
 	size_t error_offset;  /* after an error: where its key or value is in the document */
 };
@@ -41,10 +42,10 @@ struct jwks_passed {
  * without the prefix that a caller puts before them ("spiffebundle"). Entries of the same certificate are one, of the
  * same kid the last. Hostile input is fine; the caller limits its length, and must report `passed`.
  *
- * Beside usable keys, all rules skip null and keys of an unknown use (RFC 7517, section 5). JWKS_FETCHED skips
- * every key that cannot be used (SPIFFE Trust Domain and Bundle 4.2, X509-SVID 6.2), and of several certificates in x5c
- * takes the first. So a bundle without an authority says that all were revoked only if nothing was damaged, and if
- * the document is not a set of OIDC keys. */
+ * Beside usable keys, all rules skip null, ML-DSA JWT keys and keys of an unknown use (RFC 7517, section 5).
+ * JWKS_FETCHED skips every key that cannot be used (SPIFFE Trust Domain and Bundle 4.2, X509-SVID 6.2), and of several
+ * certificates in x5c takes the first. So a bundle without an authority says that all were revoked only if nothing was
+ * damaged or unsupported, and if the document is not a set of OIDC keys. */
 enum code jwks_read(struct span text, const char *name, enum jwks_rules rules, const char *trust_domain,
 		    struct arena *arena, Pb__Bundle **out, struct jwks_passed *passed, struct err *err);
 enum code jwks_read_json(const struct json *doc, enum jwks_rules rules, const char *trust_domain, struct arena *arena,

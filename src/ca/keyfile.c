@@ -12,6 +12,7 @@
 #include "base/tar.h"
 #include "base/text_file.h"
 #include "ca/crypto.h"
+#include "ca/ml_dsa.h"
 
 #include <openssl/crypto.h>
 #include <openssl/x509.h>
@@ -170,6 +171,7 @@ static enum code parse_key(const char *id, const char *text, size_t len, EVP_PKE
 	OWN_SECRET der = { 0 };
 	OWN(PKCS8_PRIV_KEY_INFO) info = NULL;
 	OWN(EVP_PKEY) key = NULL;
+	const ASN1_OBJECT *oid;
 	const uint8_t *at;
 	enum key_type type;
 
@@ -182,6 +184,10 @@ static enum code parse_key(const char *id, const char *text, size_t len, EVP_PKE
 	info = d2i_PKCS8_PRIV_KEY_INFO(NULL, &at, (long)der.len);
 	if (info == NULL || at != der.data + der.len)
 		return err_crypto(err, CODE_INTERNAL, "unable to parse key \"%s\"", id);
+	if (PKCS8_pkey_get0(&oid, NULL, NULL, NULL, info) == 1 &&
+	    ml_dsa_is_oid((struct span){ OBJ_get0_data(oid), OBJ_length(oid) }))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "key \"%s\" is an ML-DSA key, and " ML_DSA_REFUSAL "; " ML_DSA_REMEDY, id);
 	key = EVP_PKCS82PKEY(info);
 	if (key == NULL)
 		return err_crypto(err, CODE_INTERNAL, "unable to parse key \"%s\"", id);

@@ -8,6 +8,7 @@
 #include "ca/chain.h"
 #include "ca/crypto.h"
 #include "ca/der.h"
+#include "ca/ml_dsa.h"
 #include "ca/name.h"
 #include "ca/pubkey.h"
 
@@ -353,10 +354,13 @@ static bool is_time(const ASN1_TIME *time)
 	return text.len == len && text.data[len - 1] == 'Z' && ASN1_TIME_check(time) == 1;
 }
 
-static enum code check_cert_key(const X509 *cert, struct span der, struct arena *arena, struct err *err)
+static enum code check_cert_key(const X509 *cert, struct span der, bool is_partners, struct arena *arena,
+				struct err *err)
 {
 	ASN1_OBJECT *algorithm;
 
+	if (ml_dsa_of_key(der, NULL))
+		return is_partners ? CODE_OK : refuse("only a partner's bundle may have an ML-DSA CA", err);
 	X509_PUBKEY_get0_param(&algorithm, NULL, NULL, NULL, X509_get_X509_PUBKEY(cert));
 	/* Go does not look into these keys, and other programs can use them. */
 	if (OBJ_obj2nid(algorithm) == NID_rsassaPss || OBJ_obj2nid(algorithm) == NID_ED448)
@@ -364,7 +368,7 @@ static enum code check_cert_key(const X509 *cert, struct span der, struct arena 
 	return pubkey_parse(der, arena, &(struct pubkey){ 0 }, err);
 }
 
-enum code trust_check_cert(struct span der, struct err *err)
+static enum code check_cert(struct span der, bool is_partners, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct der_item fields[FIELDS], algorithm;
@@ -382,8 +386,18 @@ enum code trust_check_cert(struct span der, struct err *err)
 		return refuse("malformed validity", err);
 	TRY(check_name(X509_get_issuer_name(cert), fields[ISSUER].whole, err));
 	TRY(check_name(X509_get_subject_name(cert), fields[SUBJECT].whole, err));
-	TRY(check_cert_key(cert, fields[PUBLIC_KEY].whole, arena, err));
+	TRY(check_cert_key(cert, fields[PUBLIC_KEY].whole, is_partners, arena, err));
 	return check_extensions(cert, arena, err);
+}
+
+enum code trust_check_cert(struct span der, struct err *err)
+{
+	return check_cert(der, false, err);
+}
+
+enum code trust_check_partner_cert(struct span der, struct err *err)
+{
+	return check_cert(der, true, err);
 }
 
 enum code trust_check_key(struct span der, struct err *err)
@@ -391,6 +405,8 @@ enum code trust_check_key(struct span der, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct pubkey key;
 
+	if (ml_dsa_of_key(der, NULL))
+		return err_set(err, CODE_INVALID_ARGUMENT, ML_DSA_JWT_KEY);
 	TRY(pubkey_parse(der, arena, &key, err));
 	/* Agents pass JWT keys on as a JWKS, which fails as a whole too. */
 	return key.kind == PUBKEY_P224 ? refuse("a P-224 key cannot be encoded as a JWK", err) : CODE_OK;

@@ -15,6 +15,12 @@
  * Errors are INVALID_ARGUMENT. */
 
 enum code trust_check_cert(struct span der, struct err *err);
+/* For a partner's bundle, which may also have ML-DSA CAs: Go parses them, or passes over their keys before 1.27. The
+ * local bundle may not, because SPIRE 1.15 rejects a bundle document with such a key. No bundle may have an ML-DSA JWT
+ * key, which stops SPIRE's agents and go-spiffe's JWT bundles in such releases. */
+enum code trust_check_partner_cert(struct span der, struct err *err);
 enum code trust_check_key(struct span der, struct err *err); /* a JWT key, as a SubjectPublicKeyInfo */
+
+#define ML_DSA_JWT_KEY "an ML-DSA JWT key would stop workloads and agents that lack ML-DSA"
 
 #endif

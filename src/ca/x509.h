@@ -119,6 +119,7 @@ enum code x509_read(struct span cert, struct arena *arena, struct x509_facts *ou
 /* The subject of a certificate that OpenSSL has read before: its Name, DER, inside `cert`. */
 enum code x509_find_subject(struct span cert, struct span *out, struct err *err);
 enum code x509_find_issuer(struct span cert, struct span *out, struct err *err); /* likewise */
+enum code x509_find_key(struct span cert, struct span *out, struct err *err);    /* its SubjectPublicKeyInfo */
 
 /* As Go's pkix.Name prints it: RFC 2253 with the serial number's name in capitals. */
 const char *x509_subject_text(struct span der, struct arena *arena);

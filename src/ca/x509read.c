@@ -116,7 +116,8 @@ enum code x509_read(struct span der, struct arena *arena, struct x509_facts *out
 	return CODE_OK;
 }
 
-static enum code find_names(struct span cert, struct span *issuer, struct span *subject, struct err *err)
+static enum code find_names(struct span cert, struct span *issuer, struct span *subject, struct span *rest,
+			    struct err *err)
 {
 	struct der_item certificate, tbs, item;
 	struct span in;
@@ -133,17 +134,29 @@ static enum code find_names(struct span cert, struct span *issuer, struct span *
 	TRY(der_expect(&in, DER_SEQUENCE, "validity", &item, err));
 	TRY(der_expect(&in, DER_SEQUENCE, "subject", &item, err));
 	*subject = item.whole;
+	*rest = in;
 	return CODE_OK;
 }
 
 enum code x509_find_subject(struct span cert, struct span *out, struct err *err)
 {
-	return find_names(cert, &(struct span){ 0 }, out, err);
+	return find_names(cert, &(struct span){ 0 }, out, &(struct span){ 0 }, err);
 }
 
 enum code x509_find_issuer(struct span cert, struct span *out, struct err *err)
 {
-	return find_names(cert, out, &(struct span){ 0 }, err);
+	return find_names(cert, out, &(struct span){ 0 }, &(struct span){ 0 }, err);
+}
+
+enum code x509_find_key(struct span cert, struct span *out, struct err *err)
+{
+	struct der_item key;
+	struct span rest;
+
+	TRY(find_names(cert, &(struct span){ 0 }, &(struct span){ 0 }, &rest, err));
+	TRY(der_expect(&rest, DER_SEQUENCE, "subjectPublicKeyInfo", &key, err));
+	*out = key.whole;
+	return CODE_OK;
 }
 
 enum code x509_split(struct span certs, struct arena *arena, struct span **out, size_t *n, struct err *err)

@@ -39,10 +39,17 @@ static const char *describe(Pb__ClusterFederation *d, int64_t now_s, struct aren
 		d->state = "withdrawn";
 		return "";
 	}
-	if (d->x509_authorities + d->jwt_authorities == 0) {
+	if (d->x509_authorities + d->jwt_authorities == 0 && d->skipped[0] != '\0') {
+		d->state = "incomplete";
+		return arena_printf(arena, "workloads get none of the partner's keys: %s%s%s", d->skipped,
+				    d->failed_at != 0 ? "; " : "", error);
+	}
+	if (d->x509_authorities + d->jwt_authorities == 0) { /* only a refresh shows the cause */
 		d->state = "revoked";
-		return arena_printf(arena, "the partner has revoked all its keys%s%s", d->failed_at != 0 ? "; " : "",
-				    error);
+		return arena_printf(arena, "%s%s%s",
+				    d->current_at != 0 ? "the partner has revoked all its keys"
+						       : "the stored bundle has no keys",
+				    d->failed_at != 0 ? "; " : "", error);
 	}
 	if (d->expires_at != 0 && d->expires_at <= now_s) {
 		d->state = "expired";

@@ -271,6 +271,9 @@ static enum code check_empty(const Pb__Bundle *stored, const struct jwks_passed 
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "the fetched document has OIDC keys, and no key for SVIDs; check that the URL is a "
 			       "SPIFFE bundle endpoint");
+	if (passed->unsupported != NULL && stored == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "no SVID key in the fetched document is supported: %s",
+			       passed->unsupported);
 	if (passed->n_others > 0 && stored == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "none of the %zu keys in the fetched document is an SVID key; check that the URL is a "
@@ -308,7 +311,7 @@ static enum code refuse_older(const char *td, const Pb__Bundle *fetched, const P
 /* An unusable key must not hold back the other keys, nor a revocation. */
 static void skip_unusable(struct poll *poll, Pb__Bundle *bundle)
 {
-	const struct unusable unusable = bundle_filter(bundle, NULL, 0, poll->arena);
+	const struct unusable unusable = bundle_filter(bundle, true, NULL, 0, poll->arena);
 
 	if (poll->skipped.n_damaged == 0)
 		poll->skipped.why = unusable.cause;
@@ -511,8 +514,9 @@ enum code poll_store(const struct poll *poll, struct err *err)
 	warn_of_foreign_roots(poll, poll->update);
 	log_info("Bundle refreshed", SUBSYSTEM, KV("trust_domain", facts->td));
 	if (!bundle_has_keys(poll->update))
-		log_warn("Federated trust domain no longer publishes any SVID keys; its SVIDs are no longer trusted",
-			 SUBSYSTEM, KV("trust_domain", facts->td), KV("bundle_endpoint_url", facts->url));
+		log_warn(
+			"Federated trust domain no longer publishes a usable SVID key; its SVIDs are no longer trusted",
+			SUBSYSTEM, KV("trust_domain", facts->td), KV("bundle_endpoint_url", facts->url));
 	return CODE_OK;
 }
 

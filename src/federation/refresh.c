@@ -306,7 +306,8 @@ static void record_result(struct partner *partner, const struct poll *poll, enum
 	pthread_mutex_lock(&partner->refresher->lock);
 	if (rc == CODE_OK) {
 		*status = (struct refresh_status){ .current_ms = now_ms };
-		err_set(&partner->skipped, CODE_INVALID_ARGUMENT, "%s", poll->skipped.why);
+		err_set(&partner->skipped, CODE_INVALID_ARGUMENT, "%s",
+			poll->skipped.n_damaged > 0 ? poll->skipped.why : poll->skipped.unsupported ?: "");
 	} else {
 		status->failing_ms = status->failing_ms ?: now_ms;
 		status->failed_ms = now_ms;

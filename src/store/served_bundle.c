@@ -50,19 +50,13 @@ struct issuers {
 /* The issuers of the chains of all CAs that nodes use or have prepared. */
 static enum code read_issuers(struct view *view, struct arena *arena, struct issuers *out, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	bool row;
+	Pb__Journal **journals;
+	size_t n_journals;
 
-	TRY(query_open(view->db, SQL_JOURNAL_ALL, &q, err));
-	for (;;) {
-		Pb__Journal *journal;
-
-		TRY(query_step(&q, &row, err));
-		if (!row)
-			return CODE_OK;
-		journal = message_unpack(&pb__journal__descriptor, column_blob(&q, 1), arena);
-		for (size_t i = 0; journal != NULL && i < journal->n_x509; i++) {
-			const Pb__Journal__X509Authority *ca = journal->x509[i];
+	TRY(view_journals(view, arena, &journals, &n_journals, err));
+	for (size_t k = 0; k < n_journals; k++) {
+		for (size_t i = 0; i < journals[k]->n_x509; i++) {
+			const Pb__Journal__X509Authority *ca = journals[k]->x509[i];
 			size_t n = ca->n_upstream_chain;
 			struct span name;
 
@@ -71,6 +65,7 @@ static enum code read_issuers(struct view *view, struct arena *arena, struct iss
 				ARENA_PUSH(arena, out->names, out->n, name);
 		}
 	}
+	return CODE_OK;
 }
 
 static enum code remove_unusable(struct view *view, struct verdict *verdict, Pb__Bundle *bundle, struct arena *arena,
@@ -79,14 +74,15 @@ static enum code remove_unusable(struct view *view, struct verdict *verdict, Pb_
 	struct issuers issuers = { 0 };
 	Pb__Bundle copy = *bundle;
 	OWN_QUERY meta = { 0 };
-	bool row;
+	bool row, is_local;
 
-	if (bundle_filter(&copy, NULL, 0, arena).n == 0)
+	if (bundle_filter(&copy, false, NULL, 0, arena).n == 0)
 		return CODE_OK;
 	TRY(query_first(view->db, SQL_META_GET, NULL, &meta, &row, err));
-	if (row && strcmp(verdict->td, column_text(&meta, 0)) == 0) /* the local trust domain */
+	is_local = row && strcmp(verdict->td, column_text(&meta, 0)) == 0;
+	if (is_local)
 		TRY(read_issuers(view, arena, &issuers, err));
-	buf_puts(&verdict->cause, bundle_filter(bundle, issuers.names, issuers.n, arena).cause);
+	buf_puts(&verdict->cause, bundle_filter(bundle, !is_local, issuers.names, issuers.n, arena).cause);
 	return CODE_OK;
 }
 

@@ -186,5 +186,7 @@ enum code view_members(struct view *view, struct arena *arena, Pb__Member ***out
 #define JOURNAL_OF_SPIRE "spire"
 /* The CA journal of a node; NOT_FOUND before the first. */
 enum code view_journal(struct view *view, const char *node, struct arena *arena, Pb__Journal **out, struct err *err);
+/* All readable journals, also those of former nodes. Records (store/record.h) appear as journals without a key. */
+enum code view_journals(struct view *view, struct arena *arena, Pb__Journal ***out, size_t *n, struct err *err);
 
 #endif

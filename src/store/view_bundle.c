@@ -116,3 +116,23 @@ enum code view_journal(struct view *view, const char *node, struct arena *arena,
 	*out = journal;
 	return CODE_OK;
 }
+
+enum code view_journals(struct view *view, struct arena *arena, Pb__Journal ***out, size_t *n, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	*out = NULL;
+	*n = 0;
+	TRY(query_open(view->db, SQL_JOURNAL_ALL, &q, err));
+	for (;;) {
+		Pb__Journal *journal;
+
+		TRY(query_step(&q, &row, err));
+		if (!row)
+			return CODE_OK;
+		journal = message_unpack(&pb__journal__descriptor, column_blob(&q, 1), arena);
+		if (journal != NULL)
+			ARENA_PUSH(arena, *out, *n, journal);
+	}
+}

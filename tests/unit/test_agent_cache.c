@@ -261,9 +261,11 @@ CACHE_TEST(the_key_set_of_a_bundle_has_only_jwt_keys)
 	CHECK_HAS(jwks, "\"kid\": \"one\"");
 	CHECK(strstr(jwks, "x5c") == NULL);
 
-	bundle->jwt_authorities[0]->public_key = pb_bytes(span_of("not a key"));
+	add_to_bundle(bundle, new_ca("two"))->jwt_authorities[0]->public_key = pb_bytes(span_of("not a key"));
 	cache_put_bundle(cache, bundle);
-	CHECK_STR(text_of(bundle_jwks(cache_bundle(cache, TD))), "{\"keys\":[]}");
+	jwks = text_of(bundle_jwks(cache_bundle(cache, TD)));
+	CHECK_HAS(jwks, "\"kid\": \"two\"");
+	CHECK(strstr(jwks, "\"one\"") == NULL);
 }
 
 /* --- JWT-SVIDs --- */

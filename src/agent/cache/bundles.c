@@ -10,6 +10,7 @@
 #include "bundle/bundle_filter.h"
 #include "bundle/jwks.h"
 #include "ca/der.h"
+#include "ca/trust_check.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
 
@@ -169,6 +170,18 @@ struct bundle *bundle_new_empty(const char *name, struct arena *arena)
 	return bundle;
 }
 
+/* A SPIRE server can send a key for which a workload would reject the JWT bundles of all trust domains. */
+static bool is_servable(const struct bundle *bundle, const Pb__JWTKey *key)
+{
+	struct err err = { 0 };
+
+	if (trust_check_key(pb_span(key->public_key), &err) == CODE_OK)
+		return true;
+	log_warn("Skipped an unusable JWT key in a bundle", KV("trust_domain_id", bundle->id), KV("kid", key->key_id),
+		 KV("error", err.text));
+	return false;
+}
+
 struct span bundle_jwks(struct bundle *bundle)
 {
 	Pb__Bundle keys = *bundle->message;
@@ -180,7 +193,8 @@ struct span bundle_jwks(struct bundle *bundle)
 	keys.n_x509_authorities = keys.n_jwt_authorities = 0;
 	keys.jwt_authorities = NULL;
 	for (size_t i = 0; i < bundle->message->n_jwt_authorities; i++)
-		if (is_unexpired(bundle, bundle->message->jwt_authorities[i]))
+		if (is_unexpired(bundle, bundle->message->jwt_authorities[i]) &&
+		    is_servable(bundle, bundle->message->jwt_authorities[i]))
 			ARENA_PUSH(bundle->arena, keys.jwt_authorities, keys.n_jwt_authorities,
 				   bundle->message->jwt_authorities[i]);
 	if (jwks_write(&keys, JWKS_PLAIN, &text, &err) != CODE_OK) { /* the bundles of others are served all the same */

@@ -55,6 +55,8 @@ def bundles_emptied(w):
     s.refresh(td)
     same("roots", s.roots(td), [])
     relate(s, "new.test", web.base + "/")
+    has("a first document", s.refresh("new.test", code=None)[2], "no SVID key in the fetched document is supported")
+    web.serve("/", {"keys": [{"use": "later", "kty": "EC"}]})
     status, out, err = s.refresh("new.test", code=None)
     check(status == 1 and "check that the URL is a SPIFFE bundle endpoint" in err,
           "a first document without a key for SVIDs: %r" % err)
