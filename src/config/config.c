@@ -389,7 +389,8 @@ static enum code check_keys(struct check *c, struct err *err)
 	const struct raw_server *server = &c->raw->server;
 	struct config *out = c->out;
 
-	TRY(check_key_type(c, "ca_key_type", server->ca_key_type, &out->ca_key_type, err));
+	if (server->ca_key_type != NULL)
+		TRY(check_key_type(c, "ca_key_type", server->ca_key_type, &out->ca_key_type, err));
 	out->jwt_key_type = out->ca_key_type;
 	if (server->jwt_key_type != NULL)
 		TRY(check_key_type(c, "jwt_key_type", server->jwt_key_type, &out->jwt_key_type, err));

@@ -162,7 +162,7 @@ struct config {
 	int64_t ca_ttl_s, default_x509_svid_ttl_s, default_jwt_svid_ttl_s;
 	int64_t max_absence_s;                  /* 0: agents and partners cannot return */
 	int64_t agent_ttl_s;                    /* never 0: defaults to default_x509_svid_ttl_s */
-	const char *ca_key_type, *jwt_key_type; /* "rsa-2048" "rsa-4096" "ec-p256" "ec-p384" */
+	const char *ca_key_type, *jwt_key_type; /* such as "ec-p256"; NULL: see authority/key_choice.h */
 	struct config_ca_subject ca_subject;
 	const char *jwt_issuer;                     /* NULL: no iss */
 	bool disable_jwt_svids, require_pq_kem, agent_id_as_selector, refuses_nonconforming_ids;

@@ -213,10 +213,12 @@ static const struct option server_options[] = {
 	OPT(STRING, raw_server, ca_ttl, "ca_ttl", "24h",
 	    "Lifetime of CA certificates and JWT keys. It also limits how long a backup stays usable. See "
 	    "docs/operate/ca-rotation.md and docs/operate/backup-restore.md"),
-	OPT(STRING, raw_server, ca_key_type, "ca_key_type", "ec-p256",
-	    "Key type of new CAs: `rsa-2048`, `rsa-4096`, `ec-p256` or `ec-p384`"),
+	OPT(STRING, raw_server, ca_key_type, "ca_key_type", NULL,
+	    "Key type of new CAs: `rsa-2048`, `rsa-4096`, `ec-p256` or `ec-p384`. Default: the type of the current CA, "
+	    "or `ec-p256` in a new trust domain"),
 	OPT(STRING, raw_server, jwt_key_type, "jwt_key_type", NULL,
-	    "Key type of new JWT keys, with the same values as `ca_key_type`. Default: `ca_key_type`"),
+	    "Key type of new JWT keys, with the same values as `ca_key_type`. Default: `ca_key_type` if that is set, "
+	    "and otherwise the type of the current JWT key"),
 	BLOCK(BLOCK, raw_server, ca_subject, "ca_subject", &section_ca_subject,
 	      "Subject of CA certificates. Default: `C=US, O=SPIFFE`"),
 	OPT(STRING, raw_server, jwt_issuer, "jwt_issuer", NULL,

@@ -22,8 +22,7 @@ TEST(a_small_file_has_the_defaults)
 	CHECK_NUM(config.default_x509_svid_ttl_s, 3600);
 	CHECK_NUM(config.default_jwt_svid_ttl_s, 300);
 	CHECK_NUM(config.agent_ttl_s, 3600);
-	CHECK_STR(config.ca_key_type, "ec-p256");
-	CHECK_STR(config.jwt_key_type, "ec-p256");
+	CHECK(config.ca_key_type == NULL && config.jwt_key_type == NULL);
 	CHECK_STR(config.ca_subject.country.items[0], "US");
 	CHECK_STR(config.ca_subject.organization.items[0], "SPIFFE");
 	CHECK(config.ca_subject.common_name == NULL && config.jwt_issuer == NULL);
@@ -253,6 +252,8 @@ TEST(mistakes_have_the_texts_of_spire)
 		  "error parsing proxy_protocol_trusted_cidrs: invalid CIDR address: 10.0.0.1" },
 		{ SERVER("ca_key_type = \"dsa\""), "error parsing ca_key_type: key type \"dsa\" is unknown; must be "
 						   "one of [rsa-2048, rsa-4096, ec-p256, ec-p384]" },
+		{ SERVER("ca_key_type = \"ml-dsa-65\""), "Trefoil does not sign with ML-DSA" },
+		{ SERVER("jwt_key_type = \"ML-DSA-44\""), "Trefoil does not sign with ML-DSA" },
 		{ SERVER("jwt_key_type = \"dsa\""),
 		  "error parsing jwt_key_type: key type \"dsa\" is unknown; must be one of " },
 		{ SERVER("prune_attested_nodes_expired_for = \"x\""),

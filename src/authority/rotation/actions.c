@@ -176,14 +176,16 @@ static enum code self_sign(struct rotation *r, const struct key *key, int64_t no
 
 /* A key can cost money in a KMS, so a retry takes the key of the failed attempt. The key itself may be what fails, so
  * it is replaced after a while. */
-static enum code make_key(struct rotation *r, struct slot *slot, enum key_type type, struct err *err)
+static enum code make_key(struct rotation *r, struct slot *slot, enum authority_kind kind, struct err *err)
 {
 	struct unused_key *unused = &slot->unused;
 	int64_t age_s = replica_now_ms(r->server->replica) / 1000 - unused->created_at_s;
+	enum key_type type;
 
 	if (unused->key != NULL && llabs(age_s) < r->server->config->ca_ttl_s / KEYS_PER_CA_TTL)
 		return CODE_OK;
 	slot_drop_unused_key(slot);
+	TRY(rotate_key_type(r, kind, &type, err));
 	TRY(key_manager_prepare(r->keys, slot->key_id, type, &unused->key, err));
 	unused->created_at_s = replica_now_ms(r->server->replica) / 1000;
 	return CODE_OK;
@@ -204,7 +206,7 @@ static enum code make_x509(struct rotation *r, struct slot *slot, struct arena *
 	struct x509_facts facts;
 	int64_t now_s;
 
-	TRY(make_key(r, slot, r->x509_type, err));
+	TRY(make_key(r, slot, AUTHORITY_X509, err));
 	key = slot->unused.key;
 	if (rotate_has_upstream(r)) {
 		TRY(rotate_mint(r, slot->key_id, key, arena, minted, err));
@@ -248,7 +250,7 @@ static enum code make_jwt(struct rotation *r, struct slot *slot, struct err *err
 {
 	struct unused_key *unused = &slot->unused;
 
-	TRY(make_key(r, slot, r->jwt_type, err));
+	TRY(make_key(r, slot, AUTHORITY_JWT, err));
 	if (unused->kid[0] == '\0')
 		jwt_new_kid(unused->kid);
 	TRY(jwt_authority_new(unused->key, unused->kid, unused->created_at_s + r->server->config->ca_ttl_s, &slot->jwt,

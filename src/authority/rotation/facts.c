@@ -2,6 +2,7 @@
 /* Collects the facts for rotation_decide, and reports this node's part of them to the other members. */
 #include "authority/rotation/inside.h"
 
+#include "authority/key_choice.h"
 #include "authority/sign.h"
 #include "authority/sign_stall.h"
 #include "availability/availability.h"
@@ -159,6 +160,19 @@ static enum code read_stored(struct rotation *r, const char *node, struct arena 
 	rc = view_journal(view, node, arena, &stored, err);
 	*out = stored ?: &none;
 	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+}
+
+enum code rotate_key_type(struct rotation *r, enum authority_kind kind, enum key_type *out, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	Pb__Journal **all;
+	size_t n;
+
+	TRY(view_open(r->reader, &view, err));
+	TRY(view_journals(view, arena, &all, &n, err));
+	*out = key_choice(r->server->config, kind, journal_message(r->journal), all, n);
+	return CODE_OK;
 }
 
 /* One command stores both kinds, so it must not undo a late activation of the other kind. */

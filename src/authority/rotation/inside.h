@@ -36,7 +36,6 @@ struct rotation {
 	struct loop *loop;
 	struct reader *reader;
 	struct key_manager *keys;
-	enum key_type x509_type, jwt_type;
 	struct slots x509, jwt;
 	struct journal *journal;
 	bool running; /* the start is over, so each wait has a deadline */
@@ -117,6 +116,7 @@ enum code rotate_collect(struct rotation *r, struct slots *slots, struct rotatio
 const char *rotate_find_abandoned(struct rotation *r, const struct slots *slots); /* its ID, or NULL */
 /* FAILED_PRECONDITION: by the last facts, this node lacks the UpstreamAuthority of the other members. */
 enum code rotate_check_upstream_block(const struct rotation *r, struct err *err);
+enum code rotate_key_type(struct rotation *r, enum authority_kind kind, enum key_type *out, struct err *err);
 void rotate_report(struct rotation *r);
 
 /* --- trust.c --- */

@@ -136,12 +136,14 @@ static enum code sign_server_svid(struct rotation *r, struct err *err)
 					.ttl_s = server_svid_ttl_s(r) };
 	const struct config_istio *istio = r->server->config->istio;
 	struct signed_x509 svid;
+	enum key_type type;
 
 	if (istio != NULL) { /* its proxies look for the name that they have dialled; agents look at the URI */
 		request.dns_names = istio->dns_names.items;
 		request.n_dns_names = istio->dns_names.n;
 	}
-	TRY(new_pair(r->x509_type, &key, err));
+	TRY(rotate_key_type(r, AUTHORITY_X509, &type, err));
+	TRY(new_pair(type, &key, err));
 	request.now_s = replica_now_ms(r->server->replica) / 1000;
 	TRY(key_public_der(key, &spki, err));
 	request.spki = (struct span){ spki.data, spki.len };

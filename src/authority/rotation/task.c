@@ -33,12 +33,9 @@ enum code rotation_new(struct server *server, struct loop *loop, struct key_mana
 		       struct err *err)
 {
 	struct rotation *r;
-	enum key_type x509_type, jwt_type;
 	struct reader *reader, *signers_reader;
 	enum code rc;
 
-	TRY(key_type_parse(server->config->ca_key_type, &x509_type, err));
-	TRY(key_type_parse(server->config->jwt_key_type, &jwt_type, err));
 	TRY(replica_reader(server->replica, &reader, err));
 	rc = replica_reader(server->replica, &signers_reader, err);
 	if (rc != CODE_OK) {
@@ -52,8 +49,6 @@ enum code rotation_new(struct server *server, struct loop *loop, struct key_mana
 	r->signers_reader = signers_reader;
 	pthread_mutex_init(&r->signers_lock, NULL);
 	r->keys = keys;
-	r->x509_type = x509_type;
-	r->jwt_type = jwt_type;
 	r->journal = journal_new();
 	slots_init(&r->x509, AUTHORITY_X509);
 	slots_init(&r->jwt, AUTHORITY_JWT);
