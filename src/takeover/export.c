@@ -76,6 +76,7 @@ static enum code put_entry(const struct entry_row *row, void *ctx, struct err *e
 	TRY(spire_put_entry(e->to, entry, &lost, err));
 	e->out->lost_attributes += lost != 0;
 	e->out->lost_fields |= lost;
+	e->out->with_attributes += entry->additional_attributes != NULL;
 	return put_token_of(e, entry->parent_id->path, err);
 }
 

@@ -8,8 +8,9 @@ struct export_report {
 	uint64_t revision;
 	uint64_t entries, agents, bundles, relationships, tokens;
 	uint64_t lost_tokens;     /* the state has their digests alone */
-	uint64_t lost_attributes; /* entries that set a field for which schema 23 has no column */
+	uint64_t lost_attributes; /* entries that set a field for which the export has no column */
 	uint32_t lost_fields;     /* the set of those fields (proto/mask.h) */
+	uint64_t with_attributes; /* entries whose additional attributes only SPIRE 1.15 and later read */
 	uint64_t lost_roles;
 	bool lost_history;
 	struct signers signers;

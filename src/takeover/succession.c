@@ -6,6 +6,8 @@
 #include "authority/upstream.h"
 #include "base/clock.h"
 #include "ca/chain.h"
+#include "ca/ml_dsa.h"
+#include "proto/pb.h"
 #include "takeover/publish.h"
 
 #include <libgen.h>
@@ -157,6 +159,38 @@ static void add_journal_file(const struct config *config, const struct keys *key
 		all[i] = (*rows)[i];
 	all[(*n)++] = file;
 	*rows = all;
+}
+
+static bool is_current(Pb__Journal__Status status, int64_t not_after_s)
+{
+	return status != PB__JOURNAL__STATUS__OLD && clock_wall_s() < not_after_s;
+}
+
+static bool uses_ml_dsa(const Pb__Journal *journal)
+{
+	for (size_t i = 0; i < journal->n_x509; i++)
+		if (is_current(journal->x509[i]->status, journal->x509[i]->not_after) &&
+		    ml_dsa_of_cert(pb_span(journal->x509[i]->certificate), NULL))
+			return true;
+	for (size_t i = 0; i < journal->n_jwt; i++)
+		if (is_current(journal->jwt[i]->status, journal->jwt[i]->not_after) &&
+		    ml_dsa_of_key(pb_span(journal->jwt[i]->public_key), NULL))
+			return true;
+	return false;
+}
+
+enum code succession_check_algorithms(struct spire *spire, struct arena *arena, struct err *err)
+{
+	Pb__SnapshotJournal *rows;
+	size_t n;
+
+	TRY(spire_read_journals(spire, arena, &rows, &n, err));
+	for (size_t i = 0; i < n; i++)
+		if (uses_ml_dsa(rows[i].journal))
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "SPIRE has an active or prepared ML-DSA key, and " ML_DSA_REFUSAL
+				       "; " ML_DSA_REMEDY);
+	return CODE_OK;
 }
 
 enum code succession_find(const struct config *config, struct spire *spire, const Pb__Bundle *bundle, const struct keys *keys,

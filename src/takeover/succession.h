@@ -28,6 +28,8 @@ struct succession {
 	size_t n_others;              /* journals */
 	const char *why_none;
 };
+/* FAILED_PRECONDITION: a SPIRE server signs with ML-DSA, or is about to, so Trefoil could not verify its agents. */
+enum code succession_check_algorithms(struct spire *spire, struct arena *arena, struct err *err);
 enum code succession_find(const struct config *config, struct spire *spire, const Pb__Bundle *bundle, const struct keys *keys,
 			  struct arena *arena, struct succession *out, struct err *err);
 

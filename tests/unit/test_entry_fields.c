@@ -324,33 +324,22 @@ static Pb__Entry *import(const char *path, struct arena *arena)
 	return imported.entry;
 }
 
-/* Adds a column or table of a later schema, with the entry's value, as a later SPIRE would have it. */
+/* Adds a table of a later schema, with the entry's values, as a later SPIRE would have it. */
 static void add_later(struct spire *spire, const struct spire_table *table, const struct spire_column *column,
 		      const Pb__Entry *entry)
 {
-	const ProtobufCFieldDescriptor *field = spire_field(column);
-	const char *sql = arena_printf(spire->arena, "UPDATE %s SET %s = ?", table->name, column->name);
-	const char *schema = arena_printf(spire->arena, "ALTER TABLE %s ADD COLUMN %s", table->name, column->name);
+	const char *sql = arena_printf(spire->arena, "INSERT INTO %s VALUES (NULL, NULL, NULL, 1, ?)", table->name);
+	const char *schema = arena_printf(
+		spire->arena,
+		"CREATE TABLE %s (id integer primary key, created_at, updated_at, registered_entry_id, %s)",
+		table->name, column->name);
 	struct err err = { 0 };
-	size_t n = 1;
-	void **items =
-		column->type == COLUMN_TEXT || column->type == COLUMN_BLOB ? field_items(entry, field, &n) : NULL;
+	size_t n;
+	const char **items = field_items(entry, spire_field(column), &n);
 
-	if (table->later) {
-		schema = arena_printf(spire->arena,
-				      "CREATE TABLE %s (id integer primary key, created_at, updated_at, "
-				      "registered_entry_id, %s)",
-				      table->name, column->name);
-		sql = arena_printf(spire->arena, "INSERT INTO %s VALUES (NULL, NULL, NULL, 1, ?)", table->name);
-	}
 	CHECK_CODE(db_exec(&spire->db, schema, &err), CODE_OK);
-	for (size_t i = 0; i < n; i++) {
-		struct cell cell = items == NULL ? INT(field_number(entry, field)) : TEXT(items[i]);
-
-		if (column->type == COLUMN_BLOB)
-			cell = BLOB(message_pack_arena(items[i], spire->arena));
-		CHECK_CODE(spire_run(spire, sql, &cell, &err), CODE_OK);
-	}
+	for (size_t i = 0; i < n; i++)
+		CHECK_CODE(spire_run(spire, sql, CELLS(TEXT(items[i])), &err), CODE_OK);
 }
 
 TEST(every_field_is_exported_and_imported_or_reported_as_lost)
@@ -372,16 +361,15 @@ TEST(every_field_is_exported_and_imported_or_reported_as_lost)
 	}
 	CHECK_CODE(spire_put_entry(spire, entry, &lost, &err), CODE_OK);
 	CHECK_CODE(spire_commit(spire, &err), CODE_OK);
-	CHECK_NUM(lost & ((2u << RELEASED_FIELDS) - 1), 1u << ENTRY_ATTRIBUTES);
+	CHECK_NUM(lost & ((2u << RELEASED_FIELDS) - 1), 0);
 	check_same_fields(import(path, arena), entry, ~lost);
 	check_same_fields(import(path, arena), &none, lost);
 
 	for (const struct spire_table *table = spire_tables; table->name != NULL; table++)
 		for (const struct spire_column *column = table->columns; column->name != NULL; column++)
-			if (column->field != NULL && (column->later || table->later)) {
+			if (column->field != NULL && table->later) {
 				lost &= ~(1u << named(&pb__entry__descriptor, column->field)->id);
 				add_later(spire, table, column, entry);
 			}
-	CHECK(!mask_has(lost, ENTRY_ATTRIBUTES));
 	check_same_fields(import(path, arena), entry, ~lost);
 }

@@ -118,9 +118,7 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 
 	ENTRY_FIELDS_FOR (field)
 		if (mask_has(r->lost_fields, field->id))
-			buf_printf(&lost, "%s%s", lost.len > 0 ? ", " : "",
-				   field->id == ENTRY_ATTRIBUTES ? "-disableX509SVIDPrefetch and -jwtSVIDIncludeJTI"
-								 : field->name);
+			buf_printf(&lost, "%s%s", lost.len > 0 ? ", " : "", field->name);
 	move_print(out, "Exported", "revision %" PRIu64 " to %s", r->revision, where);
 	move_print(out, "Counts",
 		   "entries %" PRIu64 ", agents %" PRIu64 ", federated bundles %" PRIu64 ", relationships %" PRIu64
@@ -140,6 +138,11 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 	if (r->lost_attributes > 0)
 		move_print(out, "Lost", "%s settings of %" PRIu64 " %s", buf_text(&lost), r->lost_attributes,
 			   cli_plural(r->lost_attributes, "entry", "entries"));
+	if (r->with_attributes > 0)
+		move_print(out, "Before 1.15",
+			   "SPIRE ignores the -disableX509SVIDPrefetch and -jwtSVIDIncludeJTI settings of %" PRIu64
+			   " %s",
+			   r->with_attributes, cli_plural(r->with_attributes, "entry", "entries"));
 	if (r->lost_roles > 0)
 		move_print(out, "Lost", "%" PRIu64 " %s; SPIRE has no roles, and denies the calls of their members",
 			   r->lost_roles, cli_plural(r->lost_roles, "role", "roles"));

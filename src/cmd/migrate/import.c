@@ -134,6 +134,8 @@ static enum code look(const struct import_options *o, struct arena *arena, struc
 	TRY(rc);
 	if (report->before != NULL)
 		return CODE_OK;
+	if (!o->without_keys)
+		TRY(succession_check_algorithms(import->spire, arena, err));
 	TRY(keys_read(import->config, o->keys[0] == '\0' ? NULL : o->keys, arena, keys, err));
 	return succession_find(import->config, import->spire, import->survey.bundle, keys, arena, &import->succession,
 			       err);

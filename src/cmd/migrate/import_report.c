@@ -49,6 +49,11 @@ static void print_left_out(const struct survey *s, const char *columns)
 		buf_printf(&text, ", starting with %s", s->left_out.first_entry);
 	if (text.len > 0)
 		LINE("Left out", "%s", buf_text(&text));
+	text.len = 0;
+	put_count(&text, s->left_out.wit_keys, "WIT key", "WIT keys", "");
+	put_count(&text, s->left_out.wit_ttls, "WIT-SVID TTL", "WIT-SVID TTLs", "");
+	if (text.len > 0)
+		LINE("Left out", "%s; Trefoil does not issue WIT-SVIDs", buf_text(&text));
 	if (columns[0] != '\0')
 		LINE("Left out", "columns that this version does not support: %s", columns);
 }
@@ -146,18 +151,19 @@ void import_report_print_json(const struct import_report *report)
 	for (const struct preflight_warning *at = report->warnings; at != NULL; at = at->next)
 		json_write_object(&warnings, J_STR("message", printable(at->text)),
 				  J_BOOL("stops_import", at->impact == PREFLIGHT_OUTAGE));
-	print_object(stdout, J_STR("outcome", outcomes[report->outcome]),
-		     J_BOOL("done_already", report->before != NULL), J_STR("source", printable(import->name)),
-		     J_NUM("schema", about->schema), J_STR("spire_version", printable(about->version)),
-		     J_NUM("entries", s->entries), J_NUM("agents", s->agents), J_NUM("banned", s->banned),
-		     J_NUM("expired", s->expired), J_NUM("renewed", s->renewed), J_NUM("bundles", s->bundles),
-		     J_NUM("relationships", s->relationships), J_NUM("join_tokens", s->tokens),
-		     J_STR("known_by", ways[import->succession.by]),
-		     J_RAW("signs_with", move_signers_json(&import->succession.signers, arena)),
-		     J_NUM("other_journals", import->succession.n_others), J_ARRAY("cannot_go_on", J_FROM(&stranded)),
-		     J_OBJECT("left_out", J_NUM("join_tokens", s->expired_tokens),
-			      J_NUM("selectors", s->left_out.selectors), J_NUM("agents", s->left_out.agents),
-			      J_NUM("entries", s->left_out.entries), J_STR("columns", printable(about->unknown))),
-		     J_NUM("svids_hold_seconds", s->gap_s), J_ARRAY("warnings", J_FROM(&warnings)),
-		     J_STR("configuration_error", printable(report->refused != NULL ? report->refused : "")));
+	print_object(
+		stdout, J_STR("outcome", outcomes[report->outcome]), J_BOOL("done_already", report->before != NULL),
+		J_STR("source", printable(import->name)), J_NUM("schema", about->schema),
+		J_STR("spire_version", printable(about->version)), J_NUM("entries", s->entries),
+		J_NUM("agents", s->agents), J_NUM("banned", s->banned), J_NUM("expired", s->expired),
+		J_NUM("renewed", s->renewed), J_NUM("bundles", s->bundles), J_NUM("relationships", s->relationships),
+		J_NUM("join_tokens", s->tokens), J_STR("known_by", ways[import->succession.by]),
+		J_RAW("signs_with", move_signers_json(&import->succession.signers, arena)),
+		J_NUM("other_journals", import->succession.n_others), J_ARRAY("cannot_go_on", J_FROM(&stranded)),
+		J_OBJECT("left_out", J_NUM("join_tokens", s->expired_tokens), J_NUM("selectors", s->left_out.selectors),
+			 J_NUM("agents", s->left_out.agents), J_NUM("entries", s->left_out.entries),
+			 J_NUM("wit_keys", s->left_out.wit_keys), J_NUM("wit_svid_ttls", s->left_out.wit_ttls),
+			 J_STR("columns", printable(about->unknown))),
+		J_NUM("svids_hold_seconds", s->gap_s), J_ARRAY("warnings", J_FROM(&warnings)),
+		J_STR("configuration_error", printable(report->refused != NULL ? report->refused : "")));
 }

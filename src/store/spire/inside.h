@@ -18,7 +18,10 @@ struct spire_table {
 		/* The field of Entry that the column holds. Outside registered_entries, this is a repeated string
 		 * with a row for each value, and the table has the columns of dns_names. */
 		const char *field;
-		bool later; /* SPIRE_SCHEMA lacks the column: it is imported if present, and not exported */
+		/* SPIRE_SCHEMA lacks the column, so it is imported if present. It is exported if it has a field: an
+		 * older SPIRE ignores it, and a later one adds only the missing columns. Later columns come last, and
+		 * those with a field precede the others. */
+		bool later;
 	} columns[COLUMNS_MAX];
 	bool is_hint; /* for SPIRE's caches: not read, and left empty */
 	bool later;   /* as for a column */

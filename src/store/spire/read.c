@@ -111,6 +111,18 @@ static bool is_listed_as_tainted(struct span blob, const ProtobufCBinaryData *ro
 	return false;
 }
 
+/* Unlike a tainted key in the same field, a WIT key has an ID. */
+static uint64_t count_wit_keys(struct span blob)
+{
+	enum { LIST = 6, KEY_ID = 2 };
+	struct span item, id;
+	uint64_t n = 0;
+
+	while (message_next(&blob, LIST, &item))
+		n += message_next(&item, KEY_ID, &id);
+	return n;
+}
+
 static enum code read_bundle(struct reading *r, const struct query *q, struct err *err)
 {
 	const char *name = column_text(q, 0);
@@ -128,6 +140,7 @@ static enum code read_bundle(struct reading *r, const struct query *q, struct er
 			return spire_damaged(r->spire, "cannot parse a certificate in the bundle of ", name, err);
 		root->tainted |= is_listed_as_tainted(column_blob(q, 1), &root->asn1);
 	}
+	r->left->wit_keys += count_wit_keys(column_blob(q, 1));
 	return put(r, SNAPSHOT_BUNDLE, bundle, err);
 }
 
@@ -224,15 +237,14 @@ static enum code read_entry(struct reading *r, const struct query *q, struct err
 	return CODE_OK;
 }
 
-static enum code count_orphans(struct reading *r, struct err *err)
+static enum code count_rows(struct reading *r, const char *sql, uint64_t *out, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(spire_query_once(r->spire, "SELECT count(*) FROM selectors WHERE NOT EXISTS (SELECT 1 FROM registered_entries e WHERE e.id = registered_entry_id)",
-			     &q, err));
+	TRY(spire_query_once(r->spire, sql, &q, err));
 	TRY(query_step(&q, &row, err));
-	r->left->selectors = (uint64_t)column_int(&q, 0);
+	*out = (uint64_t)column_int(&q, 0);
 	return CODE_OK;
 }
 
@@ -333,5 +345,11 @@ enum code spire_read(struct spire *spire, const char *trust_domain, const struct
 	*left = (struct spire_left_out){ 0 };
 	for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++)
 		TRY(read_part(&r, &parts[i], err));
-	return count_orphans(&r, err);
+	if (has_column(spire, "registered_entries", "wit_svid_ttl"))
+		TRY(count_rows(&r, "SELECT count(*) FROM registered_entries WHERE wit_svid_ttl > 0", &left->wit_ttls,
+			       err));
+	return count_rows(&r,
+			  "SELECT count(*) FROM selectors"
+			  " WHERE NOT EXISTS (SELECT 1 FROM registered_entries e WHERE e.id = registered_entry_id)",
+			  &left->selectors, err);
 }

@@ -47,6 +47,7 @@ struct spire_left_out {
 	uint64_t entries; /* of another trust domain, or not well formed */
 	const char *first_entry;
 	uint64_t agents, selectors; /* of another trust domain; without their entry */
+	uint64_t wit_keys, wit_ttls; /* in all bundles; entries that have such a TTL */
 };
 
 /* Bundles, relationships, entries in the order of their creation, agents, join tokens. */
@@ -65,7 +66,7 @@ enum code spire_read_journal_file(const char *path, struct arena *arena, Pb__Sna
 enum code spire_create(const char *path, struct spire **out, struct err *err);
 enum code spire_put_bundle(struct spire *spire, const Pb__Bundle *bundle, struct err *err); /* before the entries that name it */
 enum code spire_put_relationship(struct spire *spire, const Pb__FederationRelationship *relationship, struct err *err);
-/* *lost: the set (proto/mask.h) of the fields that the entry sets and SPIRE_SCHEMA cannot hold. */
+/* *lost: the set (proto/mask.h) of the fields that the entry sets and the export cannot hold. */
 enum code spire_put_entry(struct spire *spire, const Pb__Entry *entry, uint32_t *lost, struct err *err);
 struct agent_record;
 enum code spire_put_agent(struct spire *spire, const struct agent_record *agent, Pb__Selector *const *selectors, size_t n,

@@ -54,16 +54,60 @@ static void put_value(struct buf *out, enum spire_dialect dialect, enum column_t
 	}
 }
 
+/* Runs the statement only if the database has the column. */
+static void print_if_present(const char *table, const char *column, const char *statement, enum spire_dialect dialect,
+			     FILE *out)
+{
+	OWN_BUF block = { 0 }, quoted = { 0 };
+
+	if (dialect == SPIRE_POSTGRES) {
+		buf_printf(&block, "BEGIN %s; EXCEPTION WHEN undefined_column THEN NULL; END", statement);
+		put_text(&quoted, dialect, buf_text(&block));
+		fprintf(out, "DO %s;\n", buf_text(&quoted));
+		return;
+	}
+	put_text(&quoted, dialect, statement);
+	fprintf(out,
+		"SET @later = IF(EXISTS(SELECT 1 FROM information_schema.columns WHERE table_schema = DATABASE() AND "
+		"table_name = '%s' AND column_name = '%s'), %s, 'DO 0');\nPREPARE later FROM @later;\nEXECUTE later;\n",
+		table, column, buf_text(&quoted));
+}
+
+/* The export cannot know the database's schema. Each statement sets one value in up to 10,000 rows. */
+static enum code print_later_column(struct spire *spire, const char *table, const struct spire_column *column,
+				    enum spire_dialect dialect, FILE *out, struct err *err)
+{
+	const char *sql = arena_printf(spire->arena,
+				       "SELECT %s, group_concat(id) FROM %s WHERE %s NOT NULL GROUP BY 1, id / 10000",
+				       column->name, table, column->name);
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	TRY(spire_query_once(spire, sql, &q, err));
+	for (;;) {
+		OWN_BUF update = { 0 };
+
+		TRY(query_step(&q, &row, err));
+		if (!row)
+			return CODE_OK;
+		buf_printf(&update, "UPDATE %s SET %s = ", table, column->name);
+		put_value(&update, dialect, column->type, &q, 0);
+		buf_printf(&update, " WHERE id IN (%s)", column_text(&q, 1));
+		print_if_present(table, column->name, buf_text(&update), dialect, out);
+	}
+}
+
 static enum code print_table(struct spire *spire, const struct spire_table *table, enum spire_dialect dialect, FILE *out, struct err *err)
 {
 	OWN_BUF names = { 0 };
 	OWN_BUF rows = { 0 };
 	OWN_QUERY q = { 0 };
 	bool row = true;
-	int n;
+	int n = 0;
 
 	TRY(spire_query_once(spire, arena_printf(spire->arena, "SELECT * FROM %s ORDER BY rowid", table->name), &q, err));
-	n = sqlite3_column_count(q.statement);
+	while (table->columns[n].name != NULL && !table->columns[n].later)
+		n++;
 	for (int i = 0; i < n; i++)
 		buf_printf(&names, "%s%s", i == 0 ? "" : ", ", table->columns[i].name);
 	fprintf(out, "DELETE FROM %s;\n", table->name);
@@ -78,6 +122,8 @@ static enum code print_table(struct spire *spire, const struct spire_table *tabl
 			rows.len = 0;
 		}
 	}
+	for (const struct spire_column *later = &table->columns[n]; later->field != NULL; later++)
+		TRY(print_later_column(spire, table->name, later, dialect, out, err));
 	/* Never down: a sequence is not rolled back with its transaction. */
 	if (dialect == SPIRE_POSTGRES && table->columns[0].type == COLUMN_ID)
 		fprintf(out, "DO $$BEGIN PERFORM setval(s, greatest(nextval(s), (SELECT max(id) FROM %s))) FROM pg_get_serial_sequence('%s', 'id') s; END$$;\n",

@@ -28,7 +28,8 @@ const struct spire_table spire_tables[] = {
 	    { "store_svid", COLUMN_BOOL, "store_svid" },
 	    { "hint", COLUMN_TEXT, "hint" },
 	    { "jwt_svid_ttl", COLUMN_INT, "jwt_svid_ttl" },
-	    { "additional_attributes", COLUMN_BLOB, "additional_attributes", .later = true } } },
+	    { "additional_attributes", COLUMN_BLOB, "additional_attributes", .later = true },
+	    { "wit_svid_ttl", COLUMN_INT, .later = true } } },
 	{ "selectors",
 	  { ROW, { "registered_entry_id", COLUMN_INT }, { "type", COLUMN_TEXT }, { "value", COLUMN_TEXT } } },
 	{ "dns_names", { ROW, { "registered_entry_id", COLUMN_INT }, { "value", COLUMN_TEXT, "dns_names" } } },
@@ -57,7 +58,8 @@ const struct spire_table spire_tables[] = {
 	  { ROW,
 	    { "data", COLUMN_BLOB },
 	    { "active_x509_authority_id", COLUMN_TEXT },
-	    { "active_jwt_authority_id", COLUMN_TEXT } } },
+	    { "active_jwt_authority_id", COLUMN_TEXT },
+	    { "journal_id", COLUMN_TEXT, .later = true } } }, /* SPIRE identifies a row without it by its id */
 	{ "registered_entries_events", { ROW, { "entry_id", COLUMN_TEXT } }, .is_hint = true },
 	{ "attested_node_entries_events", { ROW, { "spiffe_id", COLUMN_TEXT } }, .is_hint = true },
 	{ 0 },
@@ -150,7 +152,7 @@ enum code spire_check_seen(const char *name, int schema, const struct spire_tabl
 		if ((seen & 1U << i) == 0 && !table->columns[i].later && !(table->later && seen == 0))
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "\"%s\"%s lacks the column %s.%s: this version supports the datastores of SPIRE "
-				       "1.8 to 1.16",
+				       "1.8 to 1.17",
 				       name, version, table->name, table->columns[i].name);
 	return CODE_OK;
 }
@@ -171,7 +173,7 @@ enum code spire_make_tables(struct spire *spire, bool scratch, struct err *err)
 			continue;
 		buf_printf(&sql, "CREATE TABLE \"%s\" ", table->name);
 		for (const struct spire_column *column = first; column->name != NULL; column++)
-			if (scratch || !column->later)
+			if (scratch || !column->later || column->field != NULL)
 				buf_printf(&sql, "%c\"%s\" %s%s", column == first ? '(' : ',', column->name, types[column->type],
 					   column->type == COLUMN_ID && !scratch ? " autoincrement" : "");
 		if (first->type != COLUMN_ID)

@@ -33,11 +33,17 @@ enum code spire_put_relationship(struct spire *spire, const Pb__FederationRelati
 
 static struct cell cell_of(const Pb__Entry *entry, const ProtobufCFieldDescriptor *field, struct arena *arena)
 {
+	struct span blob = { 0 };
+
 	if (field->type == PROTOBUF_C_TYPE_STRING)
 		return TEXT(*(const char **)field_value(entry, field));
 	if (field->descriptor == &pb__spiffeid__descriptor)
 		return TEXT(spiffe_id_text(*(Pb__SPIFFEID **)field_value(entry, field), arena));
-	return INT(field_number(entry, field));
+	if (field->type != PROTOBUF_C_TYPE_MESSAGE)
+		return INT(field_number(entry, field));
+	if (field_is_set(entry, field))
+		blob = message_pack_arena(*(void **)field_value(entry, field), arena);
+	return BLOB(blob);
 }
 
 /* Inserts the row of registered_entries, and adds its fields to the set *written. */
@@ -52,9 +58,10 @@ static enum code put_row(struct spire *spire, const Pb__Entry *entry, uint32_t *
 	     column++) {
 		const ProtobufCFieldDescriptor *field = spire_field(column);
 
-		if (field == NULL || column->later)
+		if (field == NULL)
 			continue;
-		buf_puts(&sql, cell == cells ? "" : ", ?"); /* the first cell is ?1, created_at */
+		if (cell != cells) /* the first cell is ?1, created_at */
+			buf_puts(&sql, column->type == COLUMN_BLOB ? ", nullif(?, x'')" : ", ?");
 		*cell++ = cell_of(entry, field, arena);
 		*written |= 1u << field->id;
 	}

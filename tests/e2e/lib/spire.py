@@ -227,6 +227,9 @@ def filled(w, **more):
     s.cli("entry", "delete", "-entryID", "gone")
     for ttl in "900", "901":
         s.cli("entry", "update", "-entryID", "admin", "-spiffeID", ID + "/admin", "-parentID", ID + "/host", "-selector", "a:c", "-admin", "-x509SVIDTTL", ttl)
+    s.call("Entry.BatchUpdateEntry", {
+        "entries": [{"id": "store", "additional_attributes": {"jwt_svid_include_jti": True}}],
+        "input_mask": {"additional_attributes": True}})
     s.callers = {name: w.attest(s, s.name + "-" + name) for name in ("plain", "renewed", "banned")}
     s.cli("agent", "ban", "-spiffeID", s.callers["banned"][1])
     s.callers = {name: who for name, (who, _) in s.callers.items()}

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A trust domain moves here from stock SPIRE, and back: what is in its datastore, and what is refused. t_takeover_live.py has the other numbers."""
+from key_types import ML_DSA_CAS, ML_DSA_JWT_SPKI
 from spire import *
 from spire import refused, takes_over
 from terminal import Terminal
@@ -23,7 +24,7 @@ def sqlite(w):
     same("beside the running server", counts(s, "-check"), COUNTS)
     s.stop()
     before = tree(s.data)
-    has("-check", s.command("import", "-check"), "schema 23, last used by 1.13.3", "1 expired join token",
+    has("-check", s.command("import", "-check"), "schema 25, last used by 1.15.5", "1 expired join token",
         "stay valid for at least 6 min", "without -check")
     same("files after -check", tree(s.data), before)
     has("the report", s.move(), content["LocalAuthority.GetX509AuthorityState"]["active"]["authority_id"], "Imported")
@@ -44,18 +45,53 @@ def other_schemas(w):
     """Columns of later servers; rows that old faults have left."""
     s = filled(w)
     s.stop()
-    s.sql("""UPDATE migrations SET version = 28, code_version = '1.17.0';
+    s.sql("""UPDATE migrations SET version = 27, code_version = '1.17.0';
         ALTER TABLE ca_journals ADD journal_id varchar(255); ALTER TABLE registered_entries ADD wit_svid_ttl integer;
-        ALTER TABLE attested_node_entries ADD agent_version varchar(255); UPDATE attested_node_entries SET agent_version = '1.15.1';
-        ALTER TABLE registered_entries ADD colour text; ALTER TABLE registered_entries ADD additional_attributes blob;
+        UPDATE ca_journals SET journal_id = 'a'; UPDATE registered_entries SET wit_svid_ttl = entry_id = 'every';
+        UPDATE attested_node_entries SET agent_version = '1.15.1'; ALTER TABLE registered_entries ADD colour text;
         UPDATE registered_entries SET additional_attributes = x'1001', hint = NULL, created_at = '2020-01-01 01:00:00.5+01:00' WHERE entry_id = 'admin';
         UPDATE registered_entries SET spiffe_id = 'spiffe://other.test/a' WHERE entry_id = 'below'; DELETE FROM registered_entries WHERE entry_id = 'store'""")
-    has("the report", s.move(), "schema 28", "registered_entries.colour", "2 selectors without an entry",
-        "1 entry (malformed or of another trust domain)", "below", "registered_entries.wit_svid_ttl")
+    has("the report", s.move(), "schema 27", "does not support: registered_entries.colour\n",
+        "2 selectors without an entry", "1 entry (malformed or of another trust domain)", "below", "1 WIT-SVID TTL")
     has("the entry", s.cli("entry", "show", "-entryID", "admin", "-output", "json"), '"jwt_svid_include_jti":true', '"created_at":"1577836801"')
     has("agents", s.cli("agent", "list", "-output", "json"), "1.15.1")
     s.stop()
-    has("the way back", s.command("export", "-to", w.dir + "/back"), "-jwtSVIDIncludeJTI settings of 1 entry")
+    has("the rollback", s.command("export", "-to", w.dir + "/back"), "Before 1.15", "IncludeJTI settings of 1 entry")
+
+    s.forget()
+    s.sql("""UPDATE migrations SET version = 23; ALTER TABLE attested_node_entries DROP agent_version;
+        ALTER TABLE registered_entries DROP additional_attributes; ALTER TABLE registered_entries DROP wit_svid_ttl;
+        ALTER TABLE ca_journals DROP journal_id""")
+    has("the oldest schema", s.command("import", "-check"), "schema 23", "entries 6, agents 4")
+
+
+@takes_over("01-wit-keys")
+def wit_keys(w):
+    s = Host(w)
+    s.edit("experimental {", 'experimental { feature_flags = ["wit-svid"]')
+    s.start(60).stop()
+    s.edit(r"feature_flags = \S+", "")
+    has("the report", s.move(), "1 WIT key; Trefoil does not issue WIT-SVIDs")
+    same("the WIT keys", s.call("Bundle.GetBundle").get("wit_authorities", []), [])
+
+
+@takes_over("01-ml-dsa")
+def ml_dsa(w):
+    """SPIRE 1.16.1 can sign with ML-DSA. Such a key is in the key file, or only in the journal of another server."""
+    s = Host(w).start(60)
+    s.stop()
+    with open(s.data + "/keys.json") as f:
+        keys = json.load(f)
+    keys["keys"]["x509-CA-B"] = base64.b64encode(
+        bytes.fromhex("3034020100300b060960864801650304031104228020") + bytes(32)).decode()
+    refused(s, ["-keys", w.write("keys.json", json.dumps(keys))], "x509-CA-B", "Trefoil does not sign with ML-DSA")
+
+    def field(number, data):
+        return bytes([number << 3 | 2, len(data) & 127 | 128, len(data) >> 7]) + data
+    for journal in (field(1, field(3, base64.b64decode(ML_DSA_CAS[0]["x5c"][0])) + b"\x28\x03"),  # active
+                    field(2, field(5, ML_DSA_JWT_SPKI) + b"\x30\x02\x18\xff\xff\xff\xff\x7f")):  # prepared
+        s.sql("REPLACE INTO ca_journals(id, data) VALUES(9, x'%s')" % journal.hex())
+        refused(s, [], "Trefoil does not sign with ML-DSA", "set ca_key_type")
 
 
 def from_dumps(w, db, advice):
@@ -298,7 +334,10 @@ def and_back(w, db=None):
     s.stop()
     has("the report", s.command("export", "-to", w.dir + "/trial"), "entries 28, agents 4", "join tokens 1",
         "1 unused join token (only hashes are stored)")
+    for agent in content["Agent.ListAgents"]["agents"]:
+        agent.pop("agent_version", None)
     s.move_back().tells(content)
+    has("the entry", s.stock_cli("entry", "show", "-entryID", "store", "-output", "json"), 'include_jti":true')
     knows_its_agents(s)
     create_entry(s, "again", ID + "/host", "a:b", more=["-dns", "a.example", "-federatesWith", "spiffe://web.test"])
     same("tokens", [attests(w, s, token) for token in (s.token(), s.tokens["alias"], s.tokens["plain"])], [True, True, False])
@@ -307,6 +346,10 @@ def and_back(w, db=None):
     s.forget()
     s.move()
     s.tells(content)
+    if db:  # the export also suits a database of SPIRE 1.14
+        s.stop()
+        same("an older schema", db.run("ALTER TABLE registered_entries DROP additional_attributes;" +
+                                       s.command("export", "-sql", db.kind)), (0, "", ""))
 
 
 @takes_over("17-back-sqlite")

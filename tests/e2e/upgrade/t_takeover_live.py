@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stock agents and their workloads go on while their trust domain moves here, and back."""
 from cluster import one_cluster
+from key_types import key_bits, key_types
 from sites import Site, authority, follow, introduce, web_pair
 from spire import *
 from spire import refused, takes_over
@@ -67,6 +68,30 @@ def there_and_back(w):
     w.note = "%d fetches, none failed" % sum(served.fetches for served in both)
 
 
+def with_p384_keys(s):
+    """As with SPIRE 1.17, the file names no type."""
+    s.edit("server {", 'server { ca_key_type = "ec-p384"')
+    s.start(60).edit(" ca_key_type = .*", "")
+    return s
+
+
+@takes_over("05-three-agents")
+def three_agents(w):
+    s = with_p384_keys(Host(w))
+    all_served = [Served(w, s, name, pop=name == "pop").fetch_on() for name in ("one", "two", "pop")]
+    s.move()
+    for kind in "jwt", "x509":
+        prepared = s.prepare(kind)
+        for served in all_served:
+            served.goes_on(s)  # that sync also brings the new key
+        s.cli("localauthority", kind, "activate", "-authorityID", prepared)
+    same("the keys after a rotation", key_types(s), (384, 384, "ES384"))
+    s.move_back()
+    for served in all_served:
+        served.goes_on(s)
+        served.agent.api("validate", "jwt", "-audience", "a", "-svid", s.jwt(), code=0)
+
+
 @takes_over("05-killed-in-renewals", soak=True)
 def killed_in_renewals(w):
     """Agents that renew without a pause, so that the kill meets each step of it; and a stock one."""
@@ -113,7 +138,7 @@ def early_dump(w):
 
 
 def published(w, keys):
-    s = Host(w, keys=MEMORY).start(60)
+    s = with_p384_keys(Host(w, keys=MEMORY))
     served, down = Served(w, s, "up").fetch_on(), Served(w, s, "down").agent
     down.stop()
     refused(s, ["-check"], 'KeyManager "memory"', "-publish")
@@ -121,6 +146,7 @@ def published(w, keys):
     made = json.loads(s.command("import", "-publish", "-output", "json"))
     served.wait("the new CA", lambda: "CA #2" in served.agent.api("fetch", "x509")[1])
     has("the report", s.move(), made["x509_authority_id"], made["jwt_authority_id"])
+    same("the published keys", key_types(s), (384, 384, "ES384"))
     served.goes_on(s)
     served.agent.api("validate", "jwt", "-audience", "a", "-svid", s.jwt(), code=0)
     down.spawn().wait_log("unknown authority", 60)
@@ -173,9 +199,11 @@ def upstream(w):
     root = w.pop_authority()
     block = 'UpstreamAuthority "disk" { plugin_data { cert_file_path = "%s" key_file_path = "%s" } }' % (root, root.replace(".pem", ".key"))
     for name, keys, words in ("memory", MEMORY, "a new CA from the UpstreamAuthority"), ("disk", DISK, "keys.json"):
-        s = Host(w, name, keys=keys, plugins=block).start(60)
+        s = with_p384_keys(Host(w, name, keys=keys, plugins=block))
         served = Served(w, s, "at-" + name)
         has("the report", s.move(), words)
+        chain = s.cli("x509", "mint", "-spiffeID", ID + "/w")
+        same("the CA's key", key_bits(chain.split("-----END CERTIFICATE-----\n", 1)[1]), 384)
         served.goes_on(s)
         served.goes_on(s.move_back())
     s = Host(w, keys=MEMORY).start(60)
