@@ -133,8 +133,8 @@ def order(w):
                ("-groups *X25519:X25519MLKEM768", "group: X25519MLKEM768"),
                ("-groups *SecP256r1MLKEM768:*X25519MLKEM768", "group: X25519MLKEM768"),
                ("-groups *SecP256r1MLKEM768:X25519MLKEM768", "group: SecP256r1MLKEM768"),
-               ("-groups *P-384:*X25519", "Temp Key: X25519"),
                ("-groups *P-384:X25519", "Temp Key: ECDH, secp384r1"),
+               ("-groups *P-384:*X25519", "Temp Key: X25519"),
                ("-tls1_2", "Cipher is " + AES128)]
     endpoint = '\nfederation { bundle_endpoint { address = "127.0.0.1" port = %d profile "https_spiffe" {} } }'
     for i, block in enumerate([reverse, ""]):
