@@ -10,7 +10,8 @@
 
 /* The keys whose text is no secret in any block that has them. Add a new key only if that holds for it. */
 static const char public_keys[] =
-	" abandon_authorities address admin_ids advertise agent_path_template agent_ttl allow allowed_groups"
+	" abandon_authorities address admin_ids advertise agent_path_template agent_svid_key_type agent_ttl allow"
+	" allowed_groups cluster_trust_bundle_name signer_name"
 	" allowed_node_label_keys allowed_pod_label_keys AllowedLabels AllowedPrefixes api_advertise api_service_label"
 	" audience authority_spread authorized_spiffe_ids bind_address bind_port BlockedLabels BlockedPrefixes"
 	" bootstrap_bundle_format bootstrap_bundle_path bucket bucket_name bundle_endpoint_url bundle_file_path"
