@@ -6,6 +6,7 @@ import re
 import time
 
 from consumers import host_agent, mint_peer
+from key_types import ML_DSA_CAS
 from lib import OWN_UID, same
 from sites import Site, authority, web_pair
 from web import Web
@@ -70,6 +71,10 @@ class Partner:
 
     def has_only_cas(self):
         self.store("x509_authorities")
+
+    def adds_ml_dsa_cas(self):
+        cas = [{"asn1": ca["x5c"][0]} for ca in ML_DSA_CAS]
+        self.store("jwt_authorities", x509_authorities=cas + self.keys["x509_authorities"])
 
     def expires(self, seconds=2):
         """The peer's certificate outlives its CA, as one from a stolen key would. No write marks the moment."""

@@ -43,7 +43,7 @@ def start_consumer(w, partner, start):
 def follows(w, start, **agent_options):
     partner = Partner(w, **agent_options)
     consumer, local = start_consumer(w, partner, start), mint_peer(partner.site, "local")
-    for number, (event, *valid) in enumerate(EVENTS):
+    for number, (event, *valid) in enumerate([*EVENTS, (Partner.adds_ml_dsa_cas, True, True)]):
         event(partner)
         awaits_verdicts(consumer, partner.peer, event.__name__, *valid)
         # A consumer that has failed also refuses the partner, so show that this one works.
