@@ -28,9 +28,9 @@ server:
   "server.federation.federates_with.bundle_endpoint_profile": [https_web, https_spiffe]
   "server.federation.federates_with.bundle_endpoint_profile.https_spiffe": [endpoint_spiffe_id]
   "server.experimental": [cache_reload_interval, full_cache_reload_interval, prune_events_older_than, event_timeout,
-    sql_transaction_timeout, require_pq_kem, agent_spiffe_id_as_selector, feature_flags, named_pipe_name,
-    events_based_cache, enable_wit_svids, wit_key_type, wit_issuer, default_wit_svid_ttl, auth_opa_policy_engine,
-    allow_nonconforming_agent_ids]
+    sql_transaction_timeout, require_pq_kem, agent_spiffe_id_as_selector, allow_nonconforming_agent_ids, feature_flags,
+    named_pipe_name, events_based_cache, enable_wit_svids, wit_key_type, wit_issuer, default_wit_svid_ttl,
+    auth_opa_policy_engine]
   "telemetry": [Prometheus, DogStatsd, Statsd, M3, InMem, MetricPrefix, EnableTrustDomainLabel, EnableHostnameLabel,
     AllowedPrefixes, BlockedPrefixes, AllowedLabels, BlockedLabels]
   "telemetry.Prometheus": [host, port, tls]
@@ -38,7 +38,7 @@ server:
   "telemetry.DogStatsd": [address]
   "telemetry.Statsd": [address]
   "telemetry.M3": [address, env]
-  "health_checks": [listener_enabled, bind_address, bind_port, live_path, ready_path]
+  "health_checks": [listener_enabled, bind_address, bind_port, live_path, ready_path, check_interval]
   "cluster": [name, bind_address, bind_port, advertise, api_advertise, known_members, admin_ids, authority_spread,
     drain, fail_closed, signer_permissions, max_staleness, election_timeout, join_token_file, zone, autopilot,
     kubernetes]
@@ -63,11 +63,12 @@ agent:
   "agent": [trust_domain, data_dir, socket_path, admin_socket_path, server_address, server_port, follow_members,
     join_token, join_token_file, plugin_dir, trust_bundle_path, trust_bundle_url, trust_bundle_unix_socket,
     trust_bundle_spiffe_workload_api, trust_bundle_format, insecure_bootstrap, retry_bootstrap, rebootstrap_mode,
-    rebootstrap_delay, log_file, log_file_rotation, log_format, log_level, workload_x509_svid_key_type,
-    availability_target, x509_svid_cache_max_size, jwt_svid_cache_max_size, allow_unauthenticated_verifiers,
-    allowed_foreign_jwt_claims, authorized_delegates, log_selectors, disable_workload_api, disable_sds_api, confinement,
-    tls_config, sds, experimental, attest_timeout, keepalive_time, keepalive_timeout, log_source_location,
-    profiling_enabled, profiling_port, profiling_freq, profiling_names, wit_svid_cache_max_size, trust_bundle_configmap]
+    rebootstrap_delay, log_file, log_file_rotation, log_format, log_level, agent_svid_key_type,
+    workload_x509_svid_key_type, availability_target, x509_svid_cache_max_size, jwt_svid_cache_max_size,
+    allow_unauthenticated_verifiers, allowed_foreign_jwt_claims, authorized_delegates, log_selectors,
+    disable_workload_api, disable_sds_api, confinement, tls_config, sds, experimental, attest_timeout, keepalive_time,
+    keepalive_timeout, log_source_location, profiling_enabled, profiling_port, profiling_freq, profiling_names,
+    wit_svid_cache_max_size, allow_pidfd_uid_gid_mismatch, trust_bundle_configmap]
   "agent.log_file_rotation": [max_size_mb, max_files, max_age_days]
   "agent.tls_config": [min_tls_version, cipher_suites, curve_preferences]
   "agent.sds": [default_svid_name, default_bundle_name, default_all_bundles_name, disable_spiffe_cert_validation]
@@ -83,4 +84,4 @@ agent:
   "telemetry.DogStatsd": [address]
   "telemetry.Statsd": [address]
   "telemetry.M3": [address, env]
-  "health_checks": [listener_enabled, bind_address, bind_port, live_path, ready_path]
+  "health_checks": [listener_enabled, bind_address, bind_port, live_path, ready_path, check_interval]
