@@ -14,7 +14,7 @@
 #define ASK_REFUSAL_ADVICE "To see why, run `" NAME " agent refusals` on a server, or with a login"
 #define ASK_SOCKET_VARIABLE "SPIFFE_ENDPOINT_SOCKET"
 #define ASK_SPIRE_VARIABLE "SPIRE_AGENT_PUBLIC_SOCKET"
-#define ASK_TEMPLATE_VARIABLE ASK_SPIRE_VARIABLE "_TEMPLATE"
+#define ASK_TEMPLATE_VARIABLE "SPIRE_AGENT_PUBLIC_SOCKET_TEMPLATE"
 #define ASK_ADMIN_SOCKET "/tmp/spire-agent/private/admin.sock"
 
 /* The defaults of -socketPath. Their addresses distinguish them from typed paths. */

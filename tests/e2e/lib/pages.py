@@ -19,7 +19,7 @@ from page_text import PageText, compare
 STAYS = re.compile(r"^[^#\n]*\b(trefoil|trefoil agent|trefoil-agent|spire-agent|spire-server) run |/web-server ")
 READS = re.compile(r"(trefoil|trefoil-agent|spire-agent|spire-server)( [a-z0-9]+)* "
                    r"(status|show|list|count|explain|healthcheck|fetch|refusals)\b|curl |journalctl |systemctl status ")
-UP = "network=tcp", "Starting Workload and SDS APIs", "ACCEPT"
+UP = "network=tcp", "Starting Workload and SDS APIs", "Starting agent APIs", "ACCEPT"
 RECORD = os.environ.get("RECORD") == "1"
 
 
