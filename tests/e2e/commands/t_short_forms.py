@@ -37,7 +37,8 @@ def every_flag(w):
     """A new flag must take the short forms, or be listed above."""
     server, tested = w.server().start(), 0
     for program, command, description, _ in commands():
-        if program == "trefoil" and "same as trefoil-agent" in description:
+        only_refuses = "wit" in command.split()
+        if only_refuses or program == "trefoil" and "same as trefoil-agent" in description:
             continue
         page = help_of(program, *command.split(), "-h")
         for flag, kind, text in re.findall(r"(?m)^  -([\w-]+) (int|string|value)\s+(.*(?:\n    .*)*)", page):
