@@ -434,7 +434,5 @@ enum code checks_one_plugin(const struct config *loaded, const struct config_plu
 	} else {
 		rc = config_one_plugin(config, plugin->type, plugin->name, arena, err);
 	}
-	if (rc == CODE_OK && config->key_manager != NULL)
-		rc = check_keys(&preflight, err);
 	return rc == CODE_OK ? preflight_run(&preflight, plugin_steps, err) : preflight_excuse(&preflight, rc, err);
 }
