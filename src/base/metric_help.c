@@ -235,6 +235,7 @@ static const char table[] =
 	METRIC("lru_cache_record_map_size", gauge, "", "Number of entries in the agent's cache.")
 	METRIC("lru_cache_svid_map_size", gauge, "",
 	       "Number of X509-SVIDs in the agent's cache, not counting those for an SVIDStore.")
+	METRIC("jwt_svid_cache_size", gauge, "", "Number of JWT-SVIDs in the agent's cache.")
 	METRIC("lru_cache_entry_add", counter, "", "Entries added to the agent's cache.")
 	METRIC("lru_cache_entry_update", counter, "", "Entries updated in the agent's cache.")
 	METRIC("lru_cache_entry_remove", counter, "", "Entries removed from the agent's cache.")

@@ -88,6 +88,7 @@ static void refresh_gauges(void *ctx)
 	gauge("sync_entries_total", (int64_t)cache->n_records);
 	gauge("lru_cache_record_map_size", (int64_t)cache->n_records);
 	gauge("lru_cache_svid_map_size", (int64_t)(cache->n_svids - cache->n_stored));
+	gauge("jwt_svid_cache_size", (int64_t)cache->n_jwts);
 	gauge(NAME "_agent_last_sync_timestamp_seconds", agent_synced_at_s(agent));
 	gauge(NAME "_agent_svid_expiry_timestamp_seconds", agent->own.not_after_s);
 	gauge(NAME "_agent_disk_failing", agent_check_disk(agent, NULL) != CODE_OK);

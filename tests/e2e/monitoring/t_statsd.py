@@ -184,8 +184,10 @@ def like_stock(w):
         check(isinstance(ask(a, API + "FetchJWTSVID", field(1, "audience")), bytes), "a JWT-SVID")
         run([OUR_AGENT, "healthcheck", "-socketPath", a.sock])
         s.cli("federation", "list")
-        if agent:  # trefoil-agent calls News.Sync instead
-            answer(s.link(w.attest(s, "other")[0]).call("Entry.SyncAuthorizedEntries", [{}]))
+        if agent:  # trefoil-agent calls News.Sync instead of these
+            link = s.link(w.attest(s, "other")[0])
+            answer(link.call("Entry.SyncAuthorizedEntries", [{}]))
+            answer(link.call("Agent.PostStatus", [{"agent_version": "1.15.5"}]))
         collectors.append(c)
     ours, stock = collectors
     stock.wait("spire_agent.uptime_in_ms.%s.%s|g" % (TD.replace(".", "_"), HOST))
