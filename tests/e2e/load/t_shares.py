@@ -502,6 +502,7 @@ def streams_end(w):
     operator_id = "spiffe://%s/operator" % TD
     short = w.server("short", home="short", env={"TREFOIL_SET": "news.wait_ms=3600000"},
                      server='agent_ttl = "6s" ' + NO_RATE_LIMITS).start()
+    started = time.time()
     admins = 'admin_ids = ["%s"]' % operator_id
     s = Cluster(w, 1, env={"TREFOIL_SET": "news.wait_ms=3600000"}, server=admins, cluster=admins).nodes[0]
 
@@ -522,6 +523,8 @@ def streams_end(w):
             client.close()
         return check_end
 
+    # Only a server that has run for the SVID's whole lifetime gives a final denial. The SVID begins at a full second.
+    until("the server has run for a second", lambda: time.time() > started + 1, 5)
     expiry = watch(short, w.attest(short, "expiring")[0])
     for verb in "ban", "evict":
         identity, agent_id = w.attest(s, verb)
