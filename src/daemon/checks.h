@@ -11,7 +11,7 @@
 enum code checks_run(struct preflight *preflight, const struct attestor_check **attestors, struct err *err);
 
 /* Validates one plugin as if there were no others. `loaded` is a configuration that config_plugins has not seen.
- * Does not open a KeyManager: checks_run has tried it, and each attempt with a wrong PIN can lock an HSM. */
+ * Does not open a KeyManager: checks_run may have tried it, and each attempt with a wrong PIN can lock an HSM. */
 enum code checks_one_plugin(const struct config *loaded, const struct config_plugin *plugin, struct arena *arena,
 			    struct err *err);
 

@@ -19,6 +19,7 @@ OTHER_FLAGS = """entryID authorityID subjectKeyID id federatesWith path parent a
 port rate rounds limit healthPort metricsPort peerPort serverPort keep""".split()
 TESTED_SEPARATELY = {("trefoil", "federation " + verb, "endpointSpiffeID") for verb in ("create", "update")} | {
     ("trefoil-agent", command, "spiffeID") for command in ("api fetch", "api fetch x509", "api fetch jwt", "files")}
+UNUSED = {("trefoil-agent", "api fetch wit", "spiffeID")}  # the command only refuses
 
 
 def fails(server, *words, **more):
@@ -37,15 +38,14 @@ def every_flag(w):
     """A new flag must take the short forms, or be listed above."""
     server, tested = w.server().start(), 0
     for program, command, description, _ in commands():
-        only_refuses = "wit" in command.split()
-        if only_refuses or program == "trefoil" and "same as trefoil-agent" in description:
+        if program == "trefoil" and "same as trefoil-agent" in description:
             continue
         page = help_of(program, *command.split(), "-h")
         for flag, kind, text in re.findall(r"(?m)^  -([\w-]+) (int|string|value)\s+(.*(?:\n    .*)*)", page):
             takes_id = re.search(r"ID$|^(agent|member|caller)$", flag) or re.search(r"SPIFFE\s+ID|a path,", text)
             if flag in OTHER_FLAGS or (command, flag) == ("role set", "agent") or not (takes_id or kind == "int"):
                 continue
-            if (program, command, flag) in TESTED_SEPARATELY:
+            if (program, command, flag) in TESTED_SEPARATELY | UNUSED:
                 continue
             what = "%s %s -%s" % (program, command, flag)
             check(program == "trefoil" and re.search(r"a\s+(path|duration)", text), what + " has no short form")
