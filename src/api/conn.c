@@ -14,6 +14,7 @@
 #include "api/handlers/news.h"
 #include "api/handlers/sync_answer.h"
 #include "api/route.h"
+#include "api/svc_sync.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/rand.h"
@@ -379,6 +380,7 @@ static void on_release(struct grpc_conn *grpc)
 	news_unwatch(conn->watch);
 	sync_answer_unref(conn->synced);
 	agent_cache_free(conn->agent_cache);
+	last_sync_free(conn->last_sync);
 	auth_peer_done(&((struct api_conn *)grpc)->auth);
 	quota_close(grpc->account);
 	free((char *)conn->caller.id);

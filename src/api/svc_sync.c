@@ -2,8 +2,9 @@
 /* News.Sync: renews an agent's SVID, sends the entries and bundles that the agent lacks, and signs its X509-SVIDs
  * (spire-api.md 4.8). The handlers of SPIRE's RPCs do the work, through dispatch_part.
  *
- * The server keeps no state for it. The agent names what it holds by hashes of the content, so the result is right at
- * any node, also after a restore.
+ * The agent names what it holds by hashes of the content, so the result is right at any node, also after a restore.
+ * That comparison reads all the agent's entries. So a connection also remembers its last complete response, and the
+ * next call there needs only the recent changes (store/recent_changes.h).
  *
  * The order of the parts matters:
  * 1. The renewal changes the agent's record, which would make an earlier mark stale.
@@ -24,6 +25,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/limits.h"
+#include "base/rand.h"
 #include "base/task.h"
 #include "bundle.pb-c.h"
 #include "ca/crypto.h"
@@ -31,8 +33,11 @@
 #include "news.pb-c.h"
 #include "proto/entry_fields.h"
 #include "proto/pb_wire.h"
+#include "registrar/provisional.h"
 #include "server/server.h"
 #include "store/read_cache.h"
+#include "store/recent_changes.h"
+#include "store/topics.h"
 
 #include <search.h>
 #include <stdlib.h>
@@ -41,6 +46,11 @@
 enum { HASH_LEN = 16 };
 enum { RESPONSE_ITEMS = 1 };                                /* a field of AgentSyncResponse */
 enum item_field { ITEM_HASH = 1, ITEM_ENTRY, ITEM_BUNDLE, ITEM_NUMBER }; /* the fields of its Item */
+
+struct last_sync {
+	uint8_t digest[HASH_LEN];
+	struct sync_point *point;
+};
 
 /* The comparison of what the agent holds with what it should hold. */
 struct diff {
@@ -56,7 +66,17 @@ struct diff {
 	void *domain_tree;  /* the federated trust domains of the entries, for tsearch */
 	struct buf domains; /* the same, as an array of strings in the arena */
 	struct buf scratch;
+	uint64_t moment;        /* topics_now, from before the first read */
+	struct last_sync *last; /* for the connection, if the response is complete; may be NULL */
+	bool has_provisional;   /* no recent change names such an entry */
 };
+
+void last_sync_free(struct last_sync *last)
+{
+	if (last != NULL)
+		free(last->point);
+	free(last);
+}
 
 static void keep_key(void *key __attribute__((unused)))
 {
@@ -69,6 +89,7 @@ static void diff_done(struct diff *diff)
 	buf_done(&diff->items);
 	buf_done(&diff->domains);
 	buf_done(&diff->scratch);
+	last_sync_free(diff->last);
 }
 
 /* --- hashes --- */
@@ -106,15 +127,9 @@ static bool confirm_held(struct diff *diff, const uint8_t *hash)
 }
 
 /* A response has at least one item, however large, so that each call makes progress. */
-static void add_item(struct diff *diff, enum item_field field, struct span content, uint32_t number)
+static void put_item(struct diff *diff, enum item_field field, struct span content, uint32_t number,
+		     const uint8_t *hash)
 {
-	uint8_t hash[EVP_MAX_MD_SIZE];
-
-	digest_of(DIGEST_SHA256, content.data, content.len, hash);
-	hash[0] ^= field; /* an entry never has the hash of a bundle */
-	buf_append(&diff->hashes, hash, HASH_LEN);
-	if (diff->request->digest.len > 0 || confirm_held(diff, hash))
-		return;
 	diff->more |= diff->items.len > 0 && diff->items.len + content.len > diff->items_max;
 	if (diff->more)
 		return;
@@ -123,6 +138,22 @@ static void add_item(struct diff *diff, enum item_field field, struct span conte
 	pb_wire_put_bytes(&diff->scratch, field, content.data, content.len);
 	pb_wire_put_number(&diff->scratch, ITEM_NUMBER, number);
 	pb_wire_put_bytes(&diff->items, RESPONSE_ITEMS, diff->scratch.data, diff->scratch.len);
+}
+
+static void hash_item(enum item_field field, struct span content, uint8_t out[EVP_MAX_MD_SIZE])
+{
+	digest_of(DIGEST_SHA256, content.data, content.len, out);
+	out[0] ^= field; /* an entry never has the hash of a bundle */
+}
+
+static void add_item(struct diff *diff, enum item_field field, struct span content, uint32_t number)
+{
+	uint8_t hash[EVP_MAX_MD_SIZE];
+
+	hash_item(field, content, hash);
+	buf_append(&diff->hashes, hash, HASH_LEN);
+	if (diff->request->digest.len == 0 && !confirm_held(diff, hash))
+		put_item(diff, field, content, number, hash);
 }
 
 /* --- entries --- */
@@ -151,6 +182,7 @@ static enum code add_entry(struct span blob, uint32_t number, void *ctx, struct 
 {
 	struct pb_wire_field field;
 
+	((struct diff *)ctx)->has_provisional |= number == 0;
 	for (struct span rest = blob; rest.len > 0;) {
 		if (!pb_wire_next(&rest, &field))
 			return sync_damaged(err);
@@ -170,18 +202,19 @@ static enum code add_entries(struct diff *diff)
 	cache_listed_entries(view, 4 * diff->request->n_keys); /* caching four entries costs less than one lookup */
 	if (call_authorized_blobs(call, view, add_entry, diff) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
-	return CODE_OK;
+	if (!diff->request->accepts_delta || diff->has_provisional || call->caller->as != WHO_AGENT)
+		return CODE_OK;
+	diff->last = xcalloc(1, sizeof *diff->last);
+	return sync_point_new(view, call->caller->id, diff->moment, &diff->last->point, call->err);
 }
 
 /* --- bundles --- */
 
-static enum code add_own_bundle(struct diff *diff, struct buf *bundle)
+static enum code read_own_bundle(struct call *call, struct buf *out)
 {
 	const Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 
-	TRY(dispatch_part(diff->call, route_of(bundle_get_own), bundle_get_own, &request, NULL, bundle));
-	add_item(diff, ITEM_BUNDLE, buf_span(bundle), 0);
-	return CODE_OK;
+	return dispatch_part(call, route_of(bundle_get_own), bundle_get_own, &request, NULL, out);
 }
 
 static enum code add_federated_bundle(struct diff *diff, const char *name)
@@ -217,24 +250,80 @@ static void conclude(struct diff *diff, Pb__AgentSyncResponse *out)
 }
 
 /* The local bundle comes first, so that a taint or a revocation is in the first response of a large sync. */
-static enum code compare_state(struct diff *diff, Pb__AgentSyncResponse *out)
+static enum code compare_all(struct diff *diff, struct span own_bundle, Pb__AgentSyncResponse *out)
 {
-	struct call *call = diff->call;
-	OWN_BUF own = { 0 };
-
 	TRY(index_held(diff));
-	out->news = news_describe(call);
-	TRY(add_own_bundle(diff, &own));
+	add_item(diff, ITEM_BUNDLE, own_bundle, 0);
 	TRY(add_entries(diff));
 	for (size_t i = 0; i < diff->domains.len / sizeof(char *); i++) {
 		task_yield_slice();
 		TRY(add_federated_bundle(diff, ((const char **)diff->domains.data)[i]));
 	}
 	conclude(diff, out);
+	return CODE_OK;
+}
+
+static enum code add_changed_entry(struct span blob, uint32_t number, void *ctx, struct err *)
+{
+	uint8_t hash[EVP_MAX_MD_SIZE];
+	struct diff *diff = ctx;
+
+	diff->has_provisional |= number == 0;
+	hash_item(ITEM_ENTRY, blob, hash);
+	put_item(diff, ITEM_ENTRY, blob, number, hash);
+	return CODE_OK;
+}
+
+/* The digest of the new state would need all entries, so a random value takes its place. */
+static enum code list_changes(struct diff *diff, Pb__AgentSyncResponse *out)
+{
+	struct entry_changes changes = { add_changed_entry, diff };
+	struct call *call = diff->call;
+	OWN_STRUCT(view) view = NULL;
+	bool is_known;
+
+	TRY(call_view(call, &view));
+	TRY(sync_point_advance(view, call->caller->id, diff->last->point, call->arena, &changes, &is_known, call->err));
+	TRY(provisional_blobs(view, call->caller->id, add_changed_entry, diff, call->err));
+	out->more = !is_known || diff->more || diff->has_provisional;
+	if (out->more) {
+		diff->items.len = 0;
+		return CODE_OK;
+	}
+	if (diff->items.len > 0 || changes.removed.n > 0)
+		rand_bytes(diff->last->digest, HASH_LEN);
+	out->is_delta = true;
+	out->removed = changes.removed.items;
+	out->n_removed = changes.removed.n;
+	out->digest = (ProtobufCBinaryData){ HASH_LEN, arena_memdup(call->arena, diff->last->digest, HASH_LEN) };
+	return CODE_OK;
+}
+
+static bool continues(const Pb__AgentSyncRequest *request, const struct call_conn *conn)
+{
+	return request->accepts_delta && conn != NULL && conn->last_sync != NULL &&
+	       span_is(pb_span(request->digest), conn->last_sync->digest, HASH_LEN);
+}
+
+static enum code compare_state(struct diff *diff, Pb__AgentSyncResponse *out)
+{
+	struct call *call = diff->call;
+	OWN_BUF own = { 0 };
+
+	out->news = news_describe(call);
+	diff->moment = topics_now();
+	TRY(read_own_bundle(call, &own));
+	diff->last = continues(diff->request, call->conn) ? TAKE(call->conn->last_sync) : NULL;
+	TRY(diff->last != NULL ? list_changes(diff, out) : compare_all(diff, buf_span(&own), out));
 	if (diff->request->digest.len == 0 || !out->more)
 		call->bundle_sequence = bundle_sequence_of(buf_span(&own));
 	TRY(call_hold(call, diff->items.len));
 	buf_append(call_reply_raw(call), diff->items.data, diff->items.len);
+	if (diff->last != NULL && !out->more && call->conn != NULL) {
+		memcpy(diff->last->digest, out->digest.data, HASH_LEN);
+		last_sync_free(call->conn->last_sync);
+		call->conn->last_sync = TAKE(diff->last);
+	}
 	return CODE_OK;
 }
 

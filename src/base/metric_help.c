@@ -156,6 +156,8 @@ static const char table[] =
 
 	/* --- Disk and stalls --- */
 	METRIC(NAME "_state_bytes", gauge, "", "Size of the state database.")
+	METRIC(NAME "_store_steps_total", counter, "access=read,write",
+	       "Instructions that SQLite has run on the state database. They measure work on any hardware.")
 	METRIC(NAME "_disk_free_bytes", gauge, "", "Free space on the file system of the data directory.")
 	METRIC(NAME "_disk_wait_seconds", gauge, "", "Age of this node's oldest unfinished disk write.")
 	METRIC(NAME "_apply_wait_seconds", gauge, "",

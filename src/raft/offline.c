@@ -114,7 +114,7 @@ static enum code read_state(struct directory *dir, struct arena *arena, struct o
 	OWN_STRUCT(reader) reader = NULL;
 	OWN_STRUCT(view) view = NULL;
 
-	TRY(store_open(path, "", &store, err));
+	TRY(store_open_to_inspect(path, "", &store, err));
 	TRY(pipeline_position(store, &dir->state, err));
 	out->trust_domain = arena_strdup(arena, store_trust_domain(store));
 	TRY(reader_open(path, &reader, err));

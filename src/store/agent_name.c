@@ -34,6 +34,13 @@ const char *agent_name_in_selectors(const Pb__Agent *agent)
 	return "";
 }
 
+const char *agent_name_of(const char *id, Pb__Selector **selectors, size_t n)
+{
+	Pb__SPIFFEID own = { .path = strstr(id, "/spire/agent/") ?: "" };
+
+	return agent_name_in_selectors(&(Pb__Agent){ .id = &own, .selectors = selectors, .n_selectors = n });
+}
+
 const char *agent_name_in_alias(const Pb__Entry *entry)
 {
 	size_t len = strlen(AGENT_NAME_PREFIX);
@@ -65,12 +72,12 @@ const char *view_agent_name(struct view *view, const char *id, struct arena *are
 	Pb__Selector own = PB__SELECTOR__INIT, *selectors[] = { &own };
 	Pb__SelectorMatch exact = PB__SELECTOR_MATCH__INIT;
 	const struct entry_filter filter = { .parent_id = id, .selectors = &exact };
-	Pb__Agent agent = { .id = &(Pb__SPIFFEID){ .path = strstr(id, "/spire/agent/") ?: "" } };
 	struct alias_search search = { arena };
+	Pb__Selector **all;
+	size_t n;
 
-	if (view_agent_selectors(view, id, arena, &agent.selectors, &agent.n_selectors, NULL) == CODE_OK &&
-	    agent_name_in_selectors(&agent)[0] != '\0')
-		return agent_name_in_selectors(&agent);
+	if (view_agent_selectors(view, id, arena, &all, &n, NULL) == CODE_OK && agent_name_of(id, all, n)[0] != '\0')
+		return agent_name_of(id, all, n);
 	own.type = "spiffe_id";
 	own.value = id;
 	exact.selectors = selectors;

@@ -18,6 +18,7 @@ static inline bool entry_is_for_nodes(const Pb__Entry *entry)
 }
 
 const char *agent_name_in_selectors(const Pb__Agent *agent);
+const char *agent_name_of(const char *id, Pb__Selector **selectors, size_t n); /* the same */
 /* The name that the entry gives to the agent whose ID is the value of its only selector; NULL for other entries. */
 const char *agent_name_in_alias(const Pb__Entry *entry);
 

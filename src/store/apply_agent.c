@@ -9,6 +9,7 @@
  * A ban outlives attestation; only delete lifts it. */
 #include "store/history.h"
 #include "store/state.h"
+#include "store/terms.h"
 #include "store/view.h"
 
 #include <string.h>
@@ -107,17 +108,25 @@ static enum code token_take(struct apply *a, ProtobufCBinaryData hash, bool *ok,
 	return CODE_OK;
 }
 
-static enum code selectors_put(struct apply *a, uint64_t agent, struct err *err)
+enum code agent_selectors_put(struct store *store, const char *id, uint64_t seq, Pb__Selector *const *selectors,
+			      size_t n, struct err *err)
 {
-	const Pb__AgentAttest *in = a->command->agent_attest;
+	OWN_STRUCT(arena) arena = arena_new();
 	Pb__SelectorMatch list = PB__SELECTOR_MATCH__INIT; /* just its repeated field */
-	struct span blob;
+	struct span before = { 0 }, blob;
+	OWN_QUERY q = { 0 };
+	bool row;
 
-	list.n_selectors = selectors_set(in->selectors, in->n_selectors, a->arena, &list.selectors);
-	blob = message_pack_arena(&list, a->arena);
+	list.n_selectors = selectors_set(selectors, n, arena, &list.selectors);
+	blob = message_pack_arena(&list, arena);
+	TRY(query_first(store->db, SQL_AGENT_SELECTORS_GET, CELLS(INT(seq)), &q, &row, err));
+	if (row)
+		before = column_blob_copy(&q, 1, arena);
+	query_done(&q);
+	TRY(terms_update_agent(store->db, id, (int64_t)seq, before, blob, err));
 	if (list.n_selectors == 0)
-		return row_drop(a->store, TABLE_AGENT_SELECTORS, CELLS(INT(agent)), NULL, err);
-	return row_replace(a->store, TABLE_AGENT_SELECTORS, CELLS(INT(agent), BLOB(blob)), err);
+		return row_drop(store, TABLE_AGENT_SELECTORS, CELLS(INT(seq)), NULL, err);
+	return row_replace(store, TABLE_AGENT_SELECTORS, CELLS(INT(seq), BLOB(blob)), err);
 }
 
 enum code apply_agent_attest(struct apply *a, struct err *err)
@@ -155,7 +164,7 @@ enum code apply_agent_attest(struct apply *a, struct err *err)
 	agent.incarnation++;
 	if (in->agent_version[0] != '\0')
 		agent.agent_version = in->agent_version;
-	TRY(selectors_put(a, agent.seq, err));
+	TRY(agent_selectors_put(a->store, in->id, agent.seq, in->selectors, in->n_selectors, err));
 	return agent_set(a, &agent, err);
 }
 
@@ -350,7 +359,7 @@ static enum code agent_drop(struct apply *a, const struct agent_record *agent, s
 
 	TRY(history_event(a->store, PB__OBJECT_KIND__AGENT, PB__HISTORY_ACTION__DELETED, agent->id, err));
 	TRY(row_drop(a->store, TABLE_AGENT, CELLS(TEXT(agent->id)), NULL, err));
-	TRY(row_drop(a->store, TABLE_AGENT_SELECTORS, CELLS(INT(agent->seq)), NULL, err));
+	TRY(agent_selectors_put(a->store, agent->id, agent->seq, NULL, 0, err));
 	a->out->changed = true;
 	if (strcmp(agent->attestation_type, "join_token") != 0)
 		return CODE_OK;

@@ -4,8 +4,10 @@
  * similar entry. */
 #include "store/history.h"
 #include "store/object.h"
+#include "store/recent_changes.h"
 #include "store/role_inside.h"
 #include "store/selector_index.h"
+#include "store/terms.h"
 
 #include "base/id.h"
 #include "base/string_list.h"
@@ -137,7 +139,8 @@ static enum code parent_take(struct store *store, struct entry_keys *keys, struc
 	if (named)
 		TRY(note_above(store, id, err));
 	keys->parent = (int64_t)++store->numbers[SEQ_PARENT];
-	return row_put(store, TABLE_PARENT, CELLS(INT(keys->parent), TEXT(id), INT(named)), err);
+	TRY(row_put(store, TABLE_PARENT, CELLS(INT(keys->parent), TEXT(id), INT(named)), err));
+	return named ? query_run(store->db, SQL_EDGES_PUT_TO, CELLS(INT(keys->parent)), NULL, err) : CODE_OK;
 }
 
 static enum code parent_release(struct store *store, int64_t n, struct err *err)
@@ -145,12 +148,18 @@ static enum code parent_release(struct store *store, int64_t n, struct err *err)
 	OWN_QUERY q = { 0 };
 	bool found;
 
-	TRY(query_first(store->db, SQL_PARENT_HAS_CHILD, CELLS(INT(n)), &q, &found, err));
-	return found ? CODE_OK : row_drop(store, TABLE_PARENT, CELLS(INT(n)), NULL, err);
+	TRY(query_run(store->db, SQL_PARENT_HAS_CHILD, CELLS(INT(n)), &found, err));
+	if (found)
+		return CODE_OK;
+	TRY(query_first(store->db, SQL_PARENT_GET, CELLS(INT(n)), &q, &found, err));
+	if (found && column_int(&q, 2) != 0)
+		TRY(query_run(store->db, SQL_EDGES_DROP_TO, CELLS(TEXT(column_text(&q, 1))), NULL, err));
+	return found ? row_drop_current(store, TABLE_PARENT, &q, err) : CODE_OK;
 }
 
-/* An entry with this SPIFFE ID has come or gone. */
-static enum code parent_name(struct store *store, const char *spiffe_id, bool came, struct err *err)
+/* An entry with this SPIFFE ID has come or gone. It is no alias. */
+static enum code parent_name(struct store *store, const char *spiffe_id, int64_t key, int64_t expires_at, bool came,
+			     struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row, was, is = true;
@@ -162,6 +171,8 @@ static enum code parent_name(struct store *store, const char *spiffe_id, bool ca
 	n = column_int(&q, 0);
 	was = column_int(&q, 1) != 0;
 	query_done(&q);
+	TRY(query_run(store->db, came ? SQL_EDGE_PUT : SQL_EDGE_DROP, CELLS(INT(key), INT(n), INT(expires_at)), NULL,
+		      err));
 	if (was == came)
 		return CODE_OK;
 	if (!came)
@@ -218,6 +229,8 @@ static enum code rows_put(struct store *store, const struct entry_keys *keys, ui
 	int64_t key = key_of(keys->parent, seq);
 
 	role_cache_note(store->role_cache, key, entry, true);
+	recent_changes_note(store->index, (uint32_t)keys->parent, entry->id);
+	TRY(terms_update_entry(store->db, key, entry, true, err));
 	TRY(row_put(store, TABLE_ENTRY,
 		    CELLS(INT(key), INT(seq), TEXT(entry->id), TEXT(keys->spiffe_id), INT(keys->similar),
 			  INT(entry->admin), INT(entry->downstream), INT(entry->expires_at), BLOB(blob)),
@@ -228,7 +241,7 @@ static enum code rows_put(struct store *store, const struct entry_keys *keys, ui
 		return alias_file(store, key, entry, err);
 	if (!keys->has_children && strcmp(keys->spiffe_id, keys->parent_id) != 0) /* parent_take may have added it */
 		return CODE_OK;
-	return parent_name(store, keys->spiffe_id, true, err);
+	return parent_name(store, keys->spiffe_id, key, entry->expires_at, true, err);
 }
 
 static enum code rows_drop(struct store *store, int64_t key, const Pb__Entry *entry, struct err *err)
@@ -239,8 +252,10 @@ static enum code rows_drop(struct store *store, int64_t key, const Pb__Entry *en
 		TRY(row_drop(store, TABLE_FEDERATES, CELLS(TEXT(entry->federates_with[i]), INT(key)), NULL, err));
 	TRY(alias_drop(store, key, &alias, err));
 	role_cache_note(store->role_cache, key, entry, false);
+	recent_changes_note(store->index, (uint32_t)(key >> 32), entry->id);
+	TRY(terms_update_entry(store->db, key, entry, false, err));
 	TRY(row_drop(store, TABLE_ENTRY, CELLS(INT(key)), NULL, err));
-	return alias ? CODE_OK : parent_name(store, spiffe_id_text(entry->spiffe_id, store->arena), false, err);
+	return alias ? CODE_OK : parent_name(store, spiffe_id_text(entry->spiffe_id, store->arena), key, 0, false, err);
 }
 
 static enum code entry_put(struct store *store, struct entry_keys *keys, const Pb__Entry *entry, struct err *err)

@@ -2,8 +2,8 @@
 /* Copies of the state file. SQLite's backup reads page by page; it would begin anew at each foreign write, if the
  * connection that it reads from did not hold a read transaction (a view) of its own all the time. */
 #include "store/copy.h"
+#include "store/derived.h"
 #include "store/reader.h"
-#include "store/state.h"
 
 #include "base/fault.h"
 
@@ -144,7 +144,7 @@ static enum code check_copy(const char *path, const char *trust_domain, uint64_t
 	struct store_position got;
 	uint8_t kept[32], counted[32];
 
-	TRY(store_open(path, trust_domain, &store, err));
+	TRY(store_open_to_inspect(path, trust_domain, &store, err));
 	TRY(store_position(store, arena, &got, err));
 	if (got.index != index || got.term != term)
 		return err_set(err, CODE_DATA_LOSS,
@@ -158,7 +158,7 @@ static enum code check_copy(const char *path, const char *trust_domain, uint64_t
 			       "the Raft snapshot does not match its digest, so the sender's state database is "
 			       "damaged: make another member the leader (`" NAME
 			       " cluster transfer`), then replace the sender");
-	return CODE_OK;
+	return derived_rebuild(store, err); /* no digest covers the sender's derived tables */
 }
 
 enum code store_check_copy(const char *path, const char *trust_domain, uint64_t index, uint64_t term, struct err *err)

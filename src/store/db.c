@@ -4,6 +4,7 @@
 #include "store/db.h"
 
 #include "base/log.h"
+#include "base/metric.h"
 #include "store/checkpoint_writes.h"
 #include "store/page_cache.h"
 #include "store/wal_writes.h"
@@ -218,14 +219,27 @@ enum code query_open_table(struct db *db, const char *table, struct query *out, 
 	return CODE_OK;
 }
 
+void db_report_steps(struct db *db, bool is_writer)
+{
+	static _Thread_local struct metric *counters[2];
+
+	if (counters[is_writer] == NULL)
+		counters[is_writer] = metric_get(METRIC_COUNTER, NAME "_store_steps_total",
+						 METRIC_LABELS({ "access", is_writer ? "write" : "read" }));
+	metric_add(counters[is_writer], db->steps);
+	db->steps = 0;
+}
+
 void query_done(struct query *query)
 {
-	if (query->extra) {
-		sqlite3_finalize(query->statement);
-	} else if (query->statement != NULL) {
+	if (query->statement != NULL) {
 		sqlite3_reset(query->statement);
-		sqlite3_clear_bindings(query->statement); /* they point into the caller's memory */
+		query->db->steps += (unsigned)sqlite3_stmt_status(query->statement, SQLITE_STMTSTATUS_VM_STEP, true);
 	}
+	if (query->extra)
+		sqlite3_finalize(query->statement);
+	else if (query->statement != NULL)
+		sqlite3_clear_bindings(query->statement); /* they point into the caller's memory */
 	query->statement = NULL;
 }
 

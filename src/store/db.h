@@ -18,6 +18,7 @@ struct db {
 	char *path;
 	sqlite3_stmt **statements; /* by enum sql */
 	bool answers;              /* callers are answered from it: the process ends if it cannot be read */
+	uint64_t steps;            /* of SQLite's virtual machine, in finished queries since db_report_steps */
 };
 
 /* The texts are in schema.c. Tables have their three statements side by side: put, get by key, drop by key. */
@@ -102,11 +103,10 @@ enum sql {
 
 	SQL_PARENT_BY_ID,
 	SQL_PARENT_NUMBER,
-	SQL_PARENT_NAMED,
-	SQL_PARENT_ANY_NAMED,
 	SQL_PARENT_HAS_CHILD,
 	SQL_ENTRY_BY_ID,
 	SQL_ENTRY_IDS_BETWEEN,
+	SQL_ENTRY_KEYS_BY_ID,
 	SQL_ENTRY_NEIGHBORS,
 	SQL_ENTRY_SIMILAR,
 	SQL_ENTRY_BY_SPIFFE_ID,
@@ -114,6 +114,7 @@ enum sql {
 	SQL_ENTRY_RIGHTS,
 	SQL_ENTRY_RIGHTS_AT,
 	SQL_ENTRY_CHILDREN,
+	SQL_ENTRY_CHILDREN_BY_TERM,
 	SQL_ENTRY_CHILDREN_AFTER,
 	SQL_ENTRY_ALL,
 	SQL_ENTRY_TABLE,
@@ -132,8 +133,22 @@ enum sql {
 	SQL_SELECTOR_BLOCK_LAST,
 	SQL_SELECTOR_BLOCK_DROP_EMPTY,
 
+	SQL_DERIVED_IS_CURRENT,
+	SQL_DERIVED_CONFIRM,
+	SQL_EDGE_PUT,
+	SQL_EDGE_DROP,
+	SQL_EDGES_FROM,
+	SQL_EDGES_PUT_ALL,
+	SQL_EDGES_PUT_TO,
+	SQL_EDGES_DROP_TO,
+	SQL_TERM_PUT,
+	SQL_TERM_DROP,
+	SQL_TERM_OWNERS,
+	SQL_TERM_COUNT,
+
 	SQL_AGENT_UPDATE,
 	SQL_AGENT_ALL,
+	SQL_AGENT_SELECTORS_ALL,
 	SQL_AGENT_BANNED,
 	SQL_AGENT_EXPIRED,
 	SQL_AGENT_REATTESTABLE,
@@ -181,6 +196,8 @@ void db_abandon(struct db *db); /* the same without the checkpoint of the last o
 OWNABLE_STRUCT(db, db_close)
 enum code db_exec(struct db *db, const char *text, struct err *err);
 
+void db_report_steps(struct db *db, bool is_writer); /* to the metric */
+
 /* The one place where SQLite's codes become ours: INTERNAL "cannot <what> '<path>': <SQLite's words> (<its number>)",
  * DATA_LOSS with the same text for a damaged file, FAILED_PRECONDITION for what is no database. Any of them is fatal to
  * the writer. */
@@ -214,7 +231,7 @@ struct span column_blob_copy(const struct query *query, int at, struct arena *ar
 
 const char *sql_text(enum sql sql);
 extern const char schema_text[]; /* of FORMAT_FIRST */
-extern const char schema_selector_index[];
+extern const char schema_selector_index[], schema_derived[];
 
 /* The formats of the state file. A file gets a later format only with the first command that needs it, so that an
  * upgrade can be rolled back until then. schema_upgrades[F] turns format F - 1 into F. */

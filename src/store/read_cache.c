@@ -26,8 +26,6 @@
 enum {
 	ENTRY_SLOTS = 4096,     /* of a reader; an entry replaces the one that has its slot */
 	ENTRY_BYTES_MAX = 1024, /* a larger entry is not cached */
-	PARENTS_MAX = 8,        /* of a connection; one more replaces all of them */
-	TOPICS_MAX = 64,        /* of those parents */
 };
 
 struct cached_record {
@@ -40,14 +38,12 @@ struct cached_record {
 struct cached_parents {
 	uint64_t moment;
 	struct period period;
-	uint32_t numbers[PARENTS_MAX];
-	size_t n_numbers, n_topics;
-	uint64_t topics[];
+	struct agent_parents all;
 };
 
 struct agent_cache {
 	struct cached_record *record;
-	struct cached_parents *parents;
+	struct cached_parents parents;
 };
 
 struct cached_entry {
@@ -69,7 +65,8 @@ void agent_cache_free(struct agent_cache *cache)
 	if (cache == NULL)
 		return;
 	free(cache->record);
-	free(cache->parents);
+	free(cache->parents.all.items);
+	free(cache->parents.all.topics);
 	free(cache);
 }
 
@@ -153,55 +150,35 @@ enum code cached_agent(struct reader *reader, struct view **view, struct agent_c
 
 /* --- the parents whose entries an agent may have --- */
 
-static bool parents_are_current(const struct reader *reader, const struct cached_parents *parents)
-{
-	if (parents == NULL || !period_is_current(parents->period, reader))
-		return false;
-	for (size_t i = 0; i < parents->n_topics; i++)
-		if (!topic_untouched(parents->topics[i], parents->moment))
-			return false;
-	return topic_untouched(TOPIC_ALL, parents->moment);
-}
-
 /* Call this after the entry was read. The parent was then authorized at the time of that read, too. */
 static bool has_parent(const struct reader *reader, const struct agent_cache *cache, const struct entry_at *at)
 {
-	for (size_t i = 0; cache->parents != NULL && i < cache->parents->n_numbers; i++)
-		if (cache->parents->numbers[i] == at->key >> 32)
-			return parents_are_current(reader, cache->parents);
-	return false;
+	const struct cached_parents *kept = &cache->parents;
+	const struct agent_parent *parent = agent_parents_find(&kept->all, (uint32_t)(at->key >> 32));
+
+	if (parent == NULL || !period_is_current(kept->period, reader))
+		return false;
+	for (; parent->above != 0; parent = agent_parents_find(&kept->all, parent->above))
+		if (!topic_untouched(parent->above, kept->moment))
+			return false;
+	for (size_t i = 0; i < kept->all.n_topics; i++)
+		if (!topic_untouched(kept->all.topics[i], kept->moment))
+			return false;
+	return topic_untouched(TOPIC_ALL, kept->moment);
 }
 
-static void add_topic(struct cached_parents *parents, uint64_t topic)
+/* The agent has at least one parent. */
+static enum code keep_parents(struct view *view, struct agent_cache *cache, const char *agent_id, struct err *err)
 {
-	for (size_t i = 0; i < parents->n_topics; i++)
-		if (parents->topics[i] == topic)
-			return;
-	parents->topics[parents->n_topics++] = topic;
-}
+	const struct agent_parents *all;
 
-/* Parents that are still current were also authorized at the view's moment, so one moment serves for all of them. */
-static void keep_parent(struct agent_cache *cache, const struct entry_at *at, const struct buf *topics,
-			const struct view *view)
-{
-	struct cached_parents *parents = cache->parents;
-	size_t n = topics_count(topics);
-	bool extends;
-
-	if (n > TOPICS_MAX)
-		return;
-	extends = parents_are_current(view->reader, parents) && parents->n_numbers < PARENTS_MAX &&
-		  parents->n_topics + n <= TOPICS_MAX;
-	parents =
-		xrealloc(parents, sizeof *parents + ((extends ? parents->n_topics : 0) + n) * sizeof *parents->topics);
-	if (!extends)
-		parents->n_numbers = parents->n_topics = 0;
-	parents->moment = view->moment;
-	parents->period = extends ? period_overlap(parents->period, view->period) : view->period;
-	parents->numbers[parents->n_numbers++] = (uint32_t)(at->key >> 32);
-	for (size_t i = 0; i < n; i++)
-		add_topic(parents, topics_at(topics, i));
-	cache->parents = parents;
+	TRY(view_agent_parents(view, agent_id, 0, &all, err));
+	free(cache->parents.all.items);
+	free(cache->parents.all.topics);
+	cache->parents = (struct cached_parents){ view->moment, view->period, *all };
+	cache->parents.all.items = xmemdup(all->items, all->n * sizeof *all->items);
+	cache->parents.all.topics = xmemdup(all->topics, all->n_topics * sizeof *all->topics);
+	return CODE_OK;
 }
 
 /* --- entries --- */
@@ -266,15 +243,16 @@ static enum code read_entry(struct view *view, struct agent_cache *cache, struct
 			    const char *agent_id, const char *entry_id, struct arena *arena, Pb__Entry **out,
 			    struct err *err)
 {
-	OWN_BUF topics = { 0 };
 	struct entry_at at;
 	Pb__Entry *entry;
 
 	TRY(entry_by_id(view->db, entry_id, arena, &at, err));
 	entry = decode_if_authorized(view->reader, cache, &at, arena);
 	if (entry == NULL) {
-		TRY(view_authorize(view, agent_id, entry_id, &at, 0, &topics, arena, &entry, err));
-		keep_parent(cache, &at, &topics, view);
+		TRY(view_authorize(view, agent_id, entry_id, &at, 0, arena, &entry, err));
+		if (entry == NULL)
+			return entry_not_authorized(err);
+		TRY(keep_parents(view, cache, agent_id, err));
 	}
 	keep_entry(slot, entry_id, &at, view->moment);
 	*out = entry;

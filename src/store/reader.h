@@ -20,7 +20,7 @@ struct view {
 	struct query meta;
 	uint64_t moment;     /* topics_now, from before the transaction began */
 	struct arena *arena; /* for what a view keeps; made at the first use */
-	struct start *start; /* view_authorized.c: where the walk of the last agent begins */
+	struct walk *walk;   /* view_authorized.c */
 	size_t entries_to_cache; /* see cache_listed_entries */
 	int64_t now_s;           /* view_now_s; 0 until its first use */
 	struct period period;
@@ -53,11 +53,24 @@ struct arena *view_arena(struct view *view);
 void reader_cache_free(struct reader_cache *cache); /* NULL is fine */
 void reader_cache_entry(struct view *view, int64_t key, struct span blob);
 
-/* The steps of view_authorized_entry after entry_by_id. If the entry is authorized, so is every entry of its parent
- * until one of the topics is published that this adds to `topics` (may be NULL), and within the view's period. */
+/* The parents whose entries an agent receives. A parent stays among them, within the view's period, until a topic is
+ * published that is in `topics`, or that is the number of a parent above it. */
+struct agent_parents {
+	struct agent_parent {
+		uint32_t number, above; /* the parent through which the walk has reached it; 0: none */
+	} *items;                       /* sorted */
+	uint64_t *topics;
+	size_t n, n_topics;
+};
+enum code view_agent_parents(struct view *view, const char *agent_id, int64_t now_s, const struct agent_parents **out,
+			     struct err *err); /* *out lives as long as the view */
+const struct agent_parent *agent_parents_find(const struct agent_parents *parents, uint32_t number); /* NULL: none */
+
+/* The steps of view_authorized_entry after entry_by_id. *out is NULL where that returns entry_not_authorized. */
 struct entry_at;
 enum code view_authorize(struct view *view, const char *agent_id, const char *entry_id, const struct entry_at *at,
-			 int64_t now_s, struct buf *topics, struct arena *arena, Pb__Entry **out, struct err *err);
+			 int64_t now_s, struct arena *arena, Pb__Entry **out, struct err *err);
+enum code entry_not_authorized(struct err *err);
 
 /* Fills the row that a callback gets; its texts live in `texts`. */
 enum code entry_row_fill(struct view *view, uint64_t seq, struct span blob, struct buf *texts, struct entry_row *out,

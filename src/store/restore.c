@@ -200,11 +200,9 @@ static enum code bring_agent(struct store *store, const Pb__SnapshotAgent *in, s
 	Pb__AgentSvid none = PB__AGENT_SVID__INIT;
 	const Pb__AgentSvid *svid = in->svid == NULL ? &none : in->svid,
 			    *renewed = in->renewed == NULL ? &none : in->renewed;
-	Pb__SelectorMatch list = PB__SELECTOR_MATCH__INIT;
 	uint64_t seq = ++store->numbers[SEQ_AGENT];
 	bool banned = svid->serial[0] == '\0';
 	int flags = (in->can_reattest ? AGENT_CAN_REATTEST : 0) | (banned ? 0 : AGENT_BROUGHT_BACK);
-	struct span blob;
 
 	report->marked += !banned;
 	TRY(row_put(store, TABLE_AGENT,
@@ -212,11 +210,7 @@ static enum code bring_agent(struct store *store, const Pb__SnapshotAgent *in, s
 			  TEXT(svid->serial), INT(svid->not_before), INT(svid->not_after), TEXT(renewed->serial),
 			  INT(renewed->not_before), INT(renewed->not_after), INT(flags), INT(in->incarnation)),
 		    err));
-	list.n_selectors = selectors_set(in->selectors, in->n_selectors, store->arena, &list.selectors);
-	if (list.n_selectors == 0)
-		return CODE_OK;
-	blob = message_pack_arena(&list, store->arena);
-	return row_put(store, TABLE_AGENT_SELECTORS, CELLS(INT(seq), BLOB(blob)), err);
+	return agent_selectors_put(store, in->id, seq, in->selectors, in->n_selectors, err);
 }
 
 static enum code bring_relationship(struct store *store, const Pb__FederationRelationship *in, struct err *err)

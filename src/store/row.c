@@ -157,6 +157,13 @@ enum code query_first(struct db *db, enum sql sql, const struct cell *cells, str
 	return query_step(q, row, err);
 }
 
+enum code query_run(struct db *db, enum sql sql, const struct cell *cells, bool *row, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+
+	return query_first(db, sql, cells, &q, row ?: &(bool){ false }, err);
+}
+
 enum code query_message(struct db *db, enum sql sql, struct cell key, const ProtobufCMessageDescriptor *type,
 			const char *what, struct arena *arena, void *out, struct err *err)
 {

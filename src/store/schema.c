@@ -5,9 +5,9 @@
  * parent lie side by side in order of creation, and every index of entries ends in 8 bytes. A parent gets its number
  * with its first entry and loses it with its last one. Entries under /spire/server (node aliases) have a row in `alias`
  * besides: under one of their selectors, so that an agent's selectors find those that may apply to it. A parent is
- * `named` while an entry that is no alias has its id: only then does a walk down the tree go on below an entry. What an
- * entry says stands in its blob alone (the message as it goes on the wire); the columns beside it are what is searched.
- */
+ * `named` while an entry that is no alias has its id. Each such entry has a row in `edge`, which leads from the entry's
+ * parent to the parent that it names. What an entry says stands in its blob alone (the message as it goes on the wire);
+ * the columns beside it are what is searched. */
 #include "store/db.h"
 
 const char schema_text[] =
@@ -50,6 +50,12 @@ const char schema_selector_index[] =
 	"CREATE TRIGGER IF NOT EXISTS selector_block_stale AFTER DELETE ON entry"
 	" BEGIN DELETE FROM selector_block WHERE block >= old.seq / 256; END";
 
+/* derived.h describes it. */
+const char schema_derived[] =
+	"ALTER TABLE meta ADD COLUMN derived_digest BLOB;"
+	"CREATE TABLE edge(key INTEGER PRIMARY KEY, child INTEGER NOT NULL, expires_at INTEGER NOT NULL);"
+	"CREATE TABLE term(term INTEGER NOT NULL, owner INTEGER NOT NULL, PRIMARY KEY(term, owner)) WITHOUT ROWID";
+
 #define TABLE(NAME, name, values, key)                                                                                 \
 	[SQL_##NAME##_PUT] = "INSERT INTO " #name " VALUES(" values ")",                                               \
 	[SQL_##NAME##_GET] = "SELECT * FROM " #name " WHERE " key,                                                     \
@@ -59,6 +65,10 @@ const char schema_selector_index[] =
 #define LATER_RECORDS "SELECT * FROM history_record WHERE later AND change = ?1 AND number > ?2 ORDER BY number"
 #define ENTRY_COLUMNS "SELECT seq, key, blob FROM entry "
 #define EXPIRING_COLUMNS "SELECT seq, key, blob, expires_at FROM entry "
+#define OF_PARENT " BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295"
+#define EDGES_OF_PARENTS                                                                                               \
+	"INSERT INTO edge SELECT key, n, expires_at FROM parent CROSS JOIN entry ON entry.spiffe_id = parent.id"       \
+	" WHERE NOT EXISTS (SELECT 1 FROM alias WHERE alias.key = entry.key) AND "
 #define AGENT_COLUMNS                                                                                                  \
 	"SELECT id, seq, attestation_type, version, serial, not_before, not_after, new_serial, new_not_before,"        \
 	" new_not_after, can_reattest, incarnation FROM agent "
@@ -99,11 +109,10 @@ static const char *const texts[SQL_COUNT] = {
 
 	[SQL_PARENT_BY_ID] = "SELECT n, named FROM parent WHERE id = ?",
 	[SQL_PARENT_NUMBER] = "SELECT n FROM parent WHERE id = ?", /* reads only the index */
-	[SQL_PARENT_NAMED] = "SELECT n FROM parent INDEXED BY parent_named WHERE id = ? AND named",
-	[SQL_PARENT_ANY_NAMED] = "SELECT 1 FROM parent WHERE named LIMIT 1",
 	[SQL_PARENT_HAS_CHILD] = "SELECT 1 FROM entry WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295 LIMIT 1",
 	[SQL_ENTRY_BY_ID] = ENTRY_COLUMNS "WHERE id = ?",
 	[SQL_ENTRY_IDS_BETWEEN] = "SELECT id FROM entry WHERE id >= ?1 AND id < ?2",
+	[SQL_ENTRY_KEYS_BY_ID] = "SELECT key FROM entry WHERE id >= ?1 AND id < ?2",
 	[SQL_ENTRY_NEIGHBORS] =
 		"SELECT (SELECT n FROM parent WHERE id = ?1), EXISTS(SELECT 1 FROM entry WHERE id = ?2),"
 		" EXISTS(SELECT 1 FROM entry WHERE spiffe_id = ?3 AND similar = ?4),"
@@ -115,7 +124,9 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_ENTRY_RIGHTS] = "SELECT max(admin), max(downstream) FROM entry WHERE spiffe_id = ? AND admin + downstream",
 	[SQL_ENTRY_RIGHTS_AT] = "SELECT max(admin), max(downstream) FROM entry INDEXED BY entry_rights"
 				" WHERE spiffe_id = ?1 AND admin + downstream AND (expires_at = 0 OR expires_at > ?2)",
-	[SQL_ENTRY_CHILDREN] = EXPIRING_COLUMNS "WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295",
+	[SQL_ENTRY_CHILDREN] = EXPIRING_COLUMNS "WHERE key" OF_PARENT,
+	[SQL_ENTRY_CHILDREN_BY_TERM] = "SELECT seq, key, blob, expires_at FROM term CROSS JOIN entry ON key = owner"
+				       " WHERE term = ?2 AND owner" OF_PARENT,
 	[SQL_ENTRY_CHILDREN_AFTER] =
 		ENTRY_COLUMNS "WHERE key > (?1 << 32) + ?2 AND key <= (?1 << 32) + 4294967295 ORDER BY key",
 	[SQL_ENTRY_ALL] = ENTRY_COLUMNS "WHERE seq > ? ORDER BY seq",
@@ -139,11 +150,25 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_SELECTOR_BLOCK_DROP_EMPTY] = "DELETE FROM selector_block WHERE block = ?1 AND NOT EXISTS"
 					  " (SELECT 1 FROM entry WHERE seq BETWEEN ?1 * 256 AND ?1 * 256 + 255)",
 
+	[SQL_DERIVED_IS_CURRENT] = "SELECT 1 FROM meta WHERE one = 1 AND derived_digest = digest",
+	[SQL_DERIVED_CONFIRM] = "UPDATE meta SET derived_digest = digest WHERE one = 1",
+	[SQL_EDGE_PUT] = "INSERT INTO edge VALUES(?,?,?)",
+	[SQL_EDGE_DROP] = "DELETE FROM edge WHERE key = ?",
+	[SQL_EDGES_FROM] = "SELECT child, expires_at FROM edge WHERE key" OF_PARENT,
+	[SQL_EDGES_PUT_ALL] = EDGES_OF_PARENTS "named",
+	[SQL_EDGES_PUT_TO] = EDGES_OF_PARENTS "n = ?",
+	[SQL_EDGES_DROP_TO] = "DELETE FROM edge WHERE key IN (SELECT key FROM entry WHERE spiffe_id = ?)",
+	[SQL_TERM_PUT] = "INSERT OR IGNORE INTO term VALUES(?,?)",
+	[SQL_TERM_DROP] = "DELETE FROM term WHERE term = ? AND owner = ?",
+	[SQL_TERM_OWNERS] = "SELECT owner FROM term WHERE term = ? AND owner > ? ORDER BY owner",
+	[SQL_TERM_COUNT] = "SELECT count(*) FROM (SELECT 1 FROM term WHERE term = ? LIMIT 100)",
+
 	/* An UPDATE rewrites the index of each column that it sets, even if the value stays the same. */
 	[SQL_AGENT_UPDATE] = "UPDATE agent SET attestation_type = ?3, version = ?4, serial = ?5, not_before = ?6,"
 			     " new_serial = ?8, new_not_before = ?9, new_not_after = ?10, can_reattest = ?11,"
 			     " incarnation = ?12 WHERE id = ?1 AND +seq = ?2 AND +not_after = ?7",
 	[SQL_AGENT_ALL] = AGENT_COLUMNS "WHERE seq > ? ORDER BY seq",
+	[SQL_AGENT_SELECTORS_ALL] = "SELECT id, seq, blob FROM agent_selectors CROSS JOIN agent ON seq = agent",
 	/* For both, a scan of the table is faster than a lookup for each row of an index. */
 	[SQL_AGENT_BANNED] = AGENT_COLUMNS "WHERE serial = '' AND +seq > ? ORDER BY +seq",
 	[SQL_AGENT_REATTESTABLE] = "SELECT count(*), coalesce(min(+not_after), 0) FROM agent "

@@ -55,13 +55,6 @@ static inline struct span take_record(struct span *row)
 	return record;
 }
 
-static enum code run_statement(struct db *db, enum sql sql, const struct cell *cells, bool *row, struct err *err)
-{
-	OWN_QUERY q = { 0 };
-
-	return query_first(db, sql, cells, &q, row, err);
-}
-
 /* --- writing --- */
 
 enum code selector_index_open(struct store *store, struct err *err)
@@ -70,7 +63,7 @@ enum code selector_index_open(struct store *store, struct err *err)
 	bool row;
 
 	sqlite3_db_config(store->db->handle, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, (int *)NULL);
-	TRY(run_statement(store->db, SQL_TABLE_EXISTS, CELLS(TEXT("selector_block")), &row, err));
+	TRY(query_run(store->db, SQL_TABLE_EXISTS, CELLS(TEXT("selector_block")), &row, err));
 	if (row)
 		TRY(query_first(store->db, SQL_SELECTOR_BLOCK_LAST, NULL, &q, &row, err));
 	store->indexed_blocks = row ? (uint64_t)column_int(&q, 0) + 1 : 0;
@@ -110,8 +103,8 @@ static enum code index_next_block(struct store *store, struct err *err)
 			TRY(query_step(&q, &row, err));
 	}
 	query_done(&q);
-	return run_statement(store->db, SQL_SELECTOR_BLOCK_PUT, CELLS(INT(first / SELECTOR_BLOCK), BLOB(records)), &row,
-			     err);
+	return query_run(store->db, SQL_SELECTOR_BLOCK_PUT, CELLS(INT(first / SELECTOR_BLOCK), BLOB(records)), NULL,
+			 err);
 }
 
 enum code selector_index_extend(struct store *store, uint64_t max_blocks, struct err *err)
@@ -143,7 +136,7 @@ enum code selector_index_update(struct store *store, uint32_t seq, struct span e
 			buf_append(&records, record.data, record.len);
 	}
 	query_done(&q);
-	return run_statement(store->db, SQL_SELECTOR_BLOCK_PUT, CELLS(INT(block), BLOB(records)), &row, err);
+	return query_run(store->db, SQL_SELECTOR_BLOCK_PUT, CELLS(INT(block), BLOB(records)), &row, err);
 }
 
 enum code selector_index_delete(struct store *store, uint32_t seq, struct err *err)
@@ -153,7 +146,7 @@ enum code selector_index_delete(struct store *store, uint32_t seq, struct err *e
 
 	if (block >= store->indexed_blocks)
 		return CODE_OK;
-	return run_statement(store->db, SQL_SELECTOR_BLOCK_DROP_EMPTY, CELLS(INT(block)), &row, err);
+	return query_run(store->db, SQL_SELECTOR_BLOCK_DROP_EMPTY, CELLS(INT(block)), &row, err);
 }
 
 /* --- searching --- */
@@ -174,7 +167,7 @@ enum code selector_search_new(struct db *db, const struct selector_set *filter, 
 	struct selector_search *search;
 
 	*out = NULL;
-	TRY(run_statement(db, SQL_TABLE_EXISTS, CELLS(TEXT("selector_block")), &exists, err));
+	TRY(query_run(db, SQL_TABLE_EXISTS, CELLS(TEXT("selector_block")), &exists, err));
 	if (!exists)
 		return CODE_OK;
 	search = *out = arena_zalloc(arena, sizeof *search);

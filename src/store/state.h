@@ -94,6 +94,8 @@ void query_bind(struct query *q, const struct cell *cells);
 /* Opens the statement, binds the cells (NULL if it has no parameters) and steps once. *row: there is a row. */
 enum code query_first(struct db *db, enum sql sql, const struct cell *cells, struct query *q, bool *row,
 		      struct err *err);
+/* The same, if the columns do not matter. `row` may be NULL. */
+enum code query_run(struct db *db, enum sql sql, const struct cell *cells, bool *row, struct err *err);
 /* Decodes the last column of the row with this key into *out, which is NULL if there is no such row. `what` names the
  * message if it is damaged, and is followed by the key if that is a text. */
 enum code query_message(struct db *db, enum sql sql, struct cell key, const ProtobufCMessageDescriptor *type,
@@ -215,6 +217,10 @@ enum { AGENT_CAN_REATTEST = 1, AGENT_BROUGHT_BACK = 2, AGENT_IS_BOUND = 4, AGENT
  * live until the query's next step. */
 struct agent_record;
 void agent_read(const struct query *q, struct arena *arena, struct agent_record *out);
+
+/* The only writer of `agent_selectors`. */
+enum code agent_selectors_put(struct store *store, const char *id, uint64_t seq, Pb__Selector *const *selectors,
+			      size_t n, struct err *err);
 
 /* Agents (apply_agent.c): marks all that are not banned as brought back from a copy, which is older than they are. Within a batch. */
 enum code agents_bring_back(struct store *store, uint64_t *n, struct err *err);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The writer: opening the file, whole log entries in one transaction, the applied index and the digest in it. */
 #include "store/changes.h"
+#include "store/derived.h"
 #include "store/history.h"
 #include "store/role_inside.h"
 #include "store/selector_index.h"
@@ -194,7 +195,8 @@ void store_remove_files(const char *path)
 	}
 }
 
-enum code store_open(const char *path, const char *trust_domain, struct store **out, struct err *err)
+static enum code open_store(const char *path, const char *trust_domain, bool will_write, struct store **out,
+			    struct err *err)
 {
 	struct store *store = xcalloc(1, sizeof *store);
 	bool was_there = access(path, F_OK) == 0;
@@ -202,6 +204,8 @@ enum code store_open(const char *path, const char *trust_domain, struct store **
 
 	store->hasher = hasher_new();
 	rc = open_file(store, path, trust_domain, err);
+	if (rc == CODE_OK && will_write)
+		rc = derived_open(store, err);
 	if (rc != CODE_OK) {
 		store_close(store);
 		if (!was_there)
@@ -210,6 +214,16 @@ enum code store_open(const char *path, const char *trust_domain, struct store **
 	}
 	*out = store;
 	return CODE_OK;
+}
+
+enum code store_open(const char *path, const char *trust_domain, struct store **out, struct err *err)
+{
+	return open_store(path, trust_domain, true, out, err);
+}
+
+enum code store_open_to_inspect(const char *path, const char *trust_domain, struct store **out, struct err *err)
+{
+	return open_store(path, trust_domain, false, out, err);
 }
 
 void store_close(struct store *store)
@@ -359,6 +373,7 @@ static enum code end_batch(struct store *store, struct err *err)
 	bool row;
 
 	TRY(meta_write(store, err));
+	TRY(derived_confirm(store, err));
 	if (fault_at("store.commit"))
 		return err_set(err, CODE_INTERNAL, "cannot commit to '%s': fault injected", store->db->path);
 	TRY(selector_index_extend(store, blocks, err)); /* as many as this batch can have completed */
@@ -373,6 +388,7 @@ static enum code end_batch(struct store *store, struct err *err)
 	topics_publish(&store->topics);
 	changes_publish(store->changed_parts);
 	store->changed_parts = 0;
+	db_report_steps(store->db, true);
 	return CODE_OK;
 }
 

@@ -19,6 +19,8 @@ struct store;
 /* Opens `path`, makes it with the schema if there is none. Refused by name: a newer format, a file that is no database
  * of ours, one that belongs to another trust domain ("" = none yet). Leaves nothing behind on failure. */
 enum code store_open(const char *path, const char *trust_domain, struct store **out, struct err *err);
+/* The same without updating the derived tables (derived.h). Apply no command to this store, and search nothing. */
+enum code store_open_to_inspect(const char *path, const char *trust_domain, struct store **out, struct err *err);
 void store_close(struct store *store);
 void store_abandon(struct store *store); /* the same, without a checkpoint: for who has only read, and goes on. NULL is fine */
 void store_remove_files(const char *path); /* the file and what SQLite keeps beside it */

@@ -7,7 +7,7 @@
 #include "store/selector_index.h"
 #include "store/served_bundle.h"
 #include "store/snapshot_token.h"
-#include "store/state.h"
+#include "store/terms.h"
 #include "store/topics.h"
 
 #include "base/gotext.h"
@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SCOPE_KEYS_MAX = 10000 }; /* roles with more entries are served by a scan, which stops at the end of a page */
+enum { GATHERED_MAX = 10000 }; /* a search for more entries is served by a scan, which stops at the end of a page */
 /* A row that is read in order of creation costs about ten rows that are read in the order of the table. So a search
  * turns to the table after it has rejected this part of all entries. */
 enum { REJECTED_PART = 32 };
@@ -89,6 +89,7 @@ void view_close(struct view *view)
 	if (view == NULL)
 		return;
 	query_done(&view->meta);
+	db_report_steps(view->db, false);
 	arena_free(view->arena);
 	view->reader->open = false;
 	reader_end(view->reader);
@@ -189,6 +190,22 @@ enum code view_entry_ids(struct view *view, const char *prefix, void (*each)(voi
 	}
 }
 
+enum code view_next_with_dns_name(struct view *view, const char *name, int64_t *cursor, struct arena *arena,
+				  Pb__Entry **out, struct err *err)
+{
+	struct term_search search = { &(struct term_cursor){ term_of(TERM_DNS_NAME, name) }, 1 };
+
+	for (*out = NULL; *out == NULL;) {
+		TRY(term_search_next(view->db, &search, *cursor, cursor, err));
+		if (*cursor == 0)
+			break;
+		TRY(entry_by_key(view->db, *cursor, arena, out, err));
+		if (*out != NULL && ((*out)->n_dns_names == 0 || strcasecmp((*out)->dns_names[0], name) != 0))
+			*out = NULL;
+	}
+	return CODE_OK;
+}
+
 /* A number as Go prints a rune with %q. */
 static enum code unhandled(const char *what, int behaviour, struct err *err)
 {
@@ -251,19 +268,30 @@ static enum code matcher_prepare(const struct entry_filter *filter, struct arena
 	return CODE_OK;
 }
 
+static bool is_set(const char *text)
+{
+	return text != NULL && text[0] != '\0';
+}
+
+static bool begins_with(struct span text, const char *prefix)
+{
+	return text.len >= strlen(prefix) && memcmp(text.data, prefix, strlen(prefix)) == 0;
+}
+
 static bool matches(const struct matcher *m, struct span blob)
 {
 	const struct entry_filter *filter = m->filter;
 	struct entry_peek peek;
 
-	if (filter->downstream || (filter->hint != NULL && filter->hint[0] != '\0')) {
+	if (filter->downstream || is_set(filter->hint) || is_set(filter->id_prefix)) {
 		if (!entry_peek(blob, &peek))
 			return true; /* damaged: whoever reads it says so */
 		if (filter->downstream && !peek.downstream)
 			return false;
-		if (filter->hint != NULL && filter->hint[0] != '\0' &&
-		    (peek.hint.len != strnlen(filter->hint, peek.hint.len + 1) ||
-		     memcmp(peek.hint.data, filter->hint, peek.hint.len) != 0))
+		if (is_set(filter->hint) && (peek.hint.len != strnlen(filter->hint, peek.hint.len + 1) ||
+					     memcmp(peek.hint.data, filter->hint, peek.hint.len) != 0))
+			return false;
+		if (is_set(filter->id_prefix) && !begins_with(peek.id, filter->id_prefix))
 			return false;
 	}
 	if (filter->selectors != NULL &&
@@ -336,45 +364,87 @@ static enum code gather(struct view *view, enum sql sql, const char *text, uint6
 	return use_keys(view, out, err);
 }
 
-/* Adds the keys of the entries at or below a role's path, until *seen exceeds SCOPE_KEYS_MAX. */
-static enum code gather_path(struct view *view, const char *td, const char *path, uint64_t after, size_t *seen,
-			     struct buf *keys, struct err *err)
+/* Adds the keys that a statement selects, until there are more than GATHERED_MAX. */
+static enum code gather_some(struct view *view, enum sql sql, const struct cell *cells, struct buf *keys,
+			     struct err *err)
 {
-	OWN_BUF first = { 0 }, behind = { 0 };
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	buf_printf(&first, "spiffe://%s%s", td, path);
-	buf_append(&behind, first.data, first.len);
-	if (behind.data[behind.len - 1] == '/')
-		behind.data[behind.len - 1]++;
-	else
-		buf_put(&behind, 1);
-	TRY(query_first(view->db, SQL_ENTRY_SPIFFE_IDS_BETWEEN, CELLS(TEXT(buf_text(&first)), TEXT(buf_text(&behind))),
-			&q, &row, err));
-	while (row && ++*seen <= SCOPE_KEYS_MAX) {
-		int64_t key = column_int(&q, 0);
-
-		if ((uint32_t)key > after)
-			buf_append(keys, &key, sizeof key);
+	TRY(query_first(view->db, sql, cells, &q, &row, err));
+	while (row && keys->len / sizeof(int64_t) <= GATHERED_MAX) {
+		buf_append(keys, &(int64_t){ column_int(&q, 0) }, sizeof(int64_t));
 		TRY(query_step(&q, &row, err));
 	}
 	return CODE_OK;
 }
 
-/* Leaves `out` without rows if the roles may read too many entries. */
-static enum code gather_scope(struct view *view, const struct roles *roles, uint64_t after, struct source *out,
+/* Uses the keys of gather_some, unless there were too many. */
+static enum code use_if_complete(struct view *view, uint64_t after, struct source *out, struct err *err)
+{
+	int64_t *keys = (int64_t *)(void *)out->keys.data;
+	size_t n = out->keys.len / sizeof *keys;
+
+	out->keys.len = 0;
+	if (n > GATHERED_MAX)
+		return CODE_OK;
+	for (size_t i = 0; i < n; i++)
+		if ((uint32_t)keys[i] > after) {
+			keys[out->keys.len / sizeof *keys] = keys[i];
+			out->keys.len += sizeof *keys;
+		}
+	return use_keys(view, out, err);
+}
+
+/* The range of the statement is that of the texts that begin with `first`, or with `is_exact` that text alone. */
+static enum code gather_range(struct view *view, enum sql sql, const char *first, bool is_exact, struct buf *keys,
 			      struct err *err)
 {
-	size_t seen = 0;
+	const char *behind = arena_printf(view_arena(view), "%s%s", first, is_exact ? "\x01" : "\xff");
 
+	return gather_some(view, sql, CELLS(TEXT(first), TEXT(behind)), keys, err);
+}
+
+static enum code gather_scope(struct view *view, const struct roles *roles, struct buf *keys, struct err *err)
+{
 	for (size_t i = 0; i < roles->n; i++) {
 		const Pb__Role *role = roles->items[i];
 
-		for (size_t k = 0; k < role->n_paths && (role_permissions(role) & PERMIT_ENTRIES_READ); k++)
-			TRY(gather_path(view, roles->td, role->paths[k], after, &seen, &out->keys, err));
+		for (size_t k = 0; k < role->n_paths && (role_permissions(role) & PERMIT_ENTRIES_READ); k++) {
+			const char *id = arena_printf(view_arena(view), "spiffe://%s%s", roles->td, role->paths[k]);
+
+			TRY(gather_range(view, SQL_ENTRY_SPIFFE_IDS_BETWEEN, id, id[strlen(id) - 1] != '/', keys, err));
+		}
 	}
-	return seen <= SCOPE_KEYS_MAX ? use_keys(view, out, err) : CODE_OK;
+	return CODE_OK;
+}
+
+/* Tries each index that applies, and leaves `out` without rows if none of them selects few entries. */
+static enum code gather_few(struct view *view, const struct matcher *m, uint64_t after, struct source *out,
+			    struct err *err)
+{
+	const struct entry_filter *filter = m->filter;
+
+	if (is_set(filter->id_prefix)) {
+		TRY(gather_range(view, SQL_ENTRY_KEYS_BY_ID, filter->id_prefix, false, &out->keys, err));
+		TRY(use_if_complete(view, after, out, err));
+	}
+	if (!out->by_key && is_set(filter->hint)) {
+		TRY(gather_some(view, SQL_TERM_OWNERS, CELLS(INT(term_of(TERM_HINT, filter->hint)), INT(0)), &out->keys,
+				err));
+		TRY(use_if_complete(view, after, out, err));
+	}
+	if (!out->by_key && m->federates_with.n > 0) { /* each behavior asks for at least one of them */
+		for (size_t i = 0; i < m->federates_with.n; i++)
+			TRY(gather_some(view, SQL_FEDERATES_KEYS, CELLS(TEXT(m->federates_with.items[i])), &out->keys,
+					err));
+		TRY(use_if_complete(view, after, out, err));
+	}
+	if (!out->by_key && !roles_see_all(filter->roles)) {
+		TRY(gather_scope(view, filter->roles, &out->keys, err));
+		TRY(use_if_complete(view, after, out, err));
+	}
+	return CODE_OK;
 }
 
 /* Picks what looks at the fewest rows. */
@@ -403,8 +473,7 @@ static enum code source_open(struct view *view, const struct matcher *m, uint64_
 		return gather(view, SQL_FEDERATES_KEYS, m->federates_with.items[0], after, 0, out, err);
 	if (filter->downstream)
 		return gather(view, SQL_ENTRY_DOWNSTREAM_KEYS, NULL, after, 0, out, err);
-	if (!roles_see_all(filter->roles))
-		TRY(gather_scope(view, filter->roles, after, out, err));
+	TRY(gather_few(view, m, after, out, err));
 	if (out->by_key)
 		return CODE_OK;
 	TRY(query_open(view->db, SQL_ENTRY_ALL, &out->rows, err));
@@ -562,7 +631,7 @@ static bool filters_nothing(const struct entry_filter *f)
 {
 	return f == NULL ||
 	       (f->spiffe_id == NULL && f->parent_id == NULL && f->selectors == NULL && f->federates_with == NULL &&
-		(f->hint == NULL || f->hint[0] == '\0') && !f->downstream && roles_see_all(f->roles));
+		!is_set(f->hint) && !is_set(f->id_prefix) && !f->downstream && roles_see_all(f->roles));
 }
 
 enum code view_entry_count(struct view *view, const struct entry_filter *filter, uint64_t *out, struct err *err)

@@ -47,6 +47,7 @@ struct entry_filter { /* all NULL/0: every entry. ANDed */
 	bool downstream;                              /* true: only those; false: any */
 	/* Only what these roles may read (store/role.h). Unused join tokens are hidden, also from the other filters. */
 	const struct roles *roles;
+	const char *id_prefix; /* NULL or "": any */
 };
 
 /* INTERNAL, with SPIRE's text: the filter has an unknown match behavior. */
@@ -60,6 +61,10 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 		       entry_fn *each, void *ctx, struct err *err);
 /* The ids that begin so; `prefix` is not empty. */
 enum code view_entry_ids(struct view *view, const char *prefix, void (*each)(void *ctx, const char *id), void *ctx, struct err *err);
+/* The next entry whose first DNS name is `name`, in any case, or NULL. Set *cursor to 0 before the first call. Each
+ * call may use another view. */
+enum code view_next_with_dns_name(struct view *view, const char *name, int64_t *cursor, struct arena *arena,
+				  Pb__Entry **out, struct err *err);
 enum code view_entry_count(struct view *view, const struct entry_filter *filter, uint64_t *out, struct err *err);
 
 /* What an agent may have (spire-api.md 4.2 "Authorized entries"): node aliases that apply, then down the tree, each
@@ -68,7 +73,10 @@ typedef enum code blob_fn(struct span blob, uint32_t number, void *ctx, struct e
 enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx, struct err *err);
 /* Adds the topics (store/topics.h) of all changes after which that walk, the agent's record or a bundle may be another. */
 enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out, struct err *err);
-/* The same question for one entry, from below: a lookup or two, whatever the agent's number of entries.
+/* Like view_authorized_blobs, but omits almost all entries that have another hint. */
+enum code view_authorized_by_hint(struct view *view, const char *agent_id, int64_t now_s, const char *hint,
+				  blob_fn *each, void *ctx, struct err *err);
+/* The same question for one entry, at a cost that does not depend on the agent's number of entries.
  * NOT_FOUND "entry not found or not authorized". */
 enum code view_authorized_entry(struct view *view, const char *agent_id, const char *entry_id, int64_t now_s,
 				struct arena *arena, Pb__Entry **out, struct err *err);
@@ -134,8 +142,9 @@ struct agent_filter {                 /* -1: any */
 	int64_t expires_before;    /* 0: any */
 	const struct roles *roles; /* only what these roles may read; NULL: any */
 	const struct agent_validity *validity; /* for expires_before; NULL: it applies to `not_after` */
+	const char *name;                      /* agent_name_in_selectors; NULL: any */
 };
-#define AGENT_FILTER_ALL { NULL, NULL, -1, -1, 0, NULL, NULL }
+#define AGENT_FILTER_ALL { NULL, NULL, -1, -1, 0, NULL, NULL, NULL }
 
 enum code view_agent(struct view *view, const char *id, struct arena *arena, struct agent_record *out, struct err *err);
 enum code view_agent_selectors(struct view *view, const char *id, struct arena *arena, Pb__Selector ***out, size_t *n,
@@ -145,7 +154,7 @@ enum code view_agents(struct view *view, const struct agent_filter *filter, uint
 enum code view_agent_count(struct view *view, const struct agent_filter *filter, uint64_t *out, struct err *err);
 
 /* The reverse of view_authorized_blobs: up to `max` agents that receive the entries of this parent, and are neither
- * banned nor expired. An ID may occur twice. `ttl_s` is agent_ttl. */
+ * banned nor expired. `ttl_s` is agent_ttl. */
 struct strings;
 enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_t now_s, int64_t ttl_s, size_t max,
 				struct arena *arena, struct strings *out, struct err *err);

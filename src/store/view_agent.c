@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reading agents and join tokens. */
+#include "store/agent_name.h"
 #include "store/reader.h"
 #include "store/record.h"
 #include "store/role.h"
-#include "store/state.h"
+#include "store/terms.h"
 
 #include <string.h>
 #include <sys/param.h>
@@ -97,25 +98,68 @@ static bool fits(const struct agent_filter *filter, const struct agent_record *a
 }
 
 static enum code fits_selectors(struct view *view, const struct agent_filter *filter, const struct selector_set *set,
-				uint64_t agent, bool *out, struct err *err)
+				const struct agent_record *agent, bool *out, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	struct span list;
 
 	*out = true;
-	if (filter->selectors == NULL)
+	if (filter->selectors == NULL && filter->name == NULL)
 		return CODE_OK;
-	TRY(selectors_read(view, agent, &q, &list, err));
-	*out = selectors_match(list, SELECTOR_LIST, set, (int)filter->selectors->match);
+	TRY(selectors_read(view, agent->seq, &q, &list, err));
+	*out = filter->selectors == NULL || selectors_match(list, SELECTOR_LIST, set, (int)filter->selectors->match);
+	if (*out && filter->name != NULL) {
+		OWN_STRUCT(arena) arena = arena_new();
+		const Pb__SelectorMatch *all = message_unpack(&pb__selector_match__descriptor, list, arena);
+
+		*out = all != NULL &&
+		       strcmp(agent_name_of(agent->id, all->selectors, all->n_selectors), filter->name) == 0;
+	}
 	return CODE_OK;
+}
+
+/* Leaves the search empty if no index applies. */
+static enum code choose_terms(struct view *view, const struct agent_filter *filter, const struct selector_set *set,
+			      struct arena *arena, struct term_search *out, struct err *err)
+{
+	if (filter->name != NULL) {
+		term_search_add(out, term_of(TERM_AGENT_NAME, filter->name), arena);
+		return CODE_OK;
+	}
+	for (size_t i = 0; i < set->n; i++)
+		term_search_add(out, term_of(TERM_AGENT_SELECTOR, selector_text(set->items[i], arena)), arena);
+	if (set->n == 0 || filter->selectors->match == PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_ANY ||
+	    filter->selectors->match == PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET)
+		return CODE_OK;
+	return term_search_keep_rarest(view->db, out, err);
+}
+
+/* Moves the query to the next agent after `seq` that has a term of the search, or without terms to the next agent. */
+static enum code next_agent(struct query *q, struct term_search *search, int64_t seq, bool *row, struct err *err)
+{
+	int64_t next;
+
+	if (search->n > 0) {
+		TRY(term_search_next(q->db, search, seq, &next, err));
+		*row = false;
+		if (next == 0)
+			return CODE_OK;
+		if (next > seq + 1) {
+			query_reset(q);
+			query_int(q, 1, next - 1);
+		}
+	}
+	return query_step(q, row, err);
 }
 
 enum code view_agents(struct view *view, const struct agent_filter *filter, uint64_t after, size_t limit,
 		      agent_fn *each, void *ctx, struct err *err)
 {
 	static const struct agent_filter all = AGENT_FILTER_ALL;
+	struct agent_record agent = { .seq = MIN(after, INT64_MAX - 1) };
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_QUERY q = { 0 };
+	struct term_search search = { 0 };
 	struct selector_set set = { 0 };
 	bool row, good;
 	size_t n = 0;
@@ -127,18 +171,18 @@ enum code view_agents(struct view *view, const struct agent_filter *filter, uint
 			return err_set(err, CODE_INTERNAL, "cannot list by empty selectors set");
 		TRY(match_prepare(filter->selectors, "", arena, &set, err));
 	}
-	TRY(query_open(view->db, filter->banned > 0 && limit == 0 ? SQL_AGENT_BANNED : SQL_AGENT_ALL, &q, err));
-	query_int(&q, 1, (int64_t)(after < INT64_MAX ? after : INT64_MAX));
+	TRY(choose_terms(view, filter, &set, arena, &search, err));
+	TRY(query_open(view->db, filter->banned > 0 && limit == 0 && search.n == 0 ? SQL_AGENT_BANNED : SQL_AGENT_ALL,
+		       &q, err));
+	query_int(&q, 1, (int64_t)agent.seq);
 	while (limit == 0 || n < limit) {
-		struct agent_record agent;
-
-		TRY(query_step(&q, &row, err));
+		TRY(next_agent(&q, &search, (int64_t)agent.seq, &row, err));
 		if (!row)
 			break;
 		agent_read(&q, NULL, &agent);
 		if (!fits(filter, &agent))
 			continue;
-		TRY(fits_selectors(view, filter, &set, agent.seq, &good, err));
+		TRY(fits_selectors(view, filter, &set, &agent, &good, err));
 		if (!good)
 			continue;
 		TRY(each(&agent, ctx, err));
@@ -157,7 +201,8 @@ static enum code count_one(const struct agent_record *agent __attribute__((unuse
 static bool filters_nothing(const struct agent_filter *f)
 {
 	return f == NULL || ((f->attestation_type == NULL || f->attestation_type[0] == '\0') && f->selectors == NULL &&
-			     f->banned < 0 && f->can_reattest < 0 && f->expires_before == 0 && roles_see_all(f->roles));
+			     f->banned < 0 && f->can_reattest < 0 && f->expires_before == 0 && f->name == NULL &&
+			     roles_see_all(f->roles));
 }
 
 enum code view_agent_count(struct view *view, const struct agent_filter *filter, uint64_t *out, struct err *err)

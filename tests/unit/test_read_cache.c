@@ -191,7 +191,7 @@ TEST(listed_entries_are_cached_but_still_need_authorization)
 	state_end(&s);
 }
 
-TEST(what_exceeds_the_caches_is_read_from_a_view)
+TEST(a_large_entry_is_read_from_a_view_and_a_long_chain_is_cached)
 {
 	struct agent_cache *cache = NULL;
 	const char *parent = "/spire/agent/a";
@@ -203,7 +203,7 @@ TEST(what_exceeds_the_caches_is_read_from_a_view)
 	large = state_entry(&s, "large", parent, "/large", "unix:uid:1");
 	large->hint = arena_printf(s.arena, "%01000d", 0);
 	CHECK_CODE((enum code)state_create(&s, large)->code, CODE_OK);
-	for (int i = 0; i < 80; i++) { /* a chain with more parents and topics than a connection keeps */
+	for (int i = 0; i < 80; i++) {
 		const char *path = arena_printf(s.arena, "/%d", i);
 
 		state_create(&s, state_entry(&s, path + 1, parent, path, "unix:uid:1"));
@@ -212,7 +212,7 @@ TEST(what_exceeds_the_caches_is_read_from_a_view)
 	CHECK_CODE(reader_open(s.path, &reader, &err), CODE_OK);
 	for (int i = 0; i < 80; i++)
 		CHECK(!is_hit(&s, reader, &cache, arena_printf(s.arena, "%d", i)));
-	CHECK(!is_hit(&s, reader, &cache, "79"));
+	CHECK(is_hit(&s, reader, &cache, "79"));
 	CHECK(!is_hit(&s, reader, &cache, "large"));
 	CHECK(!is_hit(&s, reader, &cache, "large"));
 	CHECK(is_hit(&s, reader, &cache, "0"));

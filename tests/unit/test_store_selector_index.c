@@ -144,14 +144,10 @@ SLOW_TEST(a_search_finds_what_a_scan_finds)
 static int search_cost(struct state *s, const struct entry_filter *filter)
 {
 	uint64_t count;
-	int steps = 0;
 
 	CHECK_CODE(view_entry_count(state_view(s), filter, &count, &err), CODE_OK);
 	CHECK_NUM(count, 1);
-	for (int i = 0; i < SQL_COUNT; i++)
-		if (s->reader->db->statements[i] != NULL)
-			steps += sqlite3_stmt_status(s->reader->db->statements[i], SQLITE_STMTSTATUS_VM_STEP, true);
-	return steps;
+	return (int)s->reader->db->steps;
 }
 
 TEST(an_older_file_gets_an_index_that_serves_every_match_behavior)

@@ -86,6 +86,7 @@ struct call_conn { /* what the calls of one connection share */
 	int64_t accepted_ms;        /* of a TCP connection, until its first write; see first_writes.h */
 
 	struct agent_cache *agent_cache; /* api/call/cached.h; may be NULL */
+	struct last_sync *last_sync;     /* api/svc_sync.h; may be NULL */
 };
 
 /* For base/urgency.h. An agent that renews by attesting has no certificate, so its own claim gives it the lowest. */

@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef STORE_DERIVED_H
+#define STORE_DERIVED_H
+
+#include "store/state.h"
+
+/* The derived tables `edge` (schema.c) and `term` (terms.h). Their rows are a function of the replicated rows, and
+ * change in the same transaction. They are in no digest, and need no state format. Readers rely on them being complete.
+ *
+ * Version 0.6.0 can get a file with these tables, by a rollback or a Raft snapshot, and does not maintain them. So the
+ * file records the digest of the state that they describe. */
+
+/* Outside of a transaction. The first rebuilds the tables only if they are missing or describe another state. */
+enum code derived_open(struct store *store, struct err *err);
+enum code derived_rebuild(struct store *store, struct err *err);
+
+enum code derived_confirm(struct store *store, struct err *err); /* in each transaction, after the digest is written */
+
+#endif

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef STORE_TERMS_H
+#define STORE_TERMS_H
+
+#include "store/state.h"
+
+/* An inverted index, which is derived data (derived.h). A term is the hash of a text that only a blob contains. It
+ * leads to its owners: the keys of entries, or the sequence numbers of agents. Two texts can have one term, so a search
+ * must compare the text. Terms of different kinds never collide. */
+
+enum term_kind {
+	TERM_DNS_NAME, /* an entry's first one, in any case */
+	TERM_HINT,
+	TERM_AGENT_SELECTOR, /* as selector_text writes it */
+	TERM_AGENT_NAME,     /* agent_name_in_selectors */
+};
+
+int64_t term_of(enum term_kind kind, const char *text);
+
+/* For the writer, within a transaction. The spans are blobs of `agent_selectors`, or empty. */
+enum code terms_update_entry(struct db *db, int64_t key, const Pb__Entry *entry, bool is_added, struct err *err);
+enum code terms_update_agent(struct db *db, const char *id, int64_t seq, struct span before, struct span after,
+			     struct err *err);
+
+/* Finds the owners of any of several terms, in ascending order. */
+struct term_search {
+	struct term_cursor {
+		int64_t term;
+		int64_t owner; /* the last one that was read: 0 at first, INT64_MAX at the end */
+	} *cursors;
+	size_t n;
+};
+
+void term_search_add(struct term_search *search, int64_t term, struct arena *arena);
+/* For a search whose results must have all the terms. */
+enum code term_search_keep_rarest(struct db *db, struct term_search *search, struct err *err);
+/* *out is the first owner above `after`, or 0. `after` must not decrease between calls. */
+enum code term_search_next(struct db *db, struct term_search *search, int64_t after, int64_t *out, struct err *err);
+
+#endif
