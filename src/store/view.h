@@ -56,6 +56,9 @@ enum code entry_filter_check(const struct entry_filter *filter, struct err *err)
 /* The entry_age that no present entry exceeds, and that each later entry does. */
 enum code view_newest_age(struct view *view, uint64_t *out, struct err *err);
 enum code view_entry(struct view *view, const char *id, struct arena *arena, Pb__Entry **out, struct err *err);
+/* The same, but *out is NULL if there is no such entry. *number is its `seq`. */
+enum code view_numbered_entry(struct view *view, const char *id, struct arena *arena, Pb__Entry **out, uint32_t *number,
+			      struct err *err);
 /* Matching entries above `after` in order of creation, `limit` of them (0: all). */
 enum code view_entries(struct view *view, const struct entry_filter *filter, uint64_t after, size_t limit,
 		       entry_fn *each, void *ctx, struct err *err);
@@ -73,6 +76,13 @@ typedef enum code blob_fn(struct span blob, uint32_t number, void *ctx, struct e
 enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx, struct err *err);
 /* Adds the topics (store/topics.h) of all changes after which that walk, the agent's record or a bundle may be another. */
 enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out, struct err *err);
+/* The IDs of the parents of those entries. */
+struct strings;
+enum code view_authorized_parents(struct view *view, const char *agent_id, int64_t now_s, struct arena *arena,
+				  struct strings *out, struct err *err);
+/* Whether the agent would receive an entry of this parent, which need not have any yet. */
+enum code view_agent_reaches(struct view *view, const char *agent_id, const char *parent_id, int64_t now_s, bool *out,
+			     struct err *err);
 /* Like view_authorized_blobs, but omits almost all entries that have another hint. */
 enum code view_authorized_by_hint(struct view *view, const char *agent_id, int64_t now_s, const char *hint,
 				  blob_fn *each, void *ctx, struct err *err);
@@ -155,7 +165,6 @@ enum code view_agent_count(struct view *view, const struct agent_filter *filter,
 
 /* The reverse of view_authorized_blobs: up to `max` agents that receive the entries of this parent, and are neither
  * banned nor expired. `ttl_s` is agent_ttl. */
-struct strings;
 enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_t now_s, int64_t ttl_s, size_t max,
 				struct arena *arena, struct strings *out, struct err *err);
 

@@ -2,6 +2,7 @@
 /* Which entries an agent receives: those of all parents that it reaches. The walk begins at the agent's own ID and at
  * the IDs of the node aliases whose selectors it has, and follows the edges down (schema.c). It reads no other entry.
  * It visits each parent once, so cycles end. An expired entry counts as deleted, and an alias is never given out. */
+#include "config/config.h"
 #include "store/reader.h"
 #include "store/terms.h"
 
@@ -62,6 +63,7 @@ static bool numbers_add(struct numbers *set, int64_t number)
 struct walk {
 	const char *agent_id;
 	int64_t now_s;
+	struct strings starts; /* the agent's ID, and those of its aliases */
 	struct numbers reached, topics;
 	struct agent_parents result;
 };
@@ -84,6 +86,7 @@ static enum code begin_at(struct view *view, const char *id, struct walk *walk, 
 	int64_t parent;
 
 	depends_on(walk, id);
+	ARENA_PUSH(view_arena(view), walk->starts.items, walk->starts.n, arena_strdup(view_arena(view), id));
 	TRY(parent_number(view->db, id, &parent, err));
 	reach(walk, parent, 0);
 	return CODE_OK;
@@ -208,6 +211,45 @@ enum code view_authorized_topics(struct view *view, const char *agent_id, int64_
 	return CODE_OK;
 }
 
+enum code view_authorized_parents(struct view *view, const char *agent_id, int64_t now_s, struct arena *arena,
+				  struct strings *out, struct err *err)
+{
+	const struct agent_parents *parents;
+
+	*out = (struct strings){ 0 };
+	TRY(view_agent_parents(view, agent_id, now_s, &parents, err));
+	for (size_t i = 0; i < parents->n; i++) {
+		OWN_QUERY q = { 0 };
+		bool row;
+
+		TRY(query_first(view->db, SQL_PARENT_GET, CELLS(INT(parents->items[i].number)), &q, &row, err));
+		if (row && !parent_is_server(column_text(&q, 1)))
+			ARENA_PUSH(arena, out->items, out->n, arena_strdup(arena, column_text(&q, 1)));
+	}
+	return CODE_OK;
+}
+
+enum code view_agent_reaches(struct view *view, const char *agent_id, const char *parent_id, int64_t now_s, bool *out,
+			     struct err *err)
+{
+	const struct walk *walk;
+	OWN_QUERY q = { 0 };
+	int64_t number;
+	bool row = false;
+
+	TRY(walk_down(view, agent_id, now_s, &walk, err));
+	TRY(parent_number(view->db, parent_id, &number, err));
+	*out = strings_have(&walk->starts, parent_id) || agent_parents_find(&walk->result, (uint32_t)number) != NULL;
+	if (!*out && number == 0) /* no edge leads to it yet */
+		TRY(query_first(view->db, SQL_ENTRY_BY_SPIFFE_ID, CELLS(TEXT(parent_id)), &q, &row, err));
+	while (row && !*out) {
+		*out = agent_parents_find(&walk->result, (uint32_t)(column_int(&q, 1) >> 32)) != NULL &&
+		       !view_has_expired(view, column_int(&q, 3));
+		TRY(query_step(&q, &row, err));
+	}
+	return CODE_OK;
+}
+
 /* --- the entries of those parents --- */
 
 /* The query has the columns of SQL_ENTRY_CHILDREN, and is at its first row. All its rows have one parent. */
@@ -259,15 +301,23 @@ enum code view_authorized_by_hint(struct view *view, const char *agent_id, int64
 	return list_entries(view, agent_id, now_s, hint, each, ctx, err);
 }
 
+static enum code decode_entry(struct view *view, const char *id, const struct entry_at *at, struct arena *arena,
+			      Pb__Entry **out, struct err *err)
+{
+	*out = at->found ? message_unpack(&pb__entry__descriptor, at->blob, arena) : NULL;
+	if (at->found && *out == NULL)
+		return err_set(err, CODE_DATA_LOSS, "entry '%s' in '%s' is damaged", id, view->db->path);
+	return CODE_OK;
+}
+
 enum code view_authorize(struct view *view, const char *agent_id, const char *entry_id, const struct entry_at *at,
 			 int64_t now_s, struct arena *arena, Pb__Entry **out, struct err *err)
 {
-	Pb__Entry *entry = at->found ? message_unpack(&pb__entry__descriptor, at->blob, arena) : NULL;
 	const struct agent_parents *parents;
+	Pb__Entry *entry;
 
 	*out = NULL;
-	if (at->found && entry == NULL)
-		return err_set(err, CODE_DATA_LOSS, "entry '%s' in '%s' is damaged", entry_id, view->db->path);
+	TRY(decode_entry(view, entry_id, at, arena, &entry, err));
 	if (entry == NULL || parent_is_server(spiffe_id_text(entry->parent_id, arena)))
 		return CODE_OK;
 	TRY(view_agent_parents(view, agent_id, now_s, &parents, err));
@@ -290,4 +340,14 @@ enum code view_authorized_entry(struct view *view, const char *agent_id, const c
 	TRY(entry_by_id(view->db, entry_id, arena, &at, err));
 	TRY(view_authorize(view, agent_id, entry_id, &at, now_s, arena, out, err));
 	return *out != NULL ? CODE_OK : entry_not_authorized(err);
+}
+
+enum code view_numbered_entry(struct view *view, const char *id, struct arena *arena, Pb__Entry **out, uint32_t *number,
+			      struct err *err)
+{
+	struct entry_at at;
+
+	TRY(entry_by_id(view->db, id, arena, &at, err));
+	*number = (uint32_t)at.key;
+	return decode_entry(view, id, &at, arena, out, err);
 }

@@ -143,11 +143,11 @@ SLOW_TEST(a_search_finds_what_a_scan_finds)
 /* The instructions that SQLite runs for a search with one match. */
 static int search_cost(struct state *s, const struct entry_filter *filter)
 {
-	uint64_t count;
+	uint64_t count, before = s->reader->db->steps;
 
 	CHECK_CODE(view_entry_count(state_view(s), filter, &count, &err), CODE_OK);
 	CHECK_NUM(count, 1);
-	return (int)s->reader->db->steps;
+	return (int)(s->reader->db->steps - before);
 }
 
 TEST(an_older_file_gets_an_index_that_serves_every_match_behavior)

@@ -6,7 +6,7 @@
 #include "holders.pb-c.h"
 #include "store/view.h"
 
-/* What Cluster.Holders and Cluster.Usage share. */
+/* What the calls that need the holders share. */
 
 enum { USED_WITHIN_S = 86400, HOLDER_ENTRIES_MAX = 5000 };
 
@@ -19,7 +19,6 @@ struct keyed_entries {
 	struct arena *arena;
 	struct keyed_entry *items;
 	size_t n;
-	int64_t longest_ttl_s; /* of the X509-SVIDs of the entries from keyed_entries_add_blob */
 };
 
 entry_fn keyed_entries_add; /* `ctx` is a struct keyed_entries */
@@ -40,6 +39,19 @@ struct holder_answers {
 };
 /* Asks all members, and this node. No view may be open. */
 enum code holders_ask(struct call *call, const Pb__MemberHoldersRequest *request, struct holder_answers *out);
+
+/* The members' answers to one question, merged. It has all rows of its holders. */
+struct holder_page {
+	struct holder_row {
+		const Pb__MemberHolder *holder;
+		Pb__Holding *holding;
+	} *rows; /* by holder, entry and SVID; what a member has signed comes before what an agent says about it */
+	size_t n;
+	uint32_t next; /* `from_bucket` of the next question; 0: this is the last page */
+};
+struct holder_page holders_merge(const struct holder_answers *answers, uint32_t from_bucket, struct arena *arena);
+size_t holder_rows_at(const struct holder_page *page, size_t from); /* how many rows from there have one holder */
+int compare_serials(ProtobufCBinaryData a, ProtobufCBinaryData b);
 
 /* `is_watched`: any use since `since_s` would be known. */
 const char *usage_state(const char *problem, uint32_t workloads, int64_t fetched_s, int64_t since_s, bool is_watched);

@@ -1,24 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.FindClashes. Two entries with one hint clash if an agent receives both, and if one has all selectors of the
- * other. No index has DNS names, so one pass over all entries serves the whole request.
+ * other.
  *
  * A role learns of an entry outside its paths only through a DNS name or a parent that it may use. */
+#include "api/cluster/entry_checks.h"
 #include "api/handlers/svc.h"
 #include "base/string_list.h"
 #include "base/task.h"
-#include "entry_checks.pb-c.h"
-#include "proto/holding_key.h"
 #include "server/server.h"
 #include "store/role.h"
 #include "store/state.h"
 
-#include <ctype.h>
 #include <stdlib.h>
+#include <string.h>
 
-enum { AGENTS_MAX = 20, SCAN_STEP = 2000, FIELD_DNS_NAMES = 10 };
+enum { AGENTS_MAX = 20 };
 
 struct probe {
-	uint64_t dns_hash; /* first, for holding_key_compare */
+	const char *dns_name; /* the first one, or "" */
 	uint32_t index;
 	Pb__Entry *entry;
 	const char *parent_id;
@@ -30,18 +29,15 @@ struct search {
 	struct strings replaced; /* sorted */
 	struct probe *probes;
 	size_t n;
-	uint64_t seq;     /* of the last entry that the pass has read */
-	struct probe *at; /* the probes with one parent begin here... */
+	struct probe *at; /* the current probes, which have one DNS name or one parent */
 	size_t n_at;
-	bool has_one_agent; /* ...and that parent has one agent */
+	bool has_one_agent; /* of that parent */
 	Pb__Clashes *out;
 };
 
 /* NULL: the request replaces or removes the entry. */
-static Pb__Entry *stored_entry(const struct search *s, struct span blob, struct arena *arena)
+static Pb__Entry *unless_replaced(const struct search *s, Pb__Entry *entry)
 {
-	Pb__Entry *entry = message_unpack(&pb__entry__descriptor, blob, arena);
-
 	return entry == NULL || strings_sorted_have(s->replaced.items, s->replaced.n, entry->id) ? NULL : entry;
 }
 
@@ -70,7 +66,7 @@ static void add_clash(struct search *s, struct probe *probe, Pb__Clash__Kind kin
 	(*slot)->other_path = is_visible ? arena_strdup(arena, other->spiffe_id->path) : "";
 }
 
-static enum code pause_if_due(struct call *call)
+enum code pause_if_due(struct call *call)
 {
 	if (task_slice_is_over())
 		task_yield_slice();
@@ -79,72 +75,65 @@ static enum code pause_if_due(struct call *call)
 
 /* --- DNS names --- */
 
-static uint64_t hash_name(struct span name)
+static int by_name(const void *a, const void *b)
 {
-	uint64_t sum = 0;
-
-	for (size_t i = 0; i < name.len; i++)
-		sum = sum_add(sum, &(uint8_t){ (uint8_t)tolower(name.data[i]) }, 1);
-	return sum;
+	return strcasecmp(((const struct probe *)a)->dns_name, ((const struct probe *)b)->dns_name);
 }
 
-/* `probe` is any of those with the hash of the other entry's name. */
-static void compare_names(struct search *s, struct probe *probe, const Pb__Entry *other)
+/* Returns whether one of the current probes still has no clash. */
+static bool compare_names(struct search *s, const Pb__Entry *other)
 {
-	uint64_t hash = probe->dns_hash;
+	bool is_open = false;
 
-	while (probe > s->probes && probe[-1].dns_hash == hash)
-		probe--;
-	for (; other != NULL && probe < s->probes + s->n && probe->dns_hash == hash; probe++)
-		if (probe->dns_clash == NULL && probe->entry->n_dns_names > 0 &&
-		    strcasecmp(probe->entry->dns_names[0], other->dns_names[0]) == 0)
+	for (struct probe *probe = s->at; probe < s->at + s->n_at; probe++) {
+		if (other != NULL && probe->dns_clash == NULL)
 			add_clash(s, probe, PB__CLASH__KIND__DNS_NAME, other);
+		is_open |= probe->dns_clash == NULL;
+	}
+	return is_open;
 }
 
-static enum code compare_stored_name(const struct entry_row *row, void *ctx, struct err *err __attribute__((unused)))
+static enum code compare_at_name(struct search *s)
 {
-	struct span rest = row->blob, name;
-	struct search *s = ctx;
-	struct probe *probe;
+	bool is_open = true;
+	int64_t cursor = 0;
 
-	s->seq = row->seq;
-	if (message_next(&rest, FIELD_DNS_NAMES, &name) &&
-	    (probe = bsearch(&(uint64_t){ hash_name(name) }, s->probes, s->n, sizeof *probe, holding_key_compare)) !=
-		    NULL) {
+	do {
 		OWN_STRUCT(arena) arena = arena_new();
+		OWN_STRUCT(view) view = NULL;
+		Pb__Entry *other;
 
-		compare_names(s, probe, stored_entry(s, row->blob, arena));
-	}
+		TRY(pause_if_due(s->call));
+		TRY(call_view(s->call, &view));
+		TRY(view_next_with_dns_name(view, s->at->dns_name, &cursor, arena, &other, s->call->err));
+		is_open = compare_names(s, unless_replaced(s, other));
+	} while (is_open && cursor != 0);
+	for (size_t i = 0; is_open && i < s->n_at; i++)
+		is_open = compare_names(s, s->at[i].entry);
 	return CODE_OK;
 }
 
 static enum code find_name_clashes(struct search *s)
 {
-	qsort(s->probes, s->n, sizeof *s->probes, holding_key_compare);
-	for (uint64_t before = UINT64_MAX; s->probes[s->n - 1].dns_hash != 0 && s->seq != before;) {
-		OWN_STRUCT(view) view = NULL;
-
-		before = s->seq;
-		TRY(pause_if_due(s->call));
-		TRY(call_view(s->call, &view));
-		TRY(view_entries(view, NULL, before, SCAN_STEP, compare_stored_name, s, s->call->err));
+	qsort(s->probes, s->n, sizeof *s->probes, by_name);
+	for (s->at = s->probes; s->at < s->probes + s->n; s->at += s->n_at) {
+		for (s->n_at = 1; s->at + s->n_at < s->probes + s->n && by_name(s->at, s->at + s->n_at) == 0;)
+			s->n_at++;
+		if (s->at->dns_name[0] != '\0')
+			TRY(compare_at_name(s));
 	}
-	for (size_t i = 0; i < s->n; i++)
-		if (s->probes[i].dns_hash != 0)
-			compare_names(s, &s->probes[i], s->probes[i].entry);
 	return CODE_OK;
 }
 
 /* --- hints --- */
 
-/* Both lists are sorted. */
-static bool has_all_selectors(const Pb__Entry *entry, const Pb__Entry *of)
+bool has_all_selectors(const Pb__Entry *entry, const Pb__Entry *other)
 {
 	size_t found = 0;
 
-	for (size_t i = 0; i < entry->n_selectors && found < of->n_selectors; i++)
-		found += selector_compare(entry->selectors[i], of->selectors[found]) == 0;
-	return found == of->n_selectors;
+	for (size_t i = 0; i < entry->n_selectors && found < other->n_selectors; i++)
+		found += selector_compare(entry->selectors[i], other->selectors[found]) == 0;
+	return found == other->n_selectors;
 }
 
 static void compare_hints(struct search *s, const Pb__Entry *other)
@@ -172,22 +161,18 @@ static void compare_hints(struct search *s, const Pb__Entry *other)
 
 static enum code compare_stored_hint(struct span blob, uint32_t, void *ctx, struct err *err __attribute__((unused)))
 {
-	struct entry_peek peek;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Entry *other = unless_replaced(ctx, message_unpack(&pb__entry__descriptor, blob, arena));
 
-	if (entry_peek(blob, &peek) && peek.hint.len > 0) {
-		OWN_STRUCT(arena) arena = arena_new();
-		Pb__Entry *other = stored_entry(ctx, blob, arena);
-
-		if (other != NULL) {
-			selectors_sort(other->selectors, other->n_selectors);
-			compare_hints(ctx, other);
-		}
+	if (other != NULL) {
+		selectors_sort(other->selectors, other->n_selectors);
+		compare_hints(ctx, other);
 	}
 	return CODE_OK;
 }
 
 /* The walk from the parent itself finds the clashes before there is an agent. */
-static enum code compare_at_parent(struct search *s)
+static enum code compare_at_parent(struct search *s, struct strings hints)
 {
 	struct call *call = s->call;
 	OWN_STRUCT(view) view = NULL;
@@ -203,7 +188,9 @@ static enum code compare_at_parent(struct search *s)
 		view_close(TAKE(view));
 		TRY(pause_if_due(call));
 		TRY(call_view(call, &view));
-		TRY(view_authorized_blobs(view, starts.items[i], call_now_s(call), compare_stored_hint, s, call->err));
+		for (size_t k = 0; k < hints.n; k++)
+			TRY(view_authorized_by_hint(view, starts.items[i], call_now_s(call), hints.items[k],
+						    compare_stored_hint, s, call->err));
 	}
 	for (size_t i = 0; i < s->n_at; i++)
 		compare_hints(s, s->at[i].entry);
@@ -219,49 +206,63 @@ static enum code find_hint_clashes(struct search *s)
 {
 	qsort(s->probes, s->n, sizeof *s->probes, by_parent);
 	for (s->at = s->probes; s->at < s->probes + s->n; s->at += s->n_at) {
-		bool has_hint = false;
+		struct strings hints = { 0 };
 
 		for (s->n_at = 0; s->at + s->n_at < s->probes + s->n && by_parent(s->at, s->at + s->n_at) == 0;
 		     s->n_at++)
-			has_hint |= s->at[s->n_at].entry->hint[0] != '\0';
-		if (has_hint && !parent_is_server(s->at->parent_id) &&
+			if (s->at[s->n_at].entry->hint[0] != '\0')
+				ARENA_PUSH(s->call->arena, hints.items, hints.n, s->at[s->n_at].entry->hint);
+		hints.n = strings_sort_unique(hints.items, hints.n);
+		if (hints.n > 0 && !parent_is_server(s->at->parent_id) &&
 		    strstr(s->at->parent_id, "/spire/exchange/") == NULL)
-			TRY(compare_at_parent(s));
+			TRY(compare_at_parent(s, hints));
 	}
 	return CODE_OK;
 }
 
 /* An entry keeps the age of the stored one. A new entry is the newest. */
-static enum code add_probe(struct search *s, struct view *view, Pb__Entry *entry)
+static void add_probe(struct search *s, struct view *view, Pb__Entry *entry)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *name = entry->n_dns_names > 0 ? entry->dns_names[0] : "";
 	Pb__Entry *stored;
 
-	if (entry->spiffe_id == NULL || entry->parent_id == NULL)
-		return err_set(s->call->err, CODE_INVALID_ARGUMENT, "an entry needs a SPIFFE ID and a parent ID");
 	entry->created_at =
 		view_entry(view, entry->id, arena, &stored, NULL) == CODE_OK ? stored->created_at : INT64_MAX;
-	selectors_sort(entry->selectors, entry->n_selectors);
-	s->probes[s->n] = (struct probe){ hash_name((struct span){ (const uint8_t *)name, strlen(name) }),
-					  (uint32_t)s->n, entry, spiffe_id_text(entry->parent_id, s->call->arena) };
+	s->probes[s->n] =
+		(struct probe){ name, (uint32_t)s->n, entry, spiffe_id_text(entry->parent_id, s->call->arena) };
 	s->n++;
+}
+
+static enum code prepare_request(const Pb__FindClashesRequest *in, struct err *err)
+{
+	size_t n = in->n_entries + (in->default_identities ? in->n_removed : 0);
+
+	if (n == 0 || n > PB__CLASH_LIMIT__ENTRIES_MAX)
+		return err_set(err, CODE_INVALID_ARGUMENT, "send between 1 and %d entries",
+			       PB__CLASH_LIMIT__ENTRIES_MAX);
+	for (size_t i = 0; i < in->n_entries; i++) {
+		if (in->entries[i]->spiffe_id == NULL || in->entries[i]->parent_id == NULL)
+			return err_set(err, CODE_INVALID_ARGUMENT, "an entry needs a SPIFFE ID and a parent ID");
+		selectors_sort(in->entries[i]->selectors, in->entries[i]->n_selectors);
+	}
 	return CODE_OK;
 }
 
 enum code cluster_find_clashes(struct call *call, const void *request, void *reply)
 {
 	const Pb__FindClashesRequest *in = request;
-	struct search s = { call, { in->removed, strings_sort_unique(in->removed, in->n_removed) }, .out = reply };
+	struct search s = { call, .out = reply };
 	OWN_STRUCT(view) view = NULL;
 
-	if (in->n_entries == 0 || in->n_entries > PB__CLASH_LIMIT__ENTRIES_MAX)
-		return err_set(call->err, CODE_INVALID_ARGUMENT, "send between 1 and %d entries",
-			       PB__CLASH_LIMIT__ENTRIES_MAX);
+	TRY(prepare_request(in, call->err));
+	if (in->default_identities)
+		return find_default_changes(call, in, reply);
+	s.replaced = (struct strings){ in->removed, strings_sort_unique(in->removed, in->n_removed) };
 	s.probes = arena_alloc(call->arena, in->n_entries * sizeof *s.probes);
 	TRY(call_view(call, &view));
 	for (size_t i = 0; i < in->n_entries; i++)
-		TRY(add_probe(&s, view, in->entries[i]));
+		add_probe(&s, view, in->entries[i]);
 	view_close(TAKE(view));
 	TRY(find_name_clashes(&s));
 	return find_hint_clashes(&s);

@@ -54,7 +54,7 @@ static enum code add_dependents(struct query *q, struct view *view)
 	return CODE_OK;
 }
 
-static enum code add_expected_agents(struct query *q, struct view *view)
+static enum code add_expected_agents(struct query *q)
 {
 	struct strings parents = { 0 }, found;
 	struct call *call = q->call;
@@ -64,13 +64,17 @@ static enum code add_expected_agents(struct query *q, struct view *view)
 			ARENA_PUSH(call->arena, q->question.agents, q->question.n_agents, q->in->agent_id);
 		return CODE_OK;
 	}
-	for (size_t i = 0; i < q->entries.n && MAX(q->question.n_agents, parents.n) < EXPECTED_MAX; i++) {
-		if (strings_have(&parents, q->entries.items[i].parent_id))
-			continue;
+	for (size_t i = 0; i < q->entries.n; i++)
 		ARENA_PUSH(call->arena, parents.items, parents.n, q->entries.items[i].parent_id);
-		TRY(view_agents_of_parent(view, q->entries.items[i].parent_id, call_now_s(call),
-					  call->server->config->agent_ttl_s, EXPECTED_MAX, call->arena, &found,
-					  call->err));
+	parents.n = strings_sort_unique(parents.items, parents.n);
+	for (size_t i = 0; i < parents.n && MAX(q->question.n_agents, i) < EXPECTED_MAX; i++) {
+		OWN_STRUCT(view) view = NULL;
+
+		if (task_slice_is_over())
+			task_yield_slice();
+		TRY(call_view(call, &view));
+		TRY(view_agents_of_parent(view, parents.items[i], call_now_s(call), call->server->config->agent_ttl_s,
+					  EXPECTED_MAX, call->arena, &found, call->err));
 		for (size_t k = 0; k < found.n; k++)
 			ARENA_PUSH(call->arena, q->question.agents, q->question.n_agents, found.items[k]);
 	}
@@ -109,7 +113,8 @@ static enum code prepare(struct query *q)
 		ask_for_key(q, 0, UINT64_MAX);
 	q->question.id = in->agent_id;
 	q->question.from_bucket = in->page;
-	return in->page == 0 ? add_expected_agents(q, view) : CODE_OK;
+	view_close(TAKE(view));
+	return in->page == 0 ? add_expected_agents(q) : CODE_OK;
 }
 
 /* The state of an SVID also depends on its successors, so the serial number only finds the entries to ask for. Any
@@ -140,27 +145,6 @@ static enum code narrow_to_serial(struct query *q)
 }
 
 /* --- the answer --- */
-
-struct found {
-	const Pb__MemberHolder *holder;
-	Pb__Holding *holding;
-};
-
-static int compare_serials(ProtobufCBinaryData a, ProtobufCBinaryData b)
-{
-	return a.len != b.len || a.len == 0 ? (a.len > b.len) - (a.len < b.len) : memcmp(a.data, b.data, a.len);
-}
-
-/* By holder, entry and SVID. What a member has signed comes before what an agent says about the same SVID. */
-static int by_holder(const void *left, const void *right)
-{
-	const Pb__Holding *a = ((const struct found *)left)->holding, *b = ((const struct found *)right)->holding;
-
-	return strcmp(((const struct found *)left)->holder->id, ((const struct found *)right)->holder->id)
-	       ?: holding_key_compare(&a->key, &b->key)
-	       ?: compare_serials(b->serial, a->serial)
-	       ?: (a->signed_at < b->signed_at) - (a->signed_at > b->signed_at);
-}
 
 static const struct keyed_entry *find_entry(const struct keyed_entries *all, uint64_t key)
 {
@@ -218,7 +202,7 @@ static bool is_newer(const Pb__Holding *a, const Pb__Holding *b)
 }
 
 /* Of the rows of one entry at one holder, returns a copy of the newest SVID's, with the use that all rows show. */
-static Pb__Holding current_of(const struct found *rows, size_t n)
+static Pb__Holding current_of(const struct holder_row *rows, size_t n)
 {
 	Pb__Holding current = *rows[0].holding;
 
@@ -260,7 +244,7 @@ static void add_svid(struct query *q, Pb__Holder out, Pb__Holding svid, bool is_
 }
 
 /* Lists each X509-SVID once, and the JWT-SVIDs only if they last longer than the current one. */
-static void add_rows(struct query *q, const Pb__Holder *common, const struct found *rows, size_t n)
+static void add_rows(struct query *q, const Pb__Holder *common, const struct holder_row *rows, size_t n)
 {
 	const struct roles *roles = q->call->caller->roles;
 	const Pb__Holding current = current_of(rows, n);
@@ -279,7 +263,7 @@ static void add_rows(struct query *q, const Pb__Holder *common, const struct fou
 	}
 }
 
-static enum code add_holder(struct query *q, struct found *rows, size_t n)
+static enum code add_holder(struct query *q, struct holder_row *rows, size_t n)
 {
 	OWN_STRUCT(arena) scratch = arena_new();
 	struct subject s = { PB__HOLDER__INIT, { scratch } };
@@ -325,33 +309,11 @@ static enum code add_absent_agents(struct query *q, const struct holder_answers 
 	return CODE_OK;
 }
 
-/* A page stops at the first bucket that any member has left out, so it has all rows of its holders. */
-static size_t list_page(struct query *q, const struct holder_answers *answers, struct found **out)
-{
-	uint32_t end = UINT32_MAX;
-	size_t n = 0;
-
-	for (size_t i = 0; i < answers->n; i++)
-		if (answers->items[i]->next_bucket > q->in->page)
-			end = q->out->next_page = MIN(end, answers->items[i]->next_bucket);
-	for (size_t i = 0; i < answers->n; i++)
-		for (size_t k = 0; k < answers->items[i]->n_holders; k++) {
-			const Pb__MemberHolder *holder = answers->items[i]->holders[k];
-
-			for (size_t row = 0; row < holder->n_holdings && holder->bucket < end; row++)
-				ARENA_PUSH(q->call->arena, *out, n, ((struct found){ holder, holder->holdings[row] }));
-		}
-	if (n > 1)
-		qsort(*out, n, sizeof **out, by_holder);
-	return n;
-}
-
 enum code cluster_holders(struct call *call, const void *request, void *reply)
 {
 	struct query q = { call, request, PB__MEMBER_HOLDERS_REQUEST__INIT, { call->arena }, .out = reply };
 	struct holder_answers answers;
-	struct found *rows = NULL;
-	size_t n;
+	struct holder_page page;
 
 	if (q.in->serial.len != 0 && q.in->serial.len != SERIAL_LEN)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a serial number has %d bytes", SERIAL_LEN);
@@ -363,11 +325,11 @@ enum code cluster_holders(struct call *call, const void *request, void *reply)
 		TRY(narrow_to_serial(&q));
 	TRY(holders_ask(call, &q.question, &answers));
 	q.out->coverage = answers.coverage;
-	n = list_page(&q, &answers, &rows);
-	for (size_t from = 0, to = 0; from < n; from = to) {
-		while (to < n && strcmp(rows[to].holder->id, rows[from].holder->id) == 0)
-			to++;
-		TRY(add_holder(&q, rows + from, to - from));
+	page = holders_merge(&answers, q.in->page, call->arena);
+	q.out->next_page = page.next;
+	for (size_t from = 0, n; from < page.n; from += n) {
+		n = holder_rows_at(&page, from);
+		TRY(add_holder(&q, page.rows + from, n));
 		if (task_slice_is_over())
 			task_yield_slice();
 	}

@@ -8,8 +8,7 @@ from default_identities import OWN_GID, REPLACES, gets, quiet
 from entry_mistakes import ID, named_agent
 from history import latest, recording
 from holders import becomes, create, holders, warnings
-from lib import OWN_UID, SERVER, check, free_port, has, run, same, test
-from metrics import scrape
+from lib import OWN_UID, SERVER, TD, check, has, run, same, test
 from roles import role_caller
 from workloads import Caller
 
@@ -116,22 +115,27 @@ def files(w):
     gets(agent, "a", "b", "web")
 
 
-@test("default-identity-searches", slow=True)
-def searches(w):
-    """A search for holders reads every member's whole table, so a creation needs at most one."""
-    def count_searches():
-        return scrape(port).get(("spire_server_rpc_cluster_v1_cluster_holders", 'status="OK"'), 0)
+@test("default-identity-groups", slow=True)
+def groups(w):
+    """The search is not limited to a sample of a large group, and it counts a node entry of the same file."""
+    s = w.server(server="ratelimit { attestation = false } experimental { agent_spiffe_id_as_selector = true }").start()
+    agent = named_agent(w, s, "web1", agent=BY_ID)
+    agent_id = agent.id(s)
+    for i in range(30):
+        alias = {"ttl": 600, "agent_id": {"trust_domain": TD, "path": "/host/pool"}}
+        w.attest(s, "member%d" % i, s.call("Agent.CreateJoinToken", alias)["value"])
+    create(s, "web")
+    gets(agent, "web")
+    quiet("a group without the agent", create(s, "a", parent="pool"))
+    s.cli("entry", "delete", "/a")
+    s.cli("entry", "create", "-spiffeID", "/host/pool", "-parentID", agent_id, "-selector", "unix:uid:4243")
+    has("a group with the agent", create(s, "b", parent="pool"), "/b replaces /web (entry web)", "on web1")
+    gets(agent, "b", "web")
 
-    port = free_port()
-    server = w.server(top='telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % port).start()
-    create(server, "narrow", "-selector", "unix:gid:1", "-selector", "unix:gid:2")
-    server.cli("apply", "-f", entries_file(w, "a.json", [entry("other", "unix:uid:4242")]), "-set", "a",
-               entry_warnings=True)
-    same("searches for unrelated entries", count_searches(), 0)
-    create(server, "wide")
-    before = count_searches()
-    create(server, "between", "-selector", "unix:gid:1")
-    same("searches for a subset and a superset", count_searches() - before, 1)
+    path = entries_file(w, "data.json", [entry("all", "spiffe_id:" + agent_id, parent="/spire/server"),
+                                         entry("a", parent="/all")])
+    has("-data", warnings(s, "entry", "create", "-data", path), "/a replaces /b (entry b)")
+    gets(agent, "a", "b", "web")
 
 
 @test("default-identity-unrelated", slow=True)
