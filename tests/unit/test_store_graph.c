@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Authorization and the derived tables, on random graphs with cycles, aliases and expiry, beside a reference that has no
- * index. SEED= repeats a run. */
+/* Authorization and the derived tables, on random graphs with cycles, aliases and expiry, beside a reference that has
+ * no index. SEED= repeats a run. */
 #include "lib/state.h"
+#include "lib/store_apply.h"
 
 #include "base/rand.h"
 #include "store/derived.h"
@@ -60,6 +61,15 @@ static const char *tags_text(struct graph *g, int tags)
 		if (tags & 1 << i)
 			text = arena_printf(g->s.arena, "%s x:hostname:%d", text, i);
 	return text;
+}
+
+/* All states of a process share the recent changes, so each begins at a later index. */
+static void begin(struct state *s)
+{
+	static uint64_t index;
+
+	state_begin(s);
+	CHECK_CODE(store_apply(s->store, index += 1000000, s->now_ms, NULL, 0, s->arena, &err), CODE_OK);
 }
 
 static int64_t now_ms(void *g)
@@ -309,7 +319,7 @@ static const char *dump_derived(struct state *s)
 
 static void run(struct graph *g)
 {
-	state_begin(&g->s);
+	begin(&g->s);
 	CHECK_CODE(reader_open(g->s.path, &g->cached, &err), CODE_OK);
 	reader_set_clock(g->cached, now_ms, g);
 	reader_set_clock(g->s.reader, now_ms, g);
@@ -363,7 +373,8 @@ TEST(tables_that_another_version_has_not_maintained_are_rebuilt)
 	Pb__EntryDelete delete = PB__ENTRY_DELETE__INIT;
 	struct state s;
 
-	state_begin(&s);
+	begin(&s);
+	state_create(&s, state_entry(&s, "own", "/spire/agent/a", "/own", "x:1"));
 	state_create(&s, state_entry(&s, "link", "/spire/agent/a", "/group", "x:1"));
 	state_create(&s, state_entry(&s, "leaf", "/group", "/leaf", "x:1"));
 	CHECK_CODE(db_exec(s.store->db, "CREATE TEMP TABLE old AS SELECT edge.*, digest FROM edge, meta", &err),
@@ -397,7 +408,7 @@ static uint64_t cost_with(int n)
 	struct state s;
 	uint64_t steps;
 
-	state_begin(&s);
+	begin(&s);
 	state_add_agent(&s, AGENT);
 	state_create(&s, state_entry(&s, "own", "/spire/agent/a", "/group", "x:1"));
 	for (int i = 0; i < n; i++) {
@@ -435,7 +446,7 @@ TEST(changes_that_are_no_longer_recent_need_a_full_sync)
 	bool is_known;
 	struct state s;
 
-	state_begin(&s);
+	begin(&s);
 	state_create(&s, state_entry(&s, "own", "/spire/agent/a", "/own", "x:1"));
 	CHECK_CODE(sync_point_new(state_view(&s), AGENT, topics_now(), &point, &err), CODE_OK);
 	state_create(&s, state_entry(&s, "new", "/spire/agent/a", "/new", "x:1"));
