@@ -22,8 +22,11 @@ def arguments(doc, parts, *switches):
         parser.add_argument(switch, action="store_true")
     parser.add_argument("parts", nargs="*", default=list(parts))
     args = parser.parse_args()
-    if set(args.parts) - set(parts):
+    # The name A also selects the parts A.B.
+    chosen = [[part for part in parts if word in (part, part.partition(".")[0])] for word in args.parts]
+    if not all(chosen):
         parser.error("parts: " + " ".join(parts))
+    args.parts = [part for group in chosen for part in group]
     if not os.access(lib.SERVER, os.X_OK):
         sys.exit("no server at %s: build it with make, or set SERVER" % lib.SERVER)
     return args
