@@ -54,8 +54,9 @@ void registrar_take_question(void *registrar, struct link_request *request);
 void watch_tell(struct watch *watch); /* there is something to do for that task */
 void keep_entries(struct watch *watch); /* until it is cancelled */
 
-/* In the task that keeps the entries: evicts the agents of nodes that have a new UID. Logs its failures. */
-void stale_agents_evict(struct watch *watch);
+/* In the task that keeps the entries: evicts the agents of nodes that have a new UID. Logs its failures.
+ * `nodes` has the names of the nodes to check, or is NULL for all. */
+void stale_agents_evict(struct watch *watch, const struct strings *nodes);
 
 /* Queues an Event for the pod, unless the pod has a recent one with this text. */
 void events_report(struct watch *watch, struct pod *pod, enum pod_problem problem, const char *why, const char *remedy);

@@ -349,6 +349,7 @@ static void finish_turns(struct turns_of *t, enum code rc)
 	for (size_t i = 0; i < t->n; i++) {
 		struct pod *pod = t->items[i].pod;
 
+		pods_count(pods, pod);
 		if (rc != CODE_OK)
 			pods_wait(pods, pod);
 		else if (pod->gone && list_empty(&pod->waits))
@@ -356,25 +357,16 @@ static void finish_turns(struct turns_of *t, enum code rc)
 	}
 }
 
-enum { REGISTERED, REFUSED, WAITING, STATES };
-
-static void count(struct pod *pod, void *ctx)
-{
-	double *counts = ctx;
-
-	if (!pod->gone)
-		counts[pod->kept ? REGISTERED : pod->refused != NULL ? REFUSED : WAITING]++;
-}
-
 static void show(struct watch *w)
 {
-	static const char *const states[STATES] = { [REGISTERED] = "registered", [REFUSED] = "refused", [WAITING] = "waiting" };
-	double counts[STATES] = { 0 };
+	static const char *const states[POD_STATES] = {
+		[POD_STATE_REGISTERED] = "registered", [POD_STATE_REFUSED] = "refused", [POD_STATE_WAITING] = "waiting"
+	};
 
-	pods_each(&w->pods, count, counts);
-	for (size_t i = 0; i < STATES; i++)
-		metric_set(metric_get(METRIC_GAUGE, NAME "_registrar_pods", METRIC_LABELS({ "cluster", w->cluster->name }, { "state", states[i] })),
-			   counts[i]);
+	for (size_t i = POD_STATE_REGISTERED; i < POD_STATES; i++)
+		metric_set(metric_get(METRIC_GAUGE, NAME "_registrar_pods",
+				      METRIC_LABELS({ "cluster", w->cluster->name }, { "state", states[i] })),
+			   (double)w->pods.counts[i]);
 }
 
 static enum code take_turn(struct watch *w, struct err *err)
@@ -415,6 +407,26 @@ static enum code look_over(struct watch *w, struct err *err)
 	return CODE_OK;
 }
 
+/* Compares all pods with the state if that is due, and otherwise those of new nodes. Evictions come first, so that an
+ * agent does not see its pods' entries vanish. */
+static enum code queue_pods(struct watch *w, int64_t *look_ms, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct strings new_nodes = nodes_take_new(&w->pods, arena);
+
+	if (w->look || clock_mono_ms() >= *look_ms) {
+		w->look = false;
+		*look_ms = clock_mono_ms() + fault_number("registrar.look_ms", LOOK_MS);
+		stale_agents_evict(w, NULL);
+		return look_over(w, err);
+	}
+	if (new_nodes.n > 0)
+		stale_agents_evict(w, &new_nodes);
+	for (size_t i = 0; i < new_nodes.n; i++)
+		pods_wait_on_node(&w->pods, new_nodes.items[i]);
+	return CODE_OK;
+}
+
 static enum code work(struct watch *w, int64_t *look_ms, struct err *err)
 {
 	bool known = w->pods_known && w->nodes_known;
@@ -422,12 +434,8 @@ static enum code work(struct watch *w, int64_t *look_ms, struct err *err)
 	if (known && *look_ms == 0)
 		log_info("Registrar is watching a Kubernetes cluster", KV("cluster", w->cluster->name),
 			 KV_NUM("pods", (int64_t)w->pods.n), KV_NUM("nodes", (int64_t)w->pods.n_nodes));
-	if (known && (w->look || clock_mono_ms() >= *look_ms)) {
-		w->look = false;
-		*look_ms = clock_mono_ms() + fault_number("registrar.look_ms", LOOK_MS);
-		stale_agents_evict(w); /* first, so that the agent does not see its pods' entries vanish */
-		TRY(look_over(w, err));
-	}
+	if (known)
+		TRY(queue_pods(w, look_ms, err));
 	while (w->nodes_known && (!list_empty(&w->pods.waiting) || !list_empty(&w->pods.routine))) {
 		TRY(take_turn(w, err));
 		TRY(task_sleep(0));

@@ -15,8 +15,9 @@
 
 struct node {
 	const char *name;
-	char *uid;
+	char *uid; /* NULL: the node is not known, but pods name it */
 	unsigned seen;
+	struct link pods, in_new_nodes;
 };
 
 bool pod_read(const struct json *object, struct pod_said *out)
@@ -83,16 +84,68 @@ static void take_texts(struct pod *pod, const struct pod_said *said)
 	memcpy(&pod->said, texts, sizeof pod->said);
 }
 
+/* --- the pods of each node --- */
+
+static int compare_nodes(const void *a, const void *b)
+{
+	return strcmp(((const struct node *)a)->name, ((const struct node *)b)->name);
+}
+
+static void node_free(void *arg)
+{
+	struct node *node = arg;
+
+	free((char *)(uintptr_t)node->name);
+	free(node->uid);
+	free(node);
+}
+
+static struct node *find_node(struct pods *pods, const char *name)
+{
+	const struct node key = { .name = name };
+	struct node *const *found = tfind(&key, &pods->nodes, compare_nodes);
+
+	return found == NULL ? NULL : *found;
+}
+
+static struct node *find_or_add_node(struct pods *pods, const char *name)
+{
+	struct node *node = find_node(pods, name);
+
+	if (node != NULL)
+		return node;
+	node = xcalloc(1, sizeof *node);
+	node->name = xstrdup(name);
+	list_init(&node->pods);
+	list_init(&node->in_new_nodes);
+	if (tsearch(node, &pods->nodes, compare_nodes) == NULL)
+		out_of_memory(0);
+	return node;
+}
+
+static void free_node_if_unused(struct pods *pods, struct node *node)
+{
+	if (node == NULL || node->uid != NULL || !list_empty(&node->pods))
+		return;
+	tdelete(node, &pods->nodes, compare_nodes);
+	node_free(node);
+}
+
+static void move_to_node(struct pods *pods, struct pod *pod)
+{
+	struct node *former = pod->node;
+
+	pod->node = find_or_add_node(pods, pod->said.node);
+	list_remove(&pod->on_node);
+	list_push(&pod->node->pods, &pod->on_node);
+	free_node_if_unused(pods, former);
+}
+
 /* --- pods --- */
 
 static int compare_pods(const void *a, const void *b)
 {
 	return strcmp(((const struct pod *)a)->said.uid, ((const struct pod *)b)->said.uid);
-}
-
-static int compare_nodes(const void *a, const void *b)
-{
-	return strcmp(((const struct node *)a)->name, ((const struct node *)b)->name);
 }
 
 static void pod_free(void *arg)
@@ -107,20 +160,12 @@ static void pod_free(void *arg)
 	free(pod);
 }
 
-static void node_free(void *arg)
-{
-	struct node *node = arg;
-
-	free((char *)(uintptr_t)node->name);
-	free(node->uid);
-	free(node);
-}
-
 void pods_init(struct pods *pods)
 {
 	*pods = (struct pods){ .list = 0 };
 	list_init(&pods->waiting);
 	list_init(&pods->routine);
+	list_init(&pods->new_nodes);
 }
 
 void pods_done(struct pods *pods)
@@ -138,10 +183,32 @@ struct pod *pods_find(struct pods *pods, const char *uid)
 	return found == NULL ? NULL : *found;
 }
 
+void pods_count(struct pods *pods, struct pod *pod)
+{
+	pods->counts[pod->counted_as] -= pod->counted_as != POD_STATE_GONE;
+	if (pod->gone)
+		pod->counted_as = POD_STATE_GONE;
+	else if (pod->kept)
+		pod->counted_as = POD_STATE_REGISTERED;
+	else
+		pod->counted_as = pod->refused != NULL ? POD_STATE_REFUSED : POD_STATE_WAITING;
+	pods->counts[pod->counted_as] += !pod->gone;
+}
+
 void pods_wait(struct pods *pods, struct pod *pod)
 {
 	list_remove(&pod->waits);
 	list_push(&pods->waiting, &pod->waits);
+	pods_count(pods, pod);
+}
+
+void pods_wait_on_node(struct pods *pods, const char *name)
+{
+	struct node *node = find_node(pods, name);
+
+	if (node != NULL)
+		LIST_FOR (at, &node->pods)
+			pods_wait(pods, LIST_ITEM(at, struct pod, on_node));
 }
 
 static struct pod *add(struct pods *pods, const struct pod_said *said)
@@ -149,7 +216,9 @@ static struct pod *add(struct pods *pods, const struct pod_said *said)
 	struct pod *pod = xcalloc(1, sizeof *pod);
 
 	list_init(&pod->waits);
+	list_init(&pod->on_node);
 	take_texts(pod, said);
+	move_to_node(pods, pod);
 	if (tsearch(pod, &pods->by_uid, compare_pods) == NULL)
 		out_of_memory(0);
 	pods->n++;
@@ -168,6 +237,7 @@ void pods_put(struct pods *pods, const struct pod_said *said)
 
 		take_texts(pod, said); /* the uid, by which the tree has it, reads the same */
 		free(former);
+		move_to_node(pods, pod);
 		pod->gone = false;
 		pods_wait(pods, pod);
 	}
@@ -194,7 +264,7 @@ struct pod *pods_add_gone(struct pods *pods, const char *uid)
 {
 	struct pod *pod = add(pods, &(struct pod_said){ uid, "", "", "", "", "", "", "" });
 
-	pod->gone = true;
+	mark_gone(pods, pod);
 	return pod;
 }
 
@@ -202,6 +272,8 @@ void pods_forget(struct pods *pods, struct pod *pod)
 {
 	tdelete(pod, &pods->by_uid, compare_pods);
 	list_remove(&pod->waits);
+	list_remove(&pod->on_node);
+	free_node_if_unused(pods, pod->node);
 	pods->n--;
 	pod_free(pod);
 }
@@ -257,46 +329,47 @@ void pods_end(struct pods *pods)
 
 /* --- nodes --- */
 
-static struct node *find_node(struct pods *pods, const char *name)
-{
-	const struct node key = { .name = name };
-	struct node *const *found = tfind(&key, &pods->nodes, compare_nodes);
-
-	return found == NULL ? NULL : *found;
-}
-
 bool nodes_put(struct pods *pods, const char *name, const char *uid)
 {
-	struct node *node = find_node(pods, name);
-	bool news = node == NULL || strcmp(node->uid, uid) != 0;
+	struct node *node = find_or_add_node(pods, name);
+	bool news = node->uid == NULL || strcmp(node->uid, uid) != 0;
 
-	if (node == NULL) {
-		node = xcalloc(1, sizeof *node);
-		node->name = xstrdup(name);
-		if (tsearch(node, &pods->nodes, compare_nodes) == NULL)
-			out_of_memory(0);
-		pods->n_nodes++;
-	}
+	pods->n_nodes += node->uid == NULL;
 	if (news) {
 		free(node->uid);
 		node->uid = xstrdup(uid);
+		list_remove(&node->in_new_nodes);
+		list_push(&pods->new_nodes, &node->in_new_nodes);
 	}
 	node->seen = pods->node_list;
 	return news;
 }
 
+struct strings nodes_take_new(struct pods *pods, struct arena *arena)
+{
+	struct strings names = { 0 };
+
+	LIST_FOR_SAFE (at, &pods->new_nodes) {
+		ARENA_PUSH(arena, names.items, names.n,
+			   arena_strdup(arena, LIST_ITEM(at, struct node, in_new_nodes)->name));
+		list_remove(at);
+	}
+	return names;
+}
+
 static void drop_node(struct pods *pods, struct node *node)
 {
-	tdelete(node, &pods->nodes, compare_nodes);
+	free(TAKE(node->uid));
+	list_remove(&node->in_new_nodes);
 	pods->n_nodes--;
-	node_free(node);
+	free_node_if_unused(pods, node);
 }
 
 void nodes_gone(struct pods *pods, const char *name)
 {
 	struct node *node = find_node(pods, name);
 
-	if (node != NULL)
+	if (node != NULL && node->uid != NULL)
 		drop_node(pods, node);
 }
 
@@ -323,7 +396,7 @@ static void note_unseen(const void *item, VISIT which, void *arg)
 	struct node *node = *(struct node *const *)item;
 	struct unseen *unseen = arg;
 
-	if ((which == preorder || which == leaf) && node->seen != unseen->list)
+	if ((which == preorder || which == leaf) && node->uid != NULL && node->seen != unseen->list)
 		unseen->items[unseen->n++] = node;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/gojson.h"
 #include "base/list.h"
+#include "config/config.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -24,6 +25,7 @@ struct pod_said { /* each "" if there is none */
 bool pod_read(const struct json *object, struct pod_said *out);
 
 enum pod_problem { POD_REFUSED, POD_INVALID_FEDERATION, POD_MISSING_BUNDLE, POD_PROBLEMS };
+enum pod_state { POD_STATE_GONE, POD_STATE_REGISTERED, POD_STATE_REFUSED, POD_STATE_WAITING, POD_STATES };
 
 struct pod {
 	struct pod_said said;
@@ -38,6 +40,9 @@ struct pod {
 
 	struct provisional_entry *provisional; /* NULL: none */
 	uint64_t reported[POD_PROBLEMS];       /* checksums of the latest Events */
+	enum pod_state counted_as;
+	struct node *node;
+	struct link on_node;
 };
 
 struct pods {
@@ -45,6 +50,8 @@ struct pods {
 	size_t n, n_nodes;
 	struct link waiting, routine; /* something is new; nothing is */
 	unsigned list, node_list; /* the number of the present one */
+	struct link new_nodes;
+	size_t counts[POD_STATES]; /* without the pods that are gone */
 };
 
 void pods_init(struct pods *pods);
@@ -56,6 +63,8 @@ void pods_gone(struct pods *pods, const char *uid);        /* fine if it is not 
 struct pod *pods_find(struct pods *pods, const char *uid); /* NULL: not known */
 void pods_wait(struct pods *pods, struct pod *pod);        /* once, however often it is said */
 void pods_look(struct pods *pods);                         /* all wait, as a matter of routine */
+void pods_wait_on_node(struct pods *pods, const char *name);
+void pods_count(struct pods *pods, struct pod *pod); /* after a change of `kept` or `refused` */
 void pods_forget(struct pods *pods, struct pod *pod);
 /* An entry is there whose pod nobody knows. */
 struct pod *pods_add_gone(struct pods *pods, const char *uid);
@@ -67,6 +76,8 @@ void pods_end(struct pods *pods);
 
 /* Nodes by name. True: that is news. */
 bool nodes_put(struct pods *pods, const char *name, const char *uid);
+/* The names of the nodes that have appeared or got another UID since the last call. */
+struct strings nodes_take_new(struct pods *pods, struct arena *arena);
 void nodes_gone(struct pods *pods, const char *name);
 const char *nodes_uid(struct pods *pods, const char *name); /* NULL: not known */
 void nodes_begin(struct pods *pods);

@@ -59,12 +59,10 @@ static void on_node(void *ctx, const struct json *object, bool gone)
 
 	if (name == NULL || uid == NULL)
 		return;
-	if (gone) {
+	if (gone)
 		nodes_gone(&w->pods, name);
-	} else if (nodes_put(&w->pods, name, uid)) { /* its pods may be here already */
-		w->look = true;
+	else if (nodes_put(&w->pods, name, uid)) /* its pods may be here already */
 		watch_tell(w);
-	}
 }
 
 static const struct kind pods_kind = { "/api/v1/pods", "pods", false, pods_begin, pods_end, on_pod, offsetof(struct watch, pods_known) };

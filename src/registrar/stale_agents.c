@@ -66,12 +66,29 @@ static enum code check_agent(const struct agent_record *agent, void *ctx, struct
 	return CODE_OK;
 }
 
-static enum code find_candidates(struct scan *scan, struct err *err)
+static Pb__SelectorMatch *match_any_node(const struct strings *nodes, struct arena *arena)
+{
+	Pb__SelectorMatch *match = pb_new(&pb__selector_match__descriptor, arena);
+
+	match->match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_ANY;
+	for (size_t i = 0; i < nodes->n; i++) {
+		Pb__Selector *selector = pb_new(&pb__selector__descriptor, arena);
+
+		selector->type = "k8s_psat";
+		selector->value = arena_printf(arena, NODE_NAME "%s", nodes->items[i]);
+		ARENA_PUSH(arena, match->selectors, match->n_selectors, selector);
+	}
+	return match;
+}
+
+static enum code find_candidates(struct scan *scan, const struct strings *nodes, struct err *err)
 {
 	/* Evicting a banned agent would lift its ban. */
-	static const struct agent_filter filter = { .attestation_type = "k8s_psat", .banned = 0, .can_reattest = 1 };
+	struct agent_filter filter = { .attestation_type = "k8s_psat", .banned = 0, .can_reattest = 1 };
 	OWN_STRUCT(view) view = NULL;
 
+	if (nodes != NULL)
+		filter.selectors = match_any_node(nodes, scan->arena);
 	TRY(view_open(scan->watch->registrar->reader, &view, err));
 	scan->view = view;
 	scan->n = 0;
@@ -143,7 +160,7 @@ static enum code evict(struct scan *scan, size_t n, struct err *err)
 	return CODE_OK;
 }
 
-static enum code evict_batch(struct watch *w, struct err *err)
+static enum code evict_batch(struct watch *w, const struct strings *nodes, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct scan *scan = arena_zalloc(arena, sizeof *scan);
@@ -155,7 +172,7 @@ static enum code evict_batch(struct watch *w, struct err *err)
 	scan->arena = arena;
 	scan->prefix = arena_printf(arena, "spiffe://%s" AGENT_PATH "%s/", server->td, w->cluster->name);
 	scan->now_s = replica_now_ms(server->replica) / 1000;
-	TRY(find_candidates(scan, err));
+	TRY(find_candidates(scan, nodes, err));
 	if (scan->n == 0)
 		return CODE_OK;
 	rc = confirm(scan, &n, err);
@@ -166,14 +183,15 @@ static enum code evict_batch(struct watch *w, struct err *err)
 	return CODE_OK;
 }
 
-void stale_agents_evict(struct watch *w)
+void stale_agents_evict(struct watch *w, const struct strings *nodes)
 {
 	struct err err = { 0 };
-	enum code rc = w->registrar->leads ? evict_batch(w, &err) : CODE_OK;
+	enum code rc = w->registrar->leads ? evict_batch(w, nodes, &err) : CODE_OK;
 	OWN_BUF subject = { 0 };
 
 	buf_printf(&subject, "the eviction of a replaced node's agent in cluster %s", w->cluster->name);
-	job_report(JOB_KUBERNETES, buf_text(&subject), rc, err.text);
+	if (rc != CODE_OK || nodes == NULL) /* success with some nodes does not clear a failure with another */
+		job_report(JOB_KUBERNETES, buf_text(&subject), rc, err.text);
 	if (rc != CODE_OK && rc != CODE_CANCELLED && log_is_due(&w->eviction_warned_ms, WARN_EVERY_MS))
 		log_warn("Registrar cannot evict the agent of a Kubernetes node that was registered again; the node's "
 			 "pods get no SVIDs until the agent attests again",

@@ -239,3 +239,55 @@ TEST(nodes_are_known_by_their_last_uid)
 	CHECK_NUM(pods.n_nodes, 0);
 	pods_done(&pods);
 }
+
+TEST(a_new_node_concerns_only_its_pods)
+{
+	struct pod_said a = { "a", "n", "a", "s", "", "/a", "", "" }, b = { "b", "n", "b", "s", "two", "/b", "", "" };
+	OWN_STRUCT(arena) arena = arena_new();
+	struct strings names;
+	struct pods pods;
+
+	pods_init(&pods);
+	pods_put(&pods, &a);
+	pods_put(&pods, &b);
+	a.node = "one";
+	pods_put(&pods, &a);
+	take_all(&pods);
+	CHECK(nodes_uid(&pods, "one") == NULL);
+	nodes_put(&pods, "one", "1");
+	nodes_put(&pods, "empty", "2");
+	nodes_gone(&pods, "empty");
+	nodes_gone(&pods, "one");
+	nodes_gone(&pods, "two");
+	nodes_put(&pods, "one", "3");
+	CHECK_NUM(pods.n_nodes, 1);
+	names = nodes_take_new(&pods, arena);
+	CHECK_NUM(names.n, 1);
+	CHECK_STR(names.items[0], "one");
+	CHECK_NUM(nodes_take_new(&pods, arena).n, 0);
+	pods_wait_on_node(&pods, "");
+	pods_wait_on_node(&pods, "one");
+	CHECK_NUM(waiting(&pods), 1);
+	CHECK(!list_empty(&pods_find(&pods, "a")->waits));
+	pods_done(&pods);
+}
+
+TEST(each_pod_counts_in_one_state_until_it_is_gone)
+{
+	const struct pod_said said = { "a", "n", "a", "s", "m", "/a", "", "" };
+	struct pods pods;
+
+	pods_init(&pods);
+	pods_add_gone(&pods, "leftover");
+	pods_put(&pods, &said);
+	CHECK_NUM(pods.counts[POD_STATE_WAITING], 1);
+	pods_find(&pods, "a")->kept = true;
+	pods_count(&pods, pods_find(&pods, "a"));
+	CHECK_NUM(pods.counts[POD_STATE_WAITING], 0);
+	CHECK_NUM(pods.counts[POD_STATE_REGISTERED], 1);
+	pods_gone(&pods, "a");
+	CHECK_NUM(pods.counts[POD_STATE_REGISTERED], 0);
+	pods_put(&pods, &said);
+	CHECK_NUM(pods.counts[POD_STATE_REGISTERED], 1);
+	pods_done(&pods);
+}
