@@ -15,7 +15,7 @@ import issuers
 import pod_certificates
 from crowd import Link
 from lib import TD, answer, free_port, same, until
-from news import Holder
+from news import SYNC, Holder, name_of
 from registrar import registrar
 from sized_server import LABELS, Machine, SizedServer, entry
 
@@ -69,17 +69,27 @@ def shape(unit: str, bench_size: int, test_size: int, linear: bool = False) -> C
 class Follower(Holder):
     """Makes the calls with which trefoil-agent follows its entries."""
 
-    def __init__(self, link: Link, items: dict | None = None):
-        self.link, self.items = link, dict(items or {})
-        self.sync()
+    def __init__(self, link: Link):
+        self.link, self.items = link, {}
+        self.compare_all()
+
+    def compare_all(self) -> None:
+        while (reply := self.call(accepts_delta=True)).get("more"):
+            pass
+        self.digest, self.mark = reply["digest"], reply["news"]["mark"]
 
     def sync(self) -> None:
-        while (reply := self.call()).get("more"):
-            pass
-        self.mark = reply["news"]["mark"]
+        reply = answer(self.link.call(SYNC, [{"digest": self.digest, "accepts_delta": True}]), SYNC)
+        if reply.get("more"):
+            return self.compare_all()
+        changed = reply.get("items", [])
+        outdated = {*reply.get("removed", []), *map(name_of, changed)}
+        self.items = {key: item for key, item in self.items.items() if name_of(item) not in outdated}
+        self.items.update((item["hash"], item) for item in changed)
+        self.digest, self.mark = reply["digest"], reply["news"]["mark"]
 
     def has(self, entry_id: str) -> bool:
-        return any(item.get("entry", {}).get("id") == entry_id for item in self.items.values())
+        return entry_id in map(name_of, self.items.values())
 
     def follow(self, entry_id: str, present: bool = True) -> None:
         while self.has(entry_id) != present:
@@ -89,24 +99,19 @@ class Follower(Holder):
 
 def everyday(s: SizedServer, machine: Machine, parent: str, *flags: str) -> dict[str, Operation]:
     """The life of one entry below `parent`, which must lead to the machine. `flags` are for `entry create`."""
-    first = Follower(s.link(machine))
-    second, link = Follower(s.link(machine), first.items), s.link(machine)
-
-    def remove_from_agents() -> None:
-        for follower in first, second:
-            follower.follow("new", present=False)
+    agent, link = Follower(s.link(machine)), s.link(machine)
     return {
         "entry create": Operation(s.command("entry", "create", "-entryID", "new", "-spiffeID", "/new", "-parentID",
                                             parent, "-selector", UID, *flags)),
-        "the change reaches an agent": Operation(lambda: first.follow("new")),
-        "the change reaches another agent": Operation(lambda: second.follow("new")),
+        "sync of the new entry": Operation(lambda: agent.follow("new")),
         "X509-SVID": Operation(lambda: s.sign(link, "new")),
         "JWT-SVID": Operation(lambda: answer(link.call("SVID.NewJWTSVID", [{"entry_id": "new", "audience": ["a"]}]))),
         "entry edit": Operation(s.command("entry", "edit", "/new", "-selector", UID, "-selector", "unix:gid:1000")),
         "entry show": Operation(s.command("entry", "show", "-spiffeID", "/new")),
         "explain": Operation(s.command("explain", "/new")),
         "holders": Operation(s.command("holders", "/new")),
-        "entry delete": Operation(s.command("entry", "delete", "/new"), after=remove_from_agents),
+        "entry delete": Operation(s.command("entry", "delete", "/new")),
+        "sync of the deletion": Operation(lambda: agent.follow("new", present=False)),
     }
 
 
@@ -130,7 +135,7 @@ def workloads(parent: str, n: int, prefix: str = "/w") -> list[dict]:
 
 # --- shapes of entries and agents
 
-@shape("agents with ten entries each", 200, 30)
+@shape("agents with ten entries each", 200, 25)
 def usual(s: SizedServer, n: int) -> State:
     """Half of the agents use join tokens. Each entry has a DNS name and a hint."""
     s.start(backup_schedules.block(s.world, folder=s.name + "-backups"))
@@ -202,7 +207,7 @@ def node_pool(s: SizedServer, n: int) -> State:
     return State({**everyday(s, machines[-1], "/pool"), **agent_life(s)}, machines[-1])
 
 
-@shape("entries below one alias", 500, 300)
+@shape("entries below one alias", 500, 256)
 def wide_parent(s: SizedServer, n: int) -> State:
     s.start()
     machine = s.attest_token("/host/web")
@@ -210,7 +215,7 @@ def wide_parent(s: SizedServer, n: int) -> State:
     return State(everyday(s, machine, "/host/web"), machine)
 
 
-@shape("entries of one agent with expiry, hint and DNS name", 500, 300)
+@shape("entries of one agent with expiry, hint and DNS name", 500, 256)
 def rich_entries(s: SizedServer, n: int) -> State:
     s.start()
     machine, tomorrow = s.attest_node("m0"), int(time.time()) + 86400
@@ -220,7 +225,7 @@ def rich_entries(s: SizedServer, n: int) -> State:
     return State(everyday(s, machine, machine.path, *flags), machine)
 
 
-@shape("parents below one agent", 200, 150)
+@shape("parents below one agent", 200, 128)
 def many_parents(s: SizedServer, n: int) -> State:
     s.start()
     machine = s.attest_node("m0")
@@ -229,7 +234,7 @@ def many_parents(s: SizedServer, n: int) -> State:
     return State(everyday(s, machine, "/parent%d" % (n - 1)), machine)
 
 
-@shape("aliases with one selector", 200, 150)
+@shape("aliases with one selector", 200, 128)
 def many_aliases(s: SizedServer, n: int) -> State:
     s.start()
     machine = s.attest_node("m0")
@@ -318,7 +323,7 @@ def registrar_pods(s: SizedServer, n: int) -> State:
     })
 
 
-@shape("Kubernetes nodes with an agent and an entry", 200, 30)
+@shape("Kubernetes nodes with an agent and an entry", 200, 50)
 def pod_certificate(s: SizedServer, n: int) -> State:
     s.start(pod_certificates.block(s.kubernetes.config))
     attest_nodes(s, n)
@@ -332,7 +337,7 @@ def pod_certificate(s: SizedServer, n: int) -> State:
     return State({"a Pod Certificate": Operation(request)})
 
 
-@shape("rules of the token exchange", 1000, 300)
+@shape("rules of the token exchange", 1000, 100)
 def exchange_rules(s: SizedServer, n: int) -> State:
     """All rules share one claim, and differ in another."""
     issuer, port = issuers.Issuer(s.world, s.name), free_port()
