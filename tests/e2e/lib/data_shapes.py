@@ -118,7 +118,7 @@ def everyday(s: SizedServer, machine: Machine, parent: str, *flags: str) -> dict
 def agent_life(s: SizedServer) -> dict[str, Operation]:
     """The life of one agent, which the commands find by its name."""
     return {
-        "attestation": Operation(lambda: s.attest_node("spare")),
+        "attestation": Operation(lambda: s.attest_node("spare"), before=s.anonymous.reconnect),
         "agent show": Operation(s.command("agent", "show", "spare")),
         "agent ban": Operation(s.command("agent", "ban", "spare")),
         "agent evict": Operation(s.command("agent", "evict", "spare")),

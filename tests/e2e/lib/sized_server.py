@@ -4,7 +4,7 @@ import base64
 import dataclasses
 import json
 import queue
-import socket
+import ssl
 from collections.abc import Callable, Iterable
 
 import lib
@@ -75,6 +75,21 @@ class Kubernetes(Pods):
         return super().respond(request)
 
 
+class LastingLink(Link):
+    """The server closes an idle or old connection while a benchmark measures other servers."""
+
+    def call(self, *call: object) -> tuple:
+        try:
+            return super().call(*call)
+        except (ConnectionError, ssl.SSLEOFError):
+            self.reconnect()
+            return super().call(*call)
+
+    def reconnect(self) -> None:
+        self.close()
+        self.dial(*self.target)
+
+
 @dataclasses.dataclass
 class Machine:
     """An attested agent without a process."""
@@ -97,20 +112,17 @@ class SizedServer:
                                         self.top + "\n" + top, binary=self.binary, home=self.name)
         self.server.argv += ["-logLevel", "WARN"]
         self.server.start(60)
-        self.admin, self.anonymous = self.server.link(timeout=600), self.link(None)
+        self.anonymous = self.link(None)
         return self.server
 
-    def link(self, machine: Machine | None) -> Link:
-        link = Link(self.server, machine and self.credentials(machine))
-        link.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return link
+    def link(self, machine: Machine | None) -> LastingLink:
+        return LastingLink(self.server, machine and self.credentials(machine))
 
     def credentials(self, machine: Machine) -> tuple[str, str]:
-        """The files are valid until the next call."""
-        return self.world.save_chain(self.name + "-agent", machine.chain), self.key
+        return self.world.save_chain("%s-%s" % (self.name, machine.path.rpartition("/")[2]), machine.chain), self.key
 
     def call(self, method: str, request: dict) -> dict:
-        return answer(self.admin.call(method, [request]), method)
+        return self.server.call(method, request)
 
     def command(self, *words: str, codes: tuple[int, ...] = (0,)) -> Callable[[], None]:
         """Returns a function that runs the command."""

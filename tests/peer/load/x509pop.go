@@ -44,7 +44,8 @@ func popAttestor(n int) (attestor, error) {
 	payloads := make([][]byte, n)
 	for i := range payloads {
 		template := &x509.Certificate{Subject: pkix.Name{CommonName: fmt.Sprintf("%s-%d", *tag, i)},
-			NotBefore: ca.Leaf.NotBefore, NotAfter: ca.Leaf.NotAfter, KeyUsage: x509.KeyUsageDigitalSignature}
+			NotBefore: ca.Leaf.NotBefore, NotAfter: ca.Leaf.NotAfter,
+			KeyUsage: x509.KeyUsageDigitalSignature}
 		der, err := x509.CreateCertificate(rand.Reader, template, ca.Leaf, key.Public(), ca.PrivateKey)
 		check(err)
 		payloads[i], err = json.Marshal(map[string][][]byte{"certificates": {der}})
