@@ -48,7 +48,7 @@ int64_t ca_handover_until_s(struct span der, const char *trust_domain)
 	struct x509_facts facts;
 	int64_t until_s;
 
-	if (cert_parse(der, &cert, NULL) == CODE_OK)
+	if (cert_parse_keyless(der, &cert, NULL) == CODE_OK)
 		period = X509_get_ext_d2i(cert, NID_private_key_usage_period, NULL, NULL);
 	ERR_clear_error();
 	if (period == NULL || period->notAfter == NULL || x509_read(der, arena, &facts, NULL) != CODE_OK ||

@@ -3,6 +3,7 @@
 
 #include "base/gotext.h"
 #include "base/own.h"
+#include "ca/cert_decode.h"
 #include "ca/pem_file.h"
 
 #include <openssl/err.h>
@@ -13,13 +14,12 @@ OWNABLE(X509, X509_free)
 
 enum code pem_check_cert(struct span der, struct err *err)
 {
-	const uint8_t *at = der.data;
-	OWN(X509) cert = d2i_X509(NULL, &at, (long)der.len);
+	OWN(X509) cert = cert_decode_keyless(&der);
 
 	ERR_clear_error();
 	if (cert == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "x509: malformed certificate");
-	if (at != der.data + der.len)
+	if (der.len > 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "x509: trailing data");
 	return CODE_OK;
 }

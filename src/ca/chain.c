@@ -56,24 +56,6 @@ static bool certs_have(const struct certs *certs, const X509 *cert)
 	return false;
 }
 
-enum code cert_parse(struct span der, X509 **out, struct err *err)
-{
-	const uint8_t *at = der.data;
-	OWN(X509) cert = der.len == 0 ? NULL : d2i_X509(NULL, &at, (long)der.len);
-
-	if (cert == NULL)
-		return err_crypto(err, CODE_INVALID_ARGUMENT, "x509: malformed certificate");
-	if (at != der.data + der.len)
-		return err_set(err, CODE_INVALID_ARGUMENT, "x509: trailing data");
-	if (ASN1_STRING_type(X509_get0_serialNumber(cert)) == V_ASN1_NEG_INTEGER)
-		return err_set(err, CODE_INVALID_ARGUMENT, "x509: negative serial number");
-	/* Reads the extensions into the certificate now, while nobody else has it. */
-	if (X509_check_purpose(cert, -1, 0) != 1 || (X509_get_extension_flags(cert) & EXFLAG_INVALID))
-		return err_crypto(err, CODE_INVALID_ARGUMENT, "x509: malformed extension");
-	*out = TAKE(cert);
-	return CODE_OK;
-}
-
 enum code certs_parse(const struct span *ders, size_t n, struct certs *out, struct err *err)
 {
 	for (size_t i = 0; i < n; i++) {

@@ -6,6 +6,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/job_kinds.h"
+#include "ca/cert_decode.h"
 
 #include <openssl/x509.h>
 
@@ -21,8 +22,6 @@ void certs_done(struct certs *certs);
 #define OWN_CERTS __attribute__((cleanup(certs_done))) struct certs
 void certs_add(struct certs *certs, X509 *cert); /* takes the reference */
 
-/* One certificate in DER, and nothing behind it. INVALID_ARGUMENT. */
-enum code cert_parse(struct span der, X509 **out, struct err *err);
 enum code certs_parse(const struct span *ders, size_t n, struct certs *out, struct err *err); /* adds each */
 
 /* Adds the certificates of a file (ca/pem_file.h), which must have at least one. Private keys are ignored. A damaged or

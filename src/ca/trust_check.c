@@ -5,7 +5,7 @@
 
 #include "base/span_text.h"
 #include "base/url.h"
-#include "ca/chain.h"
+#include "ca/cert_decode.h"
 #include "ca/crypto.h"
 #include "ca/der.h"
 #include "ca/ml_dsa.h"
@@ -374,7 +374,7 @@ static enum code check_cert(struct span der, bool is_partners, struct err *err)
 	struct der_item fields[FIELDS], algorithm;
 	OWN(X509) cert = NULL;
 
-	TRY(cert_parse(der, &cert, err));
+	TRY(cert_parse_keyless(der, &cert, err));
 	if (!is_der(der, false, 0))
 		return refuse("malformed certificate: its encoding is not DER", err);
 	TRY(read_fields(der, fields, &algorithm, err));

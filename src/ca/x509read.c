@@ -1,16 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reading certificates: what others made, so OpenSSL's parser does it. None of it is on the path of signing. */
+/* Reads certificates. They come from others, so OpenSSL parses them. Jobs, metrics and status calls read the same CAs
+ * again and again, so the facts of CAs are cached. Those depend only on the certificate's bytes, and are never stale. */
 
 #include "ca/x509.h"
 
+#include "ca/cert_decode.h"
 #include "ca/der.h"
 #include "ca/pubkey.h"
 #include "ca/crypto.h"
 
 #include <openssl/bn.h>
+#include <openssl/sha.h>
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
 
+#include <pthread.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -75,27 +80,27 @@ static enum code read_key_id(const ASN1_OCTET_STRING *id, char out[AUTHORITY_ID_
 	return CODE_OK;
 }
 
-static enum code parse(struct span der, X509 **out, const uint8_t **end, struct err *err)
+/* Removes the certificate from `der`. */
+static enum code parse(struct span *der, X509 **out, struct err *err)
 {
-	*end = der.data;
-	*out = der.len > 0 ? d2i_X509(NULL, end, (long)der.len) : NULL;
+	if (der->len == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "malformed certificate: it is empty");
+	*out = cert_decode_keyless(der);
 	if (*out == NULL)
-		return der.len == 0 ? err_set(err, CODE_INVALID_ARGUMENT, "malformed certificate: it is empty")
-				    : err_crypto(err, CODE_INVALID_ARGUMENT, "malformed certificate");
+		return err_crypto(err, CODE_INVALID_ARGUMENT, "malformed certificate");
 	if (X509_get_extension_flags(*out) & EXFLAG_INVALID)
 		return err_crypto(err, CODE_INVALID_ARGUMENT, "malformed certificate: an extension is malformed");
 	return CODE_OK;
 }
 
-enum code x509_read(struct span der, struct arena *arena, struct x509_facts *out, struct err *err)
+static enum code read_facts(struct span der, struct arena *arena, struct x509_facts *out, struct err *err)
 {
 	OWN(X509) cert = NULL;
 	struct x509_facts facts = { 0 };
-	const uint8_t *end;
 	uint32_t usage;
 
-	TRY(parse(der, &cert, &end, err));
-	if (end != der.data + der.len)
+	TRY(parse(&der, &cert, err));
+	if (der.len > 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "malformed certificate: trailing data");
 	TRY(read_serial(cert, facts.serial, err));
 	TRY(read_time(X509_get0_notBefore(cert), &facts.not_before_s, err));
@@ -115,6 +120,74 @@ enum code x509_read(struct span der, struct arena *arena, struct x509_facts *out
 	*out = facts;
 	return CODE_OK;
 }
+
+/* --- the cache --- */
+
+/* A certificate replaces the one in its slot, so the cache stays below 4 MiB. */
+enum { CACHE_SLOTS = 4096, CACHED_URI_MAX = 300 };
+
+struct cached {
+	uint8_t sha256[SHA256_DIGEST_LENGTH];
+	struct x509_facts facts; /* its pointers refer to the next two fields */
+	uint8_t key_id[SUBJECT_KEY_ID_MAX];
+	char uri[];
+};
+
+static struct cached *cache[CACHE_SLOTS];
+static pthread_mutex_t cache_lock = PTHREAD_MUTEX_INITIALIZER;
+
+static struct cached **slot_of(const uint8_t *sha256)
+{
+	return &cache[(sha256[0] << 8 | sha256[1]) % CACHE_SLOTS];
+}
+
+static bool cache_find(const uint8_t *sha256, struct arena *arena, struct x509_facts *out)
+{
+	const struct cached *item;
+	bool is_found;
+
+	pthread_mutex_lock(&cache_lock);
+	item = *slot_of(sha256);
+	is_found = item != NULL && memcmp(item->sha256, sha256, sizeof item->sha256) == 0;
+	if (is_found) {
+		*out = item->facts;
+		out->uri = out->uri != NULL ? arena_strdup(arena, out->uri) : NULL;
+		out->key_id.data = out->key_id.data != NULL ? arena_memdup(arena, item->key_id, out->key_id.len) : NULL;
+	}
+	pthread_mutex_unlock(&cache_lock);
+	return is_found;
+}
+
+static void cache_add(const uint8_t *sha256, const struct x509_facts *facts)
+{
+	struct cached *item = xmalloc(sizeof *item + strlen(facts->uri ?: "") + 1);
+
+	memcpy(item->sha256, sha256, sizeof item->sha256);
+	item->facts = *facts;
+	if (facts->uri != NULL)
+		item->facts.uri = strcpy(item->uri, facts->uri);
+	if (facts->key_id.data != NULL)
+		item->facts.key_id.data = memcpy(item->key_id, facts->key_id.data, facts->key_id.len);
+	pthread_mutex_lock(&cache_lock);
+	free(*slot_of(sha256));
+	*slot_of(sha256) = item;
+	pthread_mutex_unlock(&cache_lock);
+}
+
+enum code x509_read(struct span der, struct arena *arena, struct x509_facts *out, struct err *err)
+{
+	uint8_t sha256[SHA256_DIGEST_LENGTH];
+
+	digest_of(DIGEST_SHA256, der.data, der.len, sha256);
+	if (cache_find(sha256, arena, out))
+		return CODE_OK;
+	TRY(read_facts(der, arena, out, err));
+	if (out->is_ca && strlen(out->uri ?: "") <= CACHED_URI_MAX) /* leaves are many, and would displace the CAs */
+		cache_add(sha256, out);
+	return CODE_OK;
+}
+
+/* --- parts of certificates --- */
 
 static enum code find_names(struct span cert, struct span *issuer, struct span *subject, struct span *rest,
 			    struct err *err)
@@ -174,11 +247,11 @@ enum code x509_split(struct span certs, struct arena *arena, struct span **out, 
 	rest = certs;
 	for (size_t i = 0; i < count; i++) {
 		OWN(X509) cert = NULL;
-		const uint8_t *end;
 
 		TRY(der_expect(&rest, DER_SEQUENCE, "certificate", &item, err));
 		list[i] = item.whole;
-		TRY(parse(item.whole, &cert, &end, err));
+		if (x509_read(item.whole, arena, &(struct x509_facts){ 0 }, NULL) != CODE_OK) /* cached, but stricter */
+			TRY(parse(&item.whole, &cert, err));
 	}
 	*out = list;
 	*n = count;
@@ -197,8 +270,7 @@ OWNABLE(BIO, BIO_free)
 
 const char *x509_subject_text(struct span der, struct arena *arena)
 {
-	const uint8_t *at = der.data;
-	OWN(X509) cert = d2i_X509(NULL, &at, (long)der.len);
+	OWN(X509) cert = cert_decode_keyless(&der);
 	OWN(BIO) out = BIO_new(BIO_s_mem());
 	char *text, *serial;
 	long len;

@@ -15,13 +15,12 @@
 #include "bundle/bundle_filter.h"
 #include "bundle/consul.h"
 #include "ca/svid.h"
+#include "ca/x509.h"
 #include "federation/handover_client.h"
 #include "proto/pb.h"
 #include "raft/replica.h"
 
 #include <inttypes.h>
-#include <openssl/err.h>
-#include <openssl/x509.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
@@ -42,8 +41,6 @@ enum {
 	UNKNOWN_S = 60, /* nothing is known of that trust domain */
 	RETRY_MS = HINT_LEAST_S * 1000 / POLLS_PER_HINT,
 };
-
-OWNABLE(X509, X509_free)
 
 #define SUBSYSTEM KV("subsystem_name", "bundle_client")
 
@@ -525,22 +522,13 @@ enum code poll_store(const struct poll *poll, struct err *err)
 /* A root may live for years beside JWT keys that change daily: its life makes polls more frequent, never rarer. */
 static int64_t default_hint_s(const Pb__Bundle *bundle)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	int64_t hint_s = HINT_DEFAULT_S;
+	struct x509_facts ca;
 
-	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
-		const uint8_t *at = bundle->x509_authorities[i]->asn1.data;
-		OWN(X509) cert = d2i_X509(NULL, &at, (long)bundle->x509_authorities[i]->asn1.len);
-		int days, seconds;
-		int64_t life_s;
-
-		if (cert == NULL ||
-		    ASN1_TIME_diff(&days, &seconds, X509_get0_notBefore(cert), X509_get0_notAfter(cert)) != 1)
-			continue;
-		life_s = (int64_t)days * 86400 + seconds;
-		if (life_s / LIFE_PART < hint_s)
-			hint_s = life_s / LIFE_PART;
-	}
-	ERR_clear_error();
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+		if (x509_read(pb_span(bundle->x509_authorities[i]->asn1), arena, &ca, NULL) == CODE_OK)
+			hint_s = MIN(hint_s, (ca.not_after_s - ca.not_before_s) / LIFE_PART);
 	return hint_s;
 }
 
