@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads certificates. They come from others, so OpenSSL parses them. Jobs, metrics and status calls read the same CAs
- * again and again, so the facts of CAs are cached. Those depend only on the certificate's bytes, and are never stale. */
+ * again and again, so the facts of CAs are cached. Facts depend only on the certificate, and are never stale. */
 
 #include "ca/x509.h"
 
 #include "ca/cert_decode.h"
+#include "ca/crypto.h"
 #include "ca/der.h"
 #include "ca/pubkey.h"
-#include "ca/crypto.h"
 
 #include <openssl/bn.h>
 #include <openssl/sha.h>

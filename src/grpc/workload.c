@@ -7,6 +7,7 @@
 #include "ca/x509.h"
 
 #include <openssl/crypto.h>
+#include <openssl/err.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,11 +21,16 @@ void own_svid_free(struct own_svid *svid)
 	free(svid);
 }
 
+/* OpenSSL 3.0 is several times faster if it knows the type, so the usual one is tried first. */
 static enum code parse_key(ProtobufCBinaryData der, EVP_PKEY **out, struct err *err)
 {
 	const uint8_t *at = der.data;
 
-	*out = d2i_AutoPrivateKey(NULL, &at, (long)der.len);
+	*out = d2i_PrivateKey(EVP_PKEY_EC, NULL, &at, (long)der.len);
+	ERR_clear_error();
+	at = der.data;
+	if (*out == NULL)
+		*out = d2i_AutoPrivateKey(NULL, &at, (long)der.len);
 	if (*out == NULL)
 		return err_crypto(err, CODE_INVALID_ARGUMENT, "the private key is malformed");
 	return CODE_OK;

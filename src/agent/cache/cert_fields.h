@@ -4,8 +4,8 @@
 
 #include "base/buf.h"
 
-/* OpenSSL needs more CPU time to parse a certificate than the agent needs to obtain one, so this reads the DER. A field
- * that is missing or malformed is empty or 0. */
+/* The agent reads each of its many SVIDs, and x509_read would add OpenSSL's parser to that. So this reads the DER, and
+ * checks nothing. A field that is missing or malformed is empty or 0. */
 struct cert_fields {
 	struct span issuer;
 	struct span authority_key_id; /* the extension, without its OID */
