@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The registry: a list of series, sorted when a page is written. Quantiles come from two windows of logarithmic buckets, four to
- * the octave (an error below 19 %), of which one is filled while the other still counts. */
+/* The registry is an array of series, in the order of the page. Quantiles come from two windows of logarithmic buckets,
+ * four to the octave (an error below 19 %), of which one is filled while the other still counts. */
 #include "base/metric.h"
 
 #include "base/arena.h"
@@ -26,7 +26,6 @@ struct window {
 };
 
 struct metric {
-	struct metric *next;
 	enum metric_kind kind;
 	char *name; /* without dots */
 	char *key;  /* with dots; NULL until metric_drain needs it, unless the caller's name had dots */
@@ -37,6 +36,7 @@ struct metric {
 	double drained_gauge;
 	bool is_removed;     /* from metric_forget until the next metric_get */
 	unsigned zeros_left; /* how often metric_drain will report 0 for the removed gauge */
+	atomic_uint n_queued; /* observations that point to this series, and so keep it from being freed */
 	_Atomic uint64_t count;
 	_Atomic uint64_t sum_millionths;
 	_Atomic double gauge;
@@ -45,10 +45,9 @@ struct metric {
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct metric *all;
+static struct metric **all;
 static size_t n_all;
 
-/* Only gauges are ever freed, so an observation can point to its series. */
 struct observation {
 	struct metric *metric;
 	double value;
@@ -110,12 +109,33 @@ static int compare(const struct metric *m, const char *name, const struct metric
 	return order != 0 ? order : (m->n_labels > n) - (m->n_labels < n);
 }
 
-static struct metric *find(enum metric_kind kind, const char *name, const struct metric_label *labels, size_t n)
+/* Returns whether the series exists. *at is its index, or the index at which it belongs. */
+static bool find(enum metric_kind kind, const char *name, const struct metric_label *labels, size_t n, size_t *at)
 {
-	for (struct metric *m = all; m != NULL; m = m->next)
-		if (m->kind == kind && compare(m, name, labels, n) == 0)
-			return m;
-	return NULL;
+	size_t low = 0, high = n_all;
+
+	while (low < high) {
+		size_t middle = low + (high - low) / 2;
+		int order = compare(all[middle], name, labels, n) ?: (int)all[middle]->kind - (int)kind;
+
+		if (order == 0) {
+			*at = middle;
+			return true;
+		}
+		if (order < 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	*at = low;
+	return false;
+}
+
+static void insert(struct metric *m, size_t at)
+{
+	all = xrealloc(all, (n_all + 1) * sizeof(struct metric *));
+	memmove(all + at + 1, all + at, (n_all++ - at) * sizeof(struct metric *));
+	all[at] = m;
 }
 
 static struct metric *make(enum metric_kind kind, const char *name, const struct metric_label *labels, size_t n)
@@ -130,9 +150,6 @@ static struct metric *make(enum metric_kind kind, const char *name, const struct
 		m->windows = xcalloc(2, sizeof *m->windows);
 	if (kind == METRIC_HISTOGRAM)
 		m->below_or_equal = xcalloc(EDGES, sizeof *m->below_or_equal);
-	m->next = all;
-	all = m;
-	n_all++;
 	return m;
 }
 
@@ -147,21 +164,22 @@ static void remember_order(struct metric *m, const struct metric_label *given)
 struct metric *metric_get(enum metric_kind kind, const char *name, const struct metric_label *labels)
 {
 	struct metric_label taken[METRIC_LABELS_MAX];
-	size_t n = take_labels(labels, taken);
+	size_t n = take_labels(labels, taken), at;
 	char *flat = xstrdup(name);
 	struct metric *m;
 
 	for (char *dot = flat; (dot = strchr(dot, '.')) != NULL;)
 		*dot = '_';
 	pthread_mutex_lock(&lock);
-	m = find(kind, flat, taken, n);
-	if (m != NULL) {
+	if (find(kind, flat, taken, n, &at)) {
+		m = all[at];
 		free_labels(taken, n);
 		m->is_removed = false;
 	} else {
 		m = make(kind, flat, taken, n);
 		m->key = strchr(name, '.') != NULL ? xstrdup(name) : NULL;
 		remember_order(m, labels);
+		insert(m, at);
 	}
 	pthread_mutex_unlock(&lock);
 	free(flat);
@@ -215,8 +233,10 @@ static void queue_observation(struct metric *m, double value)
 	const struct observation observation = { m, value };
 
 	pthread_mutex_lock(&queue_lock);
-	if (atomic_load(&is_queueing) && queue.len < METRIC_QUEUE_MAX * sizeof observation)
+	if (atomic_load(&is_queueing) && queue.len < METRIC_QUEUE_MAX * sizeof observation) {
 		buf_append(&queue, &observation, sizeof observation);
+		m->n_queued++;
+	}
 	pthread_mutex_unlock(&queue_lock);
 }
 
@@ -302,27 +322,52 @@ void metric_time(struct metric_timer *histogram, const char *name, const struct 
 	metric_observe(once(&histogram->metric, METRIC_HISTOGRAM, name, labels), seconds);
 }
 
-/* A removed gauge is freed by a later call, after its zeros have been reported. */
-void metric_forget(const char *name)
+static bool has_labels(const struct metric *m, const struct metric_label *labels, size_t n)
 {
-	pthread_mutex_lock(&lock);
-	for (struct metric **at = &all; *at != NULL;) {
-		struct metric *m = *at;
-		bool matches = m->kind == METRIC_GAUGE && strcmp(m->name, name) == 0;
+	size_t found = 0;
 
-		if (!matches || !m->is_removed || m->zeros_left > 0) {
-			m->is_removed |= matches;
-			at = &m->next;
+	for (size_t i = 0; i < m->n_labels && found < n; i++) /* both are sorted */
+		found += strcmp(m->labels[i].name, labels[found].name) == 0 &&
+			 strcmp(m->labels[i].value, labels[found].value) == 0;
+	return found == n;
+}
+
+static void metric_free(struct metric *m)
+{
+	free_labels(m->labels, m->n_labels);
+	free(m->name);
+	free(m->key);
+	free(m->windows);
+	free(m->below_or_equal);
+	free(m);
+}
+
+/* A removed series is freed by a later call, after its zeros and its observations have been reported. */
+void metric_forget_labeled(const char *name, const struct metric_label *labels)
+{
+	struct metric_label taken[METRIC_LABELS_MAX];
+	size_t n = take_labels(labels, taken), kept = 0;
+
+	pthread_mutex_lock(&lock);
+	for (size_t i = 0; i < n_all; i++) {
+		struct metric *m = all[i];
+		bool has_name = strcmp(m->name, name) == 0;
+
+		if (has_name && m->is_removed && m->zeros_left == 0 && m->n_queued == 0) {
+			metric_free(m);
 			continue;
 		}
-		*at = m->next;
-		n_all--;
-		free_labels(m->labels, m->n_labels);
-		free(m->name);
-		free(m->key);
-		free(m);
+		m->is_removed |= has_name && has_labels(m, taken, n);
+		all[kept++] = m;
 	}
+	n_all = kept;
 	pthread_mutex_unlock(&lock);
+	free_labels(taken, n);
+}
+
+void metric_forget(const char *name)
+{
+	metric_forget_labeled(name, NULL);
 }
 
 /* --- updates for a sink that pushes --- */
@@ -360,12 +405,13 @@ void metric_drain(bool all_gauges, void (*each)(const struct metric_update *upda
 
 	pthread_mutex_lock(&lock);
 	/* The zeros come first: with blocked labels, a current gauge can have the same name at the collector. */
-	for (struct metric *m = all; m != NULL && all_gauges; m = m->next)
-		if (m->is_removed && m->zeros_left > 0) {
-			report(m, 0, each, ctx);
-			m->zeros_left--;
+	for (size_t i = 0; i < n_all && all_gauges; i++)
+		if (all[i]->is_removed && all[i]->zeros_left > 0) {
+			report(all[i], 0, each, ctx);
+			all[i]->zeros_left--;
 		}
-	for (struct metric *m = all; m != NULL; m = m->next) {
+	for (size_t i = 0; i < n_all; i++) {
+		struct metric *m = all[i];
 		uint64_t count = atomic_load_explicit(&m->count, memory_order_relaxed);
 		double gauge = atomic_load_explicit(&m->gauge, memory_order_relaxed);
 		bool is_news = count != m->drained_count || gauge != m->drained_gauge;
@@ -380,8 +426,10 @@ void metric_drain(bool all_gauges, void (*each)(const struct metric_update *upda
 		m->drained_gauge = gauge;
 	}
 	pthread_mutex_unlock(&lock);
-	for (size_t i = 0; i < taken.len / sizeof *observations; i++)
+	for (size_t i = 0; i < taken.len / sizeof *observations; i++) {
 		report(observations[i].metric, observations[i].value, each, ctx);
+		observations[i].metric->n_queued--;
+	}
 }
 
 /* --- the page --- */
@@ -500,13 +548,6 @@ static void put_metric(struct page *page)
 	put_sample(page, "_count", "", count);
 }
 
-static int by_name(const void *a, const void *b)
-{
-	const struct metric *x = *(struct metric *const *)a, *y = *(struct metric *const *)b;
-
-	return compare(x, y->name, y->labels, y->n_labels);
-}
-
 static void put_head(struct page *page)
 {
 	static const char *const kinds[] = { "counter", "gauge", "summary", "histogram" };
@@ -550,23 +591,17 @@ void metric_page(const struct metric_page_options *options, struct buf *out)
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *prefix = options->prefix[0] == '\0' ? "" : arena_printf(arena, "%s_", options->prefix);
 	struct page page = { .options = options, .out = out };
-	struct metric **sorted;
-	size_t n = 0;
+	const char *last_name = "";
 
-	pthread_mutex_lock(&lock); /* until the end, because metric_forget may free a gauge on another thread */
-	sorted = arena_alloc(arena, n_all * sizeof *sorted);
-	for (struct metric *m = all; m != NULL; m = m->next)
-		if (!m->is_removed)
-			sorted[n++] = m;
-	if (n > 0)
-		qsort(sorted, n, sizeof *sorted, by_name);
-	for (size_t i = 0; i < n; i++) {
-		page.metric = sorted[i];
-		page.prefix = strncmp(sorted[i]->name, NAME "_", strlen(NAME) + 1) == 0 ? "" : prefix;
-		if (!is_shown(&page, arena))
+	pthread_mutex_lock(&lock); /* until the end, because metric_forget may free a series on another thread */
+	for (size_t i = 0; i < n_all; i++) {
+		page.metric = all[i];
+		page.prefix = strncmp(all[i]->name, NAME "_", strlen(NAME) + 1) == 0 ? "" : prefix;
+		if (all[i]->is_removed || !is_shown(&page, arena))
 			continue;
-		if (i == 0 || strcmp(sorted[i - 1]->name, sorted[i]->name) != 0)
+		if (strcmp(last_name, all[i]->name) != 0)
 			put_head(&page);
+		last_name = all[i]->name;
 		put_metric(&page);
 	}
 	pthread_mutex_unlock(&lock);

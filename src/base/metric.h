@@ -10,7 +10,7 @@
 #include <stdint.h>
 
 /* What the process counts, and the page that Prometheus reads (text format 0.0.4). One registry a process, as with the log: any
- * layer counts where something happens. Thread-safe; counting is an atomic addition. A series lives as long as the process.
+ * layer counts where something happens. Thread-safe; counting is an atomic addition. Only metric_forget frees a series.
  * Names are SPIRE's without its prefix ("server_ca_sign_x509_svid", spire-operation.md 7.2), or begin with NAME "_" and
  * are exported unchanged. Every name needs a description in metric_help.c.
  *
@@ -62,10 +62,12 @@ struct metric_timer {
 };
 void metric_time(struct metric_timer *histogram, const char *name, const struct metric_label *labels, double seconds);
 
-/* Removes all gauges of that name, for gauges whose labels name things that come and go. Nobody may hold a pointer to
+/* Removes all series of that name, for metrics whose labels name things that come and go. Nobody may hold a pointer to
  * one of them. A StatsD collector repeats a gauge's last value, so metric_drain with `all_gauges` reports 0 for each
  * of these gauges that has not been set again. */
 void metric_forget(const char *name);
+/* The same for the series of that name that have at least these labels. */
+void metric_forget_labeled(const char *name, const struct metric_label *labels);
 
 struct metric_page_options {
 	const char *prefix;       /* "spire_server" */

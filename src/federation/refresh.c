@@ -32,7 +32,8 @@
 
 #define SUBSYSTEM KV("subsystem_name", "bundle_client")
 
-enum { RECONCILE_MS = 1000, POLLS_MAX = 32 };
+/* Scheduled polls leave room for requests, which would otherwise wait for the timeout of a partner that hangs. */
+enum { RECONCILE_MS = 1000, SCHEDULED_POLLS_MAX = 32, POLLS_MAX = 64 };
 
 struct refresher {
 	struct server *server;
@@ -156,6 +157,20 @@ static void remove_partner(struct partner *partner)
 	free(partner);
 }
 
+/* Those of count_poll. */
+static void forget_metrics(const char *td)
+{
+	static const char *const names[] = {
+		"bundle_manager_fetch_federated_bundle",
+		"bundle_manager_fetch_federated_bundle_elapsed_time",
+		"bundle_manager_update_federated_bundle",
+		NAME "_federated_bundle_refreshed_timestamp_seconds",
+	};
+
+	for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+		metric_forget_labeled(names[i], METRIC_LABELS({ "trust_domain_id", td }));
+}
+
 static void change_source(struct partner *partner, const struct poll_facts *facts)
 {
 	drop_poll(partner);
@@ -212,6 +227,7 @@ static struct partner *update_partner(struct refresher *r, const struct poll_fac
 	if (facts->url == NULL || strcmp(facts->td, r->server->td) == 0) {
 		if (partner != NULL) {
 			log_info("Trust domain no longer managed", SUBSYSTEM, KV("entry", partner->td));
+			forget_metrics(partner->td);
 			remove_partner(partner);
 		}
 		return NULL;
@@ -416,6 +432,7 @@ static enum code start_poll(struct refresher *r, const char *td, struct err *err
 /* Requests come first, and then the partner that has waited longest. So slow partners cannot starve the others. */
 static struct partner *most_urgent(struct refresher *r, bool leads)
 {
+	bool may_schedule = leads && r->n_polls < SCHEDULED_POLLS_MAX;
 	int64_t earliest_ms = clock_mono_ms();
 	struct partner *earliest = NULL;
 
@@ -424,7 +441,7 @@ static struct partner *most_urgent(struct refresher *r, bool leads)
 
 		if (partner->poll == NULL && !list_empty(&partner->requests))
 			return partner;
-		if (partner->poll == NULL && leads && due_ms(partner) < earliest_ms) {
+		if (partner->poll == NULL && may_schedule && due_ms(partner) < earliest_ms) {
 			earliest = partner;
 			earliest_ms = due_ms(partner);
 		}

@@ -137,3 +137,32 @@ TEST(measurements_are_left_out_by_how_they_begin)
 	CHECK(strstr(buf_text(&shown), "left_out") == NULL);
 	CHECK(strstr(buf_text(&shown), "p_left_but_this 1") != NULL && strstr(buf_text(&shown), "p_right 1") != NULL);
 }
+
+static void sum_observations(const struct metric_update *update, void *sum)
+{
+	if (strcmp(update->key, "partner.time") == 0)
+		*(double *)sum += update->value;
+}
+
+TEST(a_forgotten_series_still_reports_its_queued_observations)
+{
+	const struct metric_label *a = METRIC_LABELS({ "td", "a.org" }, { "status", "OK" });
+	const struct metric_label *b = METRIC_LABELS({ "td", "b.org" }, { "status", "OK" });
+	double sum = 0;
+
+	metric_queue_observations(true);
+	metric_observe(metric_get(METRIC_SUMMARY, "partner.time", a), 1);
+	metric_observe(metric_get(METRIC_SUMMARY, "partner.time", b), 2);
+	for (int i = 0; i < 2; i++) /* the second call could free the series */
+		metric_forget_labeled("partner_time", METRIC_LABELS({ "td", "a.org" }));
+	CHECK(strstr(read_page(NULL, NULL), "a_org") == NULL);
+	HAS("spire_server_partner_time_sum{status=\"OK\",td=\"b_org\"} 2\n");
+	metric_drain(false, sum_observations, &sum);
+	metric_queue_observations(false);
+	CHECK(sum == 3);
+
+	metric_forget_labeled("partner_time", METRIC_LABELS({ "td", "c.org" })); /* frees it */
+	metric_observe(metric_get(METRIC_SUMMARY, "partner.time", a), 4);
+	read_page(NULL, NULL);
+	HAS("spire_server_partner_time_sum{status=\"OK\",td=\"a_org\"} 4\n");
+}

@@ -177,11 +177,13 @@ static enum code read_keys(const struct oidc_keys *keys, struct key_set *out, st
 
 /* --- the refresh task --- */
 
+#define FAILING_GAUGE NAME "_oidc_keys_failing"
+
 static void set_failing(const struct oidc_keys *keys, bool is_failing)
 {
 	const struct metric_label *labels = METRIC_LABELS({ "issuer", keys->issuer->name }, { "use", keys->use });
 
-	metric_set(metric_get(METRIC_GAUGE, NAME "_oidc_keys_failing", labels), is_failing);
+	metric_set(metric_get(METRIC_GAUGE, FAILING_GAUGE, labels), is_failing);
 }
 
 static void refresh(struct oidc_keys *keys, int64_t *retry_ms)
@@ -281,7 +283,7 @@ void oidc_keys_stop(struct oidc_keys *keys)
 {
 	if (keys->task != NULL)
 		task_cancel(keys->task);
-	set_failing(keys, false);
+	metric_forget_labeled(FAILING_GAUGE, METRIC_LABELS({ "issuer", keys->issuer->name }, { "use", keys->use }));
 	job_forget(JOB_ISSUER_KEYS, buf_text(&keys->subject));
 	job_forget(JOB_ISSUER_RULES, buf_text(&keys->subject));
 	job_forget(JOB_ISSUER_TOKENS, buf_text(&keys->subject));

@@ -4,15 +4,17 @@ import json
 import os
 import re
 import signal
+import socket
 
 from authorities import authority
 from clocks import OFTEN, jump, wrong_clocks
 from cluster import Cluster
 from lib import OUR_AGENT, SERVER, STOCK_SERVER, TD, Process, check, free_port, has, run, same, test, until
 from logins import Laptop
+from metrics import scrape
 from offline_root import edit, rotate
 from page_text import PageText
-from partners import add, export, said, states, web_entry
+from partners import WebPartner, add, export, said, states, web_entry
 from problems import FAST, clears, shows
 from resolver import Resolver
 from revocations import settled
@@ -256,6 +258,46 @@ def many(w):
              for i in range(200)]
     c.leader().cli("federation", "create", "-data", "-", stdin=json.dumps({"federationRelationships": items}))
     until("all errors", lambda: c.follower().cli("federation", "status").count("connection refused") == 200, 20)
+
+
+def relate_by_web(server, urls):
+    items = [dict(trustDomain=td, bundleEndpointURL=url, bundleEndpointProfile="https_web") for td, url in urls.items()]
+    server.cli("federation", "create", "-data", "-", stdin=json.dumps({"federationRelationships": items}))
+
+
+@test("partners-hanging", slow=True)
+def hanging(w):
+    """`federation refresh` does not wait for the polls of partners that never answer."""
+    partner = WebPartner(w)
+    server = w.server(env=partner.env).start()
+    with socket.create_server(("127.0.0.1", 0), backlog=100) as silent:
+        url = "https://127.0.0.1:%d/" % silent.getsockname()[1]
+        relate_by_web(server, {"t%d.test" % i: url for i in range(70)})
+        until("the scheduled polls hang", lambda: server.log().count("Polling for bundle update") >= 32, 20)
+        relate_by_web(server, {partner.td: partner.web.base + "/"})
+        server.cli("federation", "refresh", "-id", partner.td)
+        server.wait_log("Bundle refreshed", 10)
+        before = server.log().split("Bundle refreshed")[0]
+        running = before.count("Polling for bundle update") - before.count("Error updating bundle")
+        same("polls that ran with the requested one", running - 1, 32)
+
+
+@test("partners-deleted-metrics")
+def deleted_metrics(w):
+    partner, port = WebPartner(w), free_port()
+    server = w.server(env=partner.env, top='telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % port).start()
+
+    def lines(label):
+        return [name for name, labels in scrape(port) if label in labels]
+    relate_by_web(server, {partner.td: partner.web.base + "/", "other.test": partner.web.base + "/missing"})
+    server.cli("federation", "refresh", "-id", partner.td)
+    server.cli("federation", "refresh", "-id", "other.test", code=1)
+    kept = lines("other_test")
+    has("the partner's metrics", " ".join(lines("b_test")), "_fetch_", "_elapsed_time", "_update_", "_refreshed_")
+    server.call("TrustDomain.BatchDeleteFederationRelationship", {"trust_domains": [partner.td]})
+    server.call("Bundle.BatchDeleteFederatedBundle", {"trust_domains": [partner.td]})
+    until("no metric names the partner", lambda: not lines("b_test"), 10)
+    same("the other partner's metrics", lines("other_test"), kept)
 
 
 @test("partners-nginx", needs="nginx", limit=240)
