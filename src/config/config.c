@@ -402,17 +402,39 @@ static enum code check_keys(struct check *c, struct err *err)
 	return CODE_OK;
 }
 
+/* A lower bound for the size of these values in a certificate. */
+static size_t encoded_size(const char *const *values, size_t n)
+{
+	enum { ATTRIBUTE_OVERHEAD = 9 };
+	size_t size = 0;
+
+	for (size_t i = 0; i < n; i++)
+		size += strlen(values[i]) + ATTRIBUTE_OVERHEAD;
+	return size;
+}
+
+/* A long subject is no error, because it may be a stored setting. Each SVID contains it, so an agent could not connect
+ * if it exceeded the certificates that a server accepts in a handshake (net/tls.c). */
 static void check_subject(struct check *c)
 {
+	enum { HANDSHAKE_CERTIFICATES_MAX = 64 << 10 };
 	static const char *country[] = { "US" }, *organization[] = { "SPIFFE" };
 	const struct raw_ca_subject *raw = &c->raw->server.ca_subject;
 	struct config_ca_subject *out = &c->out->ca_subject;
+	size_t size = encoded_size(raw->country.items, raw->country.n) +
+		      encoded_size(raw->organization.items, raw->organization.n) +
+		      encoded_size(&raw->common_name, raw->common_name != NULL);
 
-	*out = (struct config_ca_subject){ raw->country, raw->organization, raw->common_name };
-	if (raw->country.n > 0 || raw->organization.n > 0 || raw->common_name != NULL)
+	if (size >= HANDSHAKE_CERTIFICATES_MAX) {
+		NOTE(c, LOG_WARN, "ca_subject is too long for a TLS handshake; the default will be used");
+	} else if (size > 0) {
+		if (size > CA_SUBJECT_MAX)
+			NOTE(c, LOG_WARN, "ca_subject is very long, so TLS handshakes may fail; shorten it");
+		*out = (struct config_ca_subject){ raw->country, raw->organization, raw->common_name };
 		return;
-	if (raw->there)
+	} else if (raw->there) {
 		NOTE(c, LOG_WARN, "ca_subject configurable is set but empty; the default will be used");
+	}
 	out->country = (struct strings){ country, 1 };
 	out->organization = (struct strings){ organization, 1 };
 }

@@ -3,6 +3,7 @@
 #include "config/settings_inside.h"
 
 #include "base/path.h"
+#include "base/span_text.h"
 #include "base/string_list.h"
 #include "config/generated.h"
 #include "config/password.h"
@@ -151,13 +152,18 @@ enum code settings_set(struct settings *settings, const char *key, const char *v
 	return CODE_OK;
 }
 
-enum code settings_check_restriction(const struct settings *settings, const char *key, struct err *err)
+enum code settings_check_new_value(const struct settings *settings, const char *key, struct err *err)
 {
 	const struct setting_key resolved = setting_key_of_text(key, settings->arena);
-	const struct shared_setting *item = resolved.if_empty != NULL ? settings_find(settings, resolved.text) : NULL;
+	const struct shared_setting *item = settings_find(settings, resolved.text);
 
-	if (item != NULL && (strcmp(item->value, "\"\"") == 0 || strcmp(item->value, "[]") == 0))
+	if (item == NULL)
+		return CODE_OK;
+	if (resolved.if_empty != NULL && (strcmp(item->value, "\"\"") == 0 || strcmp(item->value, "[]") == 0))
 		return REFUSE(err, "%s" IS_EMPTY, resolved.text, resolved.if_empty);
+	if (text_after(item->key, "server.ca_subject.") != NULL && strlen(item->value) > CA_SUBJECT_MAX)
+		return REFUSE(err, "%s is limited to %d bytes, because each certificate contains it", item->key,
+			      CA_SUBJECT_MAX);
 	return CODE_OK;
 }
 

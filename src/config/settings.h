@@ -28,6 +28,7 @@
 bool settings_has_protected_files(void);
 
 enum { SETTINGS_MAX = 512 << 10 /* bytes of the text */, SETTINGS_KEYS_MAX = 4096 };
+enum { CA_SUBJECT_MAX = 4096 }; /* bytes; RFC 5280 allows 64 characters for each value */
 
 struct shared_setting {
 	const char *key;   /* "server.ca_ttl" */
@@ -58,8 +59,9 @@ size_t settings_compare(const char *before, const char *after, struct arena *are
 /* `value` is as a user types it: 48h, a,b or ["a", "b"] for a list, {} for an empty block. Checks the key and the type
  * of the value; config_load checks the rest. */
 enum code settings_set(struct settings *settings, const char *key, const char *value, struct err *err);
-/* Refuses an empty RESTRICTION (config/option.h). Call it only for a new value, because stored settings must open. */
-enum code settings_check_restriction(const struct settings *settings, const char *key, struct err *err);
+/* Refuses an empty RESTRICTION (config/option.h), and a part of ca_subject above CA_SUBJECT_MAX. Call it only for a new
+ * value, because stored settings must open. */
+enum code settings_check_new_value(const struct settings *settings, const char *key, struct err *err);
 /* Removes `key` and all keys below it, and returns their number. */
 size_t settings_unset(struct settings *settings, const char *key);
 bool settings_have(const struct settings *settings, const char *key);            /* `key`, or a key below it */

@@ -260,7 +260,7 @@ static enum code edit(struct call *call, const Pb__SettingsChangeRequest *in, st
 		settings_unset(settings, setting_unit(in->set[i]->key, call->arena));
 	for (size_t i = 0; i < in->n_set; i++) {
 		TRY(settings_set(settings, in->set[i]->key, in->set[i]->value, call->err));
-		TRY(settings_check_restriction(settings, in->set[i]->key, call->err));
+		TRY(settings_check_new_value(settings, in->set[i]->key, call->err));
 	}
 	if (!call->server->config->cluster.enabled && settings_have(settings, "cluster"))
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a single server has no cluster block");

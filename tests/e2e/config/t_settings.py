@@ -266,3 +266,19 @@ def in_pods(w):
     same("the cluster", pods.one_cluster(), cluster)
     same("ca_ttl", [running(pod, "server.ca_ttl") for pod in pods.all], ["48h0m0s"] * 3)
     same("restarts as a member", [restarts(pod) for pod in pods.all], [1, 1, 1])
+
+
+@test("settings-long-subject")
+def long_subject(w):
+    """A new value is limited. A stored one still applies, unless no agent could connect with it."""
+    key, server = "server.ca_subject.common_name", w.server().start()
+    has("the error", refused(server, "settings", "set", key + "=" + "n" * 5000), key, "limited to 4096 bytes")
+    for size, warning, applies in (5000, "is very long", True), (100000, "is too long", False):
+        stored_before = w.server("s%d" % size, home="s%d" % size)
+        os.makedirs(stored_before.data, 0o700)
+        pathlib.Path(stored_before.data, "settings").write_text('"%s" = "%s"\n' % (key, "n" * size))
+        stored_before.start().wait_log("ca_subject " + warning, 10)
+        same("the CA has the subject", len(stored_before.cli("bundle", "show")) > size, applies)
+        caller, _ = w.attest(stored_before, "agent")
+        stored_before.call("Entry.GetAuthorizedEntries", who=caller)
+        stored_before.cli("settings", "set", "history.max_records=5000")
