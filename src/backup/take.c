@@ -6,6 +6,7 @@
 #include "base/io_source.h"
 #include "base/sum.h"
 #include "base/task.h"
+#include "server/loaded_config.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -78,7 +79,7 @@ static enum code take_snapshot(struct capture *c, const struct server *server, s
 {
 	const struct snapshot_taker taker = { .software = VERSION,
 					      .taken_at = replica_now_ms(server->replica) / 1000,
-					      .config = server_loaded(server) };
+					      .config = server_loaded(server, c->arena) };
 	struct snapshot_guard guard = { c };
 	struct snapshot_about about;
 	const char *path;

@@ -6,6 +6,7 @@
  * piece. */
 #include "base/arena.h"
 
+#include "base/arena_defer.h"
 #include "base/buf.h"
 #include "base/memory.h"
 #include "base/sanitize.h"
@@ -44,9 +45,16 @@ struct chunk {
 	size_t size;        /* all of it, this header too */
 };
 
+struct deferred {
+	struct deferred *next;
+	void (*run)(void *arg);
+	void *arg;
+};
+
 struct arena {
 	char *at, *end; /* what is free of the current chunk */
 	struct chunk *current;
+	struct deferred *deferred;
 	size_t used;
 	int class; /* of the next chunk */
 };
@@ -177,10 +185,19 @@ void arena_free(struct arena *arena)
 {
 	if (arena == NULL)
 		return;
+	for (const struct deferred *deferred = arena->deferred; deferred != NULL; deferred = deferred->next)
+		deferred->run(deferred->arg);
 	for (struct chunk *chunk = arena->current, *next; chunk != NULL; chunk = next) {
 		next = chunk->next; /* the arena itself lies in the last one */
 		chunk_put(chunk);
 	}
+}
+
+void arena_defer(struct arena *arena, void (*run)(void *arg), void *arg)
+{
+	const struct deferred deferred = { arena->deferred, run, arg };
+
+	arena->deferred = arena_memdup(arena, &deferred, sizeof deferred);
 }
 
 void arena_absorb(struct arena *arena, struct arena *other)
@@ -192,6 +209,8 @@ void arena_absorb(struct arena *arena, struct arena *other)
 	last->next = arena->current->next;
 	arena->current->next = other->current;
 	arena->used += other->used;
+	for (const struct deferred *deferred = other->deferred; deferred != NULL; deferred = deferred->next)
+		arena_defer(arena, deferred->run, deferred->arg);
 }
 
 /* A chunk for this piece alone; the current one stays current. */

@@ -152,7 +152,7 @@ static enum code check_start(void *arg, struct err *err)
 	const struct conditions *conditions = arg;
 	Pb__SettingsChecked checked = PB__SETTINGS_CHECKED__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
-	struct handover handover = reloader_texts(conditions->reloader);
+	struct handover handover = reloader_texts(conditions->reloader, arena);
 
 	if (job_has_problem(JOB_RELOAD))
 		return CODE_OK; /* one problem is enough */

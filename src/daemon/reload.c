@@ -30,6 +30,7 @@
 #include "preflight/next_start.h"
 #include "server/admin_ids.h"
 #include "server/history_settings.h"
+#include "server/loaded_config.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -57,8 +58,7 @@ struct reloader {
 	bool busy;                /* one reload at a time, so that an older file cannot overtake a newer one */
 	uint64_t n_begun;
 	struct condition changed;
-	struct arena *arena, **kept; /* the latter have each result of server_loaded */
-	size_t n_kept;
+	struct arena *pins; /* keeps the configurations alive that oidc_update has received */
 };
 
 struct reload {
@@ -88,7 +88,8 @@ static enum code open_new_files(void *arg, struct err *err)
 {
 	const struct reload *reload = arg;
 	const struct server *server = reload->reloader->server;
-	const struct strings old = issuer_files(server_loaded(server), reload->arena);
+	OWN_STRUCT(arena) scratch = arena_new();
+	const struct strings old = issuer_files(server_loaded(server, scratch), scratch);
 	const struct strings new = issuer_files(&reload->config, reload->arena);
 
 	for (size_t i = 0; i < new.n && (server->exchange != NULL || server->config->attestor_issuers != NULL); i++) {
@@ -107,12 +108,14 @@ static enum code parse(struct reload *reload, const char *path, struct io_reader
 {
 	const struct config *running = reload->reloader->server->config;
 	struct config_flags flags = reload->reloader->flags;
+	OWN_STRUCT(arena) scratch = arena_new();
+	const char *settings = reload->settings ?: server_loaded(reload->reloader->server, scratch)->settings;
 	struct strings changed;
 
 	flags.config = arena_strdup(reload->arena, path);
 	flags.source = &source;
 	flags.expand_env &= reload->settings == NULL && !monitor_runs(); /* otherwise that is done already */
-	flags.settings = reload->settings ?: server_loaded(reload->reloader->server)->settings;
+	flags.settings = arena_strdup(reload->arena, settings);
 	TRY(config_load(&flags, reload->arena, &reload->config, &reload->notes, err));
 	if (reload->settings != NULL) /* a broken file of another plugin must not keep an issuer */
 		return config_one_plugin(&reload->config, "NodeAttestor", "oidc", reload->arena, err);
@@ -156,7 +159,8 @@ static enum code load(void *arg, struct err *err)
 	struct reload *reload = arg;
 	const struct control_request *request = reload->request;
 	struct io_file file = { .name = reload->reloader->server->config->path };
-	const char *text = server_loaded(reload->reloader->server)->text;
+	OWN_STRUCT(arena) scratch = arena_new();
+	const char *text = server_loaded(reload->reloader->server, scratch)->text;
 	struct span last = { (const uint8_t *)text, strlen(text) };
 	enum code rc;
 
@@ -276,26 +280,37 @@ static bool report_issuers(struct reload *reload, const char *key, const struct 
 	return true;
 }
 
-/* Other threads use a loaded configuration without a lock, so it is kept until the exit. Only a change adds one. */
+static bool may_have_other_issuers(const struct config *old, const struct config *new)
+{
+	return strcmp(old->text, new->text) != 0 || settings_differ_in(old->settings, new->settings, "exchange") ||
+	       settings_differ_in(old->settings, new->settings, "plugins");
+}
+
+/* Other threads use issuers without a lock, so a configuration that supplies them is kept until the exit. */
 static void make_current(struct reloader *reloader, struct reload *reload, struct buf *report)
 {
 	struct server *server = reloader->server;
-	const struct config *old = server_loaded(server), *new = &reload->config;
+	OWN_STRUCT(arena) scratch = arena_new();
+	const struct config *old = server_loaded(server, scratch), *new = &reload->config;
 	const struct attestor *attestor = attest_find_builtin(server->config, "oidc");
 	struct oidc *of_agents = attestor != NULL ? attestor->self : NULL;
+	bool has_other_issuers;
 
 	report_issuers(reload, "exchange", server->exchange, exchange_issuers(old), exchange_issuers(new), report);
-	if (!report_issuers(reload, "plugins.NodeAttestor.oidc", of_agents, old->attestor_issuers,
-			    new->attestor_issuers, report) &&
-	    strcmp(old->text, new->text) == 0 && strcmp(old->settings, new->settings) == 0)
+	has_other_issuers = report_issuers(reload, "plugins.NodeAttestor.oidc", of_agents, old->attestor_issuers,
+					   new->attestor_issuers, report) ||
+			    may_have_other_issuers(old, new);
+	if (!has_other_issuers && strcmp(old->settings, new->settings) == 0)
 		return;
+	reload->is_kept = true;
+	server_set_loaded(server, new, reload->arena);
+	if (!has_other_issuers || (server->exchange == NULL && of_agents == NULL))
+		return;
+	server_loaded(server, reloader->pins);
 	if (server->exchange != NULL)
 		oidc_update(server->exchange, exchange_issuers(new));
 	if (of_agents != NULL)
 		oidc_update(of_agents, new->attestor_issuers);
-	ARENA_PUSH(reloader->arena, reloader->kept, reloader->n_kept, reload->arena);
-	reload->is_kept = true;
-	server->loaded = new;
 }
 
 static void apply(struct reloader *reloader, struct reload *reload, struct buf *report)
@@ -388,9 +403,10 @@ enum code reloader_handle(struct reloader *reloader, const struct control_reques
 
 enum code reloader_use_settings(struct reloader *reloader, const char *settings, struct err *err)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF report = { 0 };
 
-	if (strcmp(settings, server_loaded(reloader->server)->settings) == 0)
+	if (strcmp(settings, server_loaded(reloader->server, arena)->settings) == 0)
 		return CODE_OK;
 	return perform_in_arena(reloader, NULL, settings, &report, err);
 }
@@ -411,13 +427,14 @@ enum code reloader_parse_settings(const struct reloader *reloader, const char *s
 enum code reloader_check_files(const struct reloader *reloader, const char *settings, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
+	const struct server *server = reloader->server;
 	struct reload *reload = arena_zalloc(arena, sizeof *reload);
 
 	reload->reloader = reloader;
 	reload->settings = settings;
 	reload->arena = arena;
 	TRY(offload_call(load, reload, err));
-	if (settings_need_restart(reloader->server->config, server_loaded(reloader->server)->settings, &reload->config))
+	if (settings_need_restart(server->config, server_loaded(server, arena)->settings, &reload->config))
 		return CODE_OK;
 	return offload_call(open_new_files, reload, err);
 }
@@ -430,16 +447,16 @@ enum code reloader_try_settings(const struct reloader *reloader, const char *set
 	const struct config *config;
 
 	*needs_restart = false;
-	if (strcmp(settings, server_loaded(server)->settings) == 0)
+	if (strcmp(settings, server_loaded(server, arena)->settings) == 0)
 		return CODE_OK;
 	TRY(reloader_parse_settings(reloader, settings, arena, &config, err));
-	*needs_restart = settings_need_restart(server->config, server_loaded(server)->settings, config);
+	*needs_restart = settings_need_restart(server->config, server_loaded(server, arena)->settings, config);
 	return CODE_OK;
 }
 
-struct handover reloader_texts(const struct reloader *reloader)
+struct handover reloader_texts(const struct reloader *reloader, struct arena *arena)
 {
-	const struct config *loaded = server_loaded(reloader->server);
+	const struct config *loaded = server_loaded(reloader->server, arena);
 
 	return (struct handover){ .file = loaded->text, .old_settings = loaded->settings };
 }
@@ -523,7 +540,7 @@ struct reloader *reloader_new(struct server *server, const struct config_flags *
 	struct reloader *reloader = arena_zalloc(arena, sizeof *reloader);
 
 	reloader->server = server;
-	reloader->arena = arena;
+	reloader->pins = arena_new();
 	reloader->flags = *flags;
 	reloader->is_credential = reloader_is_credential(server->config->path);
 	reloader->request_path = control_runtime_path("reload.request", arena);
@@ -543,6 +560,8 @@ void reloader_start(struct reloader *reloader)
 
 void reloader_free(struct reloader *reloader)
 {
-	for (size_t i = 0; reloader != NULL && i < reloader->n_kept; i++)
-		arena_free(reloader->kept[i]);
+	if (reloader == NULL)
+		return;
+	server_set_loaded(reloader->server, NULL, NULL);
+	arena_free(reloader->pins);
 }

@@ -30,8 +30,8 @@ enum code reloader_check_files(const struct reloader *reloader, const char *sett
 enum code reloader_parse_settings(const struct reloader *reloader, const char *settings, struct arena *arena,
 				  const struct config **out, struct err *err);
 
-/* From any thread: sets `file` and `old_settings` to the texts that were last loaded. */
-struct handover reloader_texts(const struct reloader *reloader);
+/* From any thread: sets `file` and `old_settings` to the texts that were last loaded. They live as long as `arena`. */
+struct handover reloader_texts(const struct reloader *reloader, struct arena *arena);
 const char *reloader_path(const struct reloader *reloader); /* of the file that the operator edits */
 
 /* Whether the configuration is a systemd credential, so that only `reload` can open the original. */

@@ -10,6 +10,7 @@
 #include "daemon/settings_check.h"
 #include "keys/client.h"
 #include "proto/pb.h"
+#include "server/loaded_config.h"
 
 #include <string.h>
 
@@ -19,7 +20,7 @@ enum code settings_check_text(const struct settings_task *task, enum handover_pu
 			      struct arena *arena, Pb__SettingsChecked *out, struct err *err)
 {
 	const struct key_manager_plugin *keys = task->server->config->key_manager;
-	struct handover handover = reloader_texts(task->reloader);
+	struct handover handover = reloader_texts(task->reloader, arena);
 	bool needs_restart = false;
 
 	if (purpose != HANDOVER_JOIN && !keys->external && strcmp(keys->name, "memory") == 0)
@@ -37,8 +38,9 @@ enum code settings_check_text(const struct settings_task *task, enum handover_pu
 static void compare(const struct settings_task *task, const char *text, struct strings keys, struct arena *arena,
 		    Pb__SettingsChecked *out)
 {
+	const struct config *loaded = server_loaded(task->server, arena);
 	struct setting_difference *found;
-	size_t n = settings_differences(task->server->config, server_loaded(task->server), text, keys, arena, &found);
+	size_t n = settings_differences(task->server->config, loaded, text, keys, arena, &found);
 
 	for (size_t i = 0; i < n; i++) {
 		Pb__SettingDifference *difference = pb_new(&pb__setting_difference__descriptor, arena);
@@ -58,7 +60,7 @@ static enum code only_parse(const struct settings_task *task, const char *text, 
 			    Pb__SettingsChecked *out, struct err *err)
 {
 	OWN_STRUCT(arena) scratch = arena_new();
-	const struct config *config = server_loaded(task->server);
+	const struct config *config = server_loaded(task->server, arena);
 	struct strings warnings;
 
 	if (strcmp(text, config->settings) != 0)

@@ -7,6 +7,7 @@
 #include "base/fault.h"
 #include "base/file.h"
 #include "config/settings_effect.h"
+#include "server/loaded_config.h"
 #include "server/settings_report.h"
 #include "store/shared_settings.h"
 
@@ -50,7 +51,7 @@ enum code settings_sync_save(struct settings_sync *sync, const char *text, struc
 static enum code load(struct settings_sync *sync, const char *wanted, struct arena *arena, uint64_t *change,
 		      struct err *err)
 {
-	const char *base = server_loaded(sync->server)->settings;
+	const char *base = server_loaded(sync->server, arena)->settings;
 	unsigned live = settings_live_traits(sync->server->config);
 	bool needs_restart;
 	enum code rc = reloader_try_settings(sync->reloader, wanted, &needs_restart, err);
@@ -67,6 +68,7 @@ static enum code load(struct settings_sync *sync, const char *wanted, struct are
 static struct strings find_overridden(const struct server *server, const char *wanted, struct arena *arena)
 {
 	OWN_STRUCT(arena) scratch = arena_new();
+	const struct config *loaded = server_loaded(server, scratch);
 	const struct settings all = settings_split(wanted, scratch);
 	struct strings units = { 0 }, out = { 0 };
 	struct setting_difference *found;
@@ -74,7 +76,7 @@ static struct strings find_overridden(const struct server *server, const char *w
 
 	for (size_t i = 0; i < all.n; i++)
 		ARENA_PUSH(scratch, units.items, units.n, setting_unit(all.items[i].key, scratch));
-	n = all.n > 0 ? settings_differences(server->config, server_loaded(server), wanted, units, scratch, &found) : 0;
+	n = all.n > 0 ? settings_differences(server->config, loaded, wanted, units, scratch, &found) : 0;
 	for (size_t i = 0; i < n && out.n < OVERRIDDEN_MAX; i++) {
 		const char *unit = arena_printf(arena, "%.*s", UNIT_MAX, setting_unit(found[i].key, scratch));
 
@@ -89,7 +91,7 @@ bool settings_sync_is_due(const struct settings_sync *sync)
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *stored = NULL;
 
-	return sync->stored == NULL || sync->loaded != server_loaded(sync->server) ||
+	return sync->stored == NULL || sync->loaded != server_loaded(sync->server, arena) ||
 	       clock_mono_ms() >= sync->retry_ms ||
 	       settings_read_stored(sync->reader, arena, &stored, NULL) != CODE_OK ||
 	       strcmp(stored ?: "", sync->stored) != 0;
@@ -104,10 +106,11 @@ enum code settings_sync_pass(struct settings_sync *sync, struct err *err)
 
 	TRY(settings_read_stored(sync->reader, arena, &stored, err));
 	wanted = settings_for_role(stored ?: "", replica_is_signer(sync->server->replica), arena);
-	if (!sync->is_confirmed && strcmp(wanted, server_loaded(sync->server)->settings) != 0)
+	if (!sync->is_confirmed && strcmp(wanted, server_loaded(sync->server, arena)->settings) != 0)
 		return CODE_OK; /* after a crash, the state can be older than the saved settings */
 	failure.code = load(sync, wanted, arena, &change, &failure);
-	kept = sync->is_trial ? settings_narrow(sync->saved, wanted, arena) : server_loaded(sync->server)->settings;
+	kept = sync->is_trial ? settings_narrow(sync->saved, wanted, arena)
+			      : server_loaded(sync->server, arena)->settings;
 	settings_sync_save(sync, kept, &failure);
 
 	sync->stored = stored ?: "";
@@ -116,7 +119,7 @@ enum code settings_sync_pass(struct settings_sync *sync, struct err *err)
 	sync->change = change;
 	sync->failure = failure;
 	sync->overridden = find_overridden(sync->server, wanted, arena);
-	sync->loaded = server_loaded(sync->server);
+	sync->loaded = server_loaded(sync->server, arena);
 	sync->retry_ms =
 		failure.code != CODE_OK ? clock_mono_ms() + fault_number("settings.retry_ms", RETRY_MS) : INT64_MAX;
 	arena_free(sync->arena);

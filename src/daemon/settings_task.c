@@ -13,6 +13,7 @@
 #include "proto/pb.h"
 #include "raft/settings_reports.h"
 #include "server/compared_settings.h"
+#include "server/loaded_config.h"
 #include "store/author.h"
 
 #include <string.h>
@@ -165,7 +166,7 @@ void settings_task_start(struct settings_task *task)
 
 void settings_plan_restart(struct settings_task *task, const char *settings, const char *fallback)
 {
-	task->next = reloader_texts(task->reloader);
+	task->next = reloader_texts(task->reloader, task->arena);
 	task->next.settings = arena_strdup(task->arena, settings);
 	task->next.old_settings = fallback;
 }
@@ -182,7 +183,7 @@ static void plan_fallback(struct settings_task *task, const char *cause)
 const struct handover *settings_task_handover(struct settings_task *task, const struct err *failure)
 {
 	const struct settings_sync *sync = &task->sync;
-	const char *loaded = server_loaded(task->server)->settings;
+	const char *loaded = server_loaded(task->server, task->arena)->settings;
 	bool is_restarting = task->rollout.phase == ROLLOUT_RESTARTING;
 
 	if (task->next.file != NULL)

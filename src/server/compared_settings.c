@@ -6,6 +6,7 @@
 #include "config/oidc.h"
 #include "server/admin_ids.h"
 #include "server/history_settings.h"
+#include "server/loaded_config.h"
 
 #include <string.h>
 
@@ -84,7 +85,7 @@ static const char *federated_domains(const struct config *config, struct arena *
 struct settings compared_settings(const struct server *server, struct arena *arena)
 {
 	static const char *const naming[] = { [NAMING_OFF] = "", [NAMING_WARN] = "warn", [NAMING_ENFORCE] = "enforce" };
-	const struct config *config = server->config, *loaded = server_loaded(server);
+	const struct config *config = server->config, *loaded = server_loaded(server, arena);
 	const struct admin_ids admins = admin_ids_get(server);
 	const struct config_history history = history_settings_get(server);
 	const struct shared_setting rows[] = {

@@ -27,7 +27,7 @@ struct availability;
 
 struct server {
 	const struct config *config;
-	_Atomic(const struct config *) loaded; /* read it with server_loaded */
+	struct loaded_config *loaded; /* see server/loaded_config.h; NULL: there was no reload */
 	const char *td;         /* the trust domain's name */
 	const char *server_id;  /* spiffe://<td>/spire/server */
 	const char *node;       /* this node's id: whose CA journal is ours */
@@ -53,13 +53,6 @@ struct server {
 	_Atomic uint64_t last_signer; /* the member that signed for this one last; 0: none (authority/sign.c) */
 	atomic_bool stopping; /* /ready says so first */
 };
-
-/* The configuration of the last reload, which stays valid. Only its live keys are in effect (config/settings_effect.h),
- * and its plugins may be unconfigured. */
-static inline const struct config *server_loaded(const struct server *server)
-{
-	return atomic_load(&server->loaded) ?: server->config;
-}
 
 /* One of the loops that serve: what belongs to its thread alone. */
 struct api_loop {

@@ -9,6 +9,7 @@
 #include "base/string_list.h"
 #include "config/oidc.h"
 #include "config/settings.h"
+#include "server/loaded_config.h"
 #include "server/settings_report.h"
 #include "store/shared_settings.h"
 #include "store/store.h"
@@ -142,7 +143,7 @@ enum code cluster_settings(struct call *call, const void *request, void *reply)
 		setting->value = settings.items[i].value;
 		out->settings[out->n_settings++] = setting;
 	}
-	warnings = issuer_warnings(server_loaded(call->server), call->arena);
+	warnings = issuer_warnings(server_loaded(call->server, call->arena), call->arena);
 	out->warnings = warnings.items;
 	out->n_warnings = warnings.n;
 	return add_members(call, request, text, out);

@@ -11,6 +11,7 @@
 #include "base/offload.h"
 #include "cluster.pb-c.h"
 #include "raft/state_files.h"
+#include "server/loaded_config.h"
 #include "server/server.h"
 
 #include <errno.h>
@@ -87,7 +88,7 @@ static struct taking *taking_new(const struct server *server)
 	t->fd = -1;
 	t->arena = arena_new();
 	t->by.software = VERSION;
-	t->by.config = server_loaded(server);
+	t->by.config = server_loaded(server, t->arena);
 	t->by.taken_at = clock_wall_s();
 	return t;
 }

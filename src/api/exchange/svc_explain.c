@@ -3,6 +3,7 @@
  * A scoped role learns only what the exchange itself would answer. */
 #include "api/exchange/exchange.h"
 #include "exchange.pb-c.h"
+#include "server/loaded_config.h"
 #include "server/server.h"
 #include "store/role.h"
 
@@ -17,7 +18,7 @@ static const char *error_text(struct call *call)
 
 enum code exchange_explain(struct call *call, const void *request, void *reply)
 {
-	const struct config_exchange *config = server_loaded(call->server)->exchange;
+	const struct config_exchange *config = server_loaded(call->server, call->arena)->exchange;
 	const Pb__ExplainTokenRequest *in = request;
 	Pb__TokenExplanation *out = reply;
 	struct exchange_grant grant;
