@@ -198,7 +198,7 @@ static enum code add_entries(struct diff *diff)
 	struct call *call = diff->call;
 	OWN_STRUCT(view) view = NULL;
 
-	TRY(call_view(call, &view));
+	TRY(call_agent_view(call, &view));
 	cache_listed_entries(view, 4 * diff->request->n_keys); /* caching four entries costs less than one lookup */
 	if (call_authorized_blobs(call, view, add_entry, diff) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
@@ -282,7 +282,7 @@ static enum code list_changes(struct diff *diff, Pb__AgentSyncResponse *out)
 	OWN_STRUCT(view) view = NULL;
 	bool is_known;
 
-	TRY(call_view(call, &view));
+	TRY(call_agent_view(call, &view));
 	TRY(sync_point_advance(view, call->caller->id, diff->last->point, call->arena, &changes, &is_known, call->err));
 	TRY(provisional_blobs(view, call->caller->id, add_changed_entry, diff, call->err));
 	out->more = !is_known || diff->more || diff->has_provisional;

@@ -90,6 +90,7 @@ static enum code note_above(struct store *store, const char *id, struct err *err
 		if (!row)
 			return CODE_OK;
 		topics_add(&store->topics, (uint64_t)column_int(&q, 0) >> 32);
+		topics_add(&store->topics, topic_of_edges((uint32_t)(column_int(&q, 0) >> 32)));
 	}
 }
 
@@ -173,6 +174,7 @@ static enum code parent_name(struct store *store, const char *spiffe_id, int64_t
 	query_done(&q);
 	TRY(query_run(store->db, came ? SQL_EDGE_PUT : SQL_EDGE_DROP, CELLS(INT(key), INT(n), INT(expires_at)), NULL,
 		      err));
+	topics_add(&store->topics, topic_of_edges((uint32_t)(key >> 32)));
 	if (was == came)
 		return CODE_OK;
 	if (!came)

@@ -4,7 +4,7 @@
  *
  *   Value                          Kept by       Depends on TOPIC_ALL and on
  *   an agent's record              a connection  the agent's ID
- *   the parents an agent may use   a connection  its record, its aliases, and the entries on the way to those parents
+ *   the parents an agent may use   a connection  its record, its aliases, and the edges from those parents
  *   an entry and its parent        a reader      that parent
  *   the trust domain's bundle      a reader      nothing else
  *
@@ -150,34 +150,53 @@ enum code cached_agent(struct reader *reader, struct view **view, struct agent_c
 
 /* --- the parents whose entries an agent may have --- */
 
+static bool has_same_starts(const struct reader *reader, const struct cached_parents *kept)
+{
+	for (size_t i = 0; i < kept->all.n_topics; i++)
+		if (!topic_untouched(kept->all.topics[i], kept->moment))
+			return false;
+	return kept->all.n_topics > 0 && topic_untouched(TOPIC_ALL, kept->moment) &&
+	       period_is_current(kept->period, reader);
+}
+
 /* Call this after the entry was read. The parent was then authorized at the time of that read, too. */
 static bool has_parent(const struct reader *reader, const struct agent_cache *cache, const struct entry_at *at)
 {
 	const struct cached_parents *kept = &cache->parents;
 	const struct agent_parent *parent = agent_parents_find(&kept->all, (uint32_t)(at->key >> 32));
 
-	if (parent == NULL || !period_is_current(kept->period, reader))
-		return false;
-	for (; parent->above != 0; parent = agent_parents_find(&kept->all, parent->above))
-		if (!topic_untouched(parent->above, kept->moment))
-			return false;
-	for (size_t i = 0; i < kept->all.n_topics; i++)
-		if (!topic_untouched(kept->all.topics[i], kept->moment))
-			return false;
-	return topic_untouched(TOPIC_ALL, kept->moment);
+	while (parent != NULL && parent->above != 0 && topic_untouched(topic_of_edges(parent->above), kept->moment))
+		parent = agent_parents_find(&kept->all, parent->above);
+	return parent != NULL && parent->above == 0 && has_same_starts(reader, kept);
 }
 
-/* The agent has at least one parent. */
-static enum code keep_parents(struct view *view, struct agent_cache *cache, const char *agent_id, struct err *err)
+/* The cache may still have a parent whose last entry is gone. That does no harm, because no number is used again. */
+static bool has_all_parents(const struct reader *reader, const struct cached_parents *kept)
 {
+	for (size_t i = 0; i < kept->all.n; i++)
+		if (!topic_untouched(topic_of_edges(kept->all.items[i].number), kept->moment))
+			return false;
+	return has_same_starts(reader, kept);
+}
+
+enum code cache_agent_parents(struct view *view, struct agent_cache **cache, const char *agent_id, struct err *err)
+{
+	struct cached_parents *kept = &agent_cache_of(cache)->parents;
 	const struct agent_parents *all;
 
-	TRY(view_agent_parents(view, agent_id, 0, &all, err));
-	free(cache->parents.all.items);
-	free(cache->parents.all.topics);
-	cache->parents = (struct cached_parents){ view->moment, view->period, *all };
-	cache->parents.all.items = xmemdup(all->items, all->n * sizeof *all->items);
-	cache->parents.all.topics = xmemdup(all->topics, all->n_topics * sizeof *all->topics);
+	if (view->cached_agent != NULL)
+		return CODE_OK;
+	if (!has_all_parents(view->reader, kept)) {
+		TRY(view_agent_parents(view, agent_id, 0, &all, err));
+		free(kept->all.items);
+		free(kept->all.topics);
+		*kept = (struct cached_parents){ view->moment, view->period, *all };
+		kept->all.items = xmemdup(all->items, all->n * sizeof *all->items);
+		kept->all.topics = xmemdup(all->topics, all->n_topics * sizeof *all->topics);
+	}
+	view->period = period_overlap(view->period, kept->period);
+	view->cached_agent = agent_id;
+	view->cached_parents = &kept->all;
 	return CODE_OK;
 }
 
@@ -249,10 +268,10 @@ static enum code read_entry(struct view *view, struct agent_cache *cache, struct
 	TRY(entry_by_id(view->db, entry_id, arena, &at, err));
 	entry = decode_if_authorized(view->reader, cache, &at, arena);
 	if (entry == NULL) {
+		TRY(cache_agent_parents(view, &cache, agent_id, err));
 		TRY(view_authorize(view, agent_id, entry_id, &at, 0, arena, &entry, err));
 		if (entry == NULL)
 			return entry_not_authorized(err);
-		TRY(keep_parents(view, cache, agent_id, err));
 	}
 	keep_entry(slot, entry_id, &at, view->moment);
 	*out = entry;

@@ -24,6 +24,9 @@ enum code cached_authorized_entry(struct reader *reader, struct view **view, str
 				  const char *agent_id, const char *entry_id, int64_t now_s, struct arena *arena,
 				  Pb__Entry **out, struct err *err);
 
+/* While the view is open, its reads about this agent with a `now_s` of 0 take the agent's parents from the cache. */
+enum code cache_agent_parents(struct view *view, struct agent_cache **cache, const char *agent_id, struct err *err);
+
 /* The next `n` entries that view_authorized_blobs reads with this view enter the cache. An agent's entries share a page
  * or two, while each lookup by ID reads other pages of the index. */
 void cache_listed_entries(struct view *view, size_t n);

@@ -21,6 +21,8 @@ struct view {
 	uint64_t moment;     /* topics_now, from before the transaction began */
 	struct arena *arena; /* for what a view keeps; made at the first use */
 	struct walk *walk;   /* view_authorized.c */
+	const char *cached_agent; /* see cache_agent_parents; NULL: none */
+	const struct agent_parents *cached_parents;
 	size_t entries_to_cache; /* see cache_listed_entries */
 	int64_t now_s;           /* view_now_s; 0 until its first use */
 	struct period period;
@@ -54,7 +56,7 @@ void reader_cache_free(struct reader_cache *cache); /* NULL is fine */
 void reader_cache_entry(struct view *view, int64_t key, struct span blob);
 
 /* The parents whose entries an agent receives. A parent stays among them, within the view's period, until a topic is
- * published that is in `topics`, or that is the number of a parent above it. */
+ * published that is in `topics`, or the topic_of_edges of a parent above it. */
 struct agent_parents {
 	struct agent_parent {
 		uint32_t number, above; /* the parent through which the walk has reached it; 0: none */

@@ -15,6 +15,12 @@ enum { TOPIC_ALL = 0 }; /* concerns everybody: a bundle, another state file */
 
 uint64_t topic_of(const char *text);
 
+/* An edge from this parent has come, changed or gone. The parent's own topic is then published too. */
+static inline uint64_t topic_of_edges(uint32_t parent)
+{
+	return UINT64_C(1) << 32 | parent;
+}
+
 /* Lists of topics. */
 void topics_add(struct buf *topics, uint64_t topic);
 size_t topics_count(const struct buf *topics);

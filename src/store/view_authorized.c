@@ -185,6 +185,9 @@ enum code view_agent_parents(struct view *view, const char *agent_id, int64_t no
 {
 	const struct walk *walk;
 
+	*out = view->cached_parents;
+	if (view->cached_agent != NULL && now_s == 0 && strcmp(view->cached_agent, agent_id) == 0)
+		return CODE_OK;
 	TRY(walk_down(view, agent_id, now_s, &walk, err));
 	*out = &walk->result;
 	return CODE_OK;

@@ -184,6 +184,7 @@ static void sync_agent(struct graph *g, struct machine *agent, const char *id)
 	bool is_known = false;
 
 	CHECK_CODE(view_open(g->cached, &view, &err), CODE_OK);
+	CHECK_CODE(cache_agent_parents(view, &agent->cache, id, &err), CODE_OK);
 	if (agent->point != NULL)
 		CHECK_CODE(sync_point_advance(view, id, agent->point, g->s.arena, &changes, &is_known, &err), CODE_OK);
 	for (size_t i = 0; i < changes.removed.n; i++)

@@ -11,6 +11,14 @@ static struct agent_cache **cache_of(struct call *call)
 	return call->conn != NULL ? &call->conn->agent_cache : NULL;
 }
 
+enum code call_agent_view(struct call *call, struct view **out)
+{
+	TRY(call_view(call, out));
+	if (call->conn == NULL || call->caller->as != WHO_AGENT)
+		return CODE_OK;
+	return cache_agent_parents(*out, cache_of(call), call->caller->id, call->err);
+}
+
 enum code call_agent_record(struct call *call, struct view **view, struct agent_record *out, struct err *err)
 {
 	if (call->caller->id == NULL)

@@ -18,4 +18,7 @@ enum code call_read_authorized_entry(struct call *call, struct view *view, const
 				     Pb__Entry **out);
 enum code call_authorized_blobs(struct call *call, struct view *view, blob_fn *each, void *ctx);
 
+/* Like call_view, for reads that need the calling agent's parents. The caller also closes *out after an error. */
+enum code call_agent_view(struct call *call, struct view **out);
+
 #endif

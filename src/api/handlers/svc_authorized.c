@@ -204,7 +204,7 @@ static enum code look_up(struct sync *sync, const char *id, struct buf *out)
 	Pb__Entry *entry;
 	enum code rc;
 
-	TRY(call_view(call, &view));
+	TRY(call_agent_view(call, &view));
 	rc = call_read_authorized_entry(call, view, id, arena, &entry);
 	if (rc == CODE_NOT_FOUND)
 		return CODE_OK;

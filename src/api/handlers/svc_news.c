@@ -13,6 +13,7 @@
  * Each answer also lists the members, and says whether this node is leaderless. A change of either is news for all.
  *
  * News for many agents is paced (news_pace.h), and news for a few agents passes it. */
+#include "api/call/cached.h"
 #include "api/handlers/news.h"
 #include "api/handlers/news_pace.h"
 #include "api/handlers/svc.h"
@@ -168,7 +169,7 @@ static enum code refresh(struct call *call, struct news_watch *watch)
 
 	forget(watch);
 	rand_bytes(watch->mark, sizeof watch->mark);
-	TRY(call_view(call, &view));
+	TRY(call_agent_view(call, &view));
 	if (watch->history_id == 0)
 		TRY(read_history_id(view, &watch->history_id, call->err));
 	TRY(view_authorized_topics(view, call->caller->id, call_agent_now_s(call), &topics, call->err));

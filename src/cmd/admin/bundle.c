@@ -54,19 +54,18 @@ static enum code parse_format(const char *word, struct arena *arena, enum bundle
 static enum code put_pem(struct buf *out, const Pb__Bundle *bundle, struct err *err)
 {
 	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
-		const ProtobufCBinaryData *der = &bundle->x509_authorities[i]->asn1;
-		const uint8_t *at = der->data, *end = der->data + der->len;
+		struct span rest = pb_span(bundle->x509_authorities[i]->asn1);
 
-		while (at < end) { /* one field may hold several */
-			const uint8_t *from = at;
-			OWN(X509) cert = d2i_X509(NULL, &at, (long)(end - at));
+		while (rest.len > 0) { /* one field may hold several */
+			const struct span from = rest;
+			OWN(X509) cert = cert_decode_keyless(&rest);
 
 			ERR_clear_error();
 			if (cert == NULL)
 				return err_set(
 					err, CODE_INTERNAL,
 					"unable to parse certificates ASN.1 DER data: x509: malformed certificate");
-			pem_write(out, "CERTIFICATE", (struct span){ from, (size_t)(at - from) });
+			pem_write(out, "CERTIFICATE", (struct span){ from.data, from.len - rest.len });
 		}
 	}
 	return CODE_OK;
