@@ -17,6 +17,7 @@
 #include "api/conn.h"
 #include "api/handlers/news.h"
 #include "api/handshake_queue.h"
+#include "base/cgroup.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/limits.h"
@@ -30,9 +31,9 @@
 #include "server/server_identity.h"
 
 #include <pthread.h>
-#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -474,15 +475,6 @@ static void raise_file_limit(void)
 		setrlimit(RLIMIT_NOFILE, &(struct rlimit){ limit.rlim_max, limit.rlim_max });
 }
 
-/* Those that we may run on: fewer than the machine has in a container or under taskset. */
-static size_t count_cores(void)
-{
-	cpu_set_t set;
-	int n = sched_getaffinity(0, sizeof set, &set) == 0 ? CPU_COUNT(&set) : 1;
-
-	return n < 1 ? 1 : n > LOOPS_MAX ? LOOPS_MAX : (size_t)n;
-}
-
 static void say_of(const struct serve *serve, enum network network, const char *msg)
 {
 	log_info(msg, KV("subsystem_name", "endpoints"), KV("network", network == TCP ? "tcp" : "unix"),
@@ -542,7 +534,7 @@ enum code serve_bind(struct server *server, struct loop *main, struct serve **ou
 
 static enum code open_loops(struct serve *serve, struct err *err)
 {
-	size_t n = count_cores(), n_local = n < LOCAL_LOOPS_MAX ? n : LOCAL_LOOPS_MAX;
+	size_t cores = cores_allowed(), n = MIN(cores, LOOPS_MAX), n_local = MIN(cores, LOCAL_LOOPS_MAX);
 	size_t anonymous = quota_anonymous_max() / n;
 
 	serve->loops = xcalloc(n + 1 + n_local, sizeof *serve->loops);

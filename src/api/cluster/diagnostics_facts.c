@@ -4,6 +4,7 @@
 
 #include "api/cluster/diagnostics_inside.h"
 #include "authority/upstream.h"
+#include "base/cgroup.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/offload.h"
@@ -16,7 +17,6 @@
 #include "server/compared_settings.h"
 
 #include <openssl/crypto.h>
-#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -56,7 +56,6 @@ static void add_process(const struct server *server, struct arena *arena, Pb__No
 	int64_t last_scrape_ms = scraped_ms;
 	struct utsname system;
 	struct rlimit files;
-	cpu_set_t cores;
 
 	out->version = VERSION;
 	out->uptime_s = (clock_mono_ms() - server->started_ms) / 1000;
@@ -69,8 +68,7 @@ static void add_process(const struct server *server, struct arena *arena, Pb__No
 	out->libraries[out->n_libraries++] = OpenSSL_version(OPENSSL_VERSION);
 	out->libraries[out->n_libraries++] = arena_printf(arena, "libuv %s", uv_version_string());
 	out->fips_mode = crypto_is_fips();
-	if (sched_getaffinity(0, sizeof cores, &cores) == 0)
-		out->cores = (uint32_t)CPU_COUNT(&cores);
+	out->cores = cores_allowed();
 	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
 		out->open_files_max = files.rlim_cur;
 	out->supervisor = supervisor(server->config);
