@@ -41,6 +41,7 @@ enum {
 
 struct api_conn {
 	struct call_conn shared;
+	struct api_socket socket;
 	struct auth_peer auth;
 	char address[IP_PORT_TEXT], ip[IP_PORT_TEXT];
 	bool is_agent;
@@ -408,6 +409,13 @@ static void register_routes(void)
 	}
 }
 
+static bool on_hello(void *peer)
+{
+	struct api_conn *conn = peer;
+
+	return conn->socket.divert != NULL && conn->socket.divert(conn->shared.api, &conn->socket);
+}
+
 void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -415,6 +423,7 @@ void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 				      .slot = socket->slot,
 				      .tcp = socket->tls != NULL,
 				      .tls = socket->tls,
+				      .divert = on_hello,
 				      .slab = api->slab };
 	const struct ip_port *from = &socket->from;
 	char name[IP_PORT_TEXT];
@@ -427,6 +436,7 @@ void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 	}
 	pthread_once(&once, register_routes);
 	conn = xcalloc(1, sizeof *conn);
+	conn->socket = *socket;
 	conn->shared.api = api;
 	conn->shared.is_first = socket->is_first;
 	conn->shared.is_urgent = socket->is_urgent;

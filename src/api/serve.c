@@ -91,6 +91,7 @@ struct handover {
 	struct message message;
 	struct serving *to;
 	struct waiting_socket waiting;
+	bool is_past_proxy_header; /* what follows is the client's, and must not be taken for another header */
 };
 
 /* --- accepting: on main, then on the api loop --- */
@@ -174,7 +175,8 @@ static void take_over(struct handover *handover)
 {
 	struct api_loop *api = &handover->to->api;
 
-	if (handover->to->tls == NULL || !is_proxy(api->server->config, &handover->waiting.socket.from)) {
+	if (handover->to->tls == NULL || handover->is_past_proxy_header ||
+	    !is_proxy(api->server->config, &handover->waiting.socket.from)) {
 		let_in(handover);
 	} else if (handover->to->n_proxied < PROXIED_MAX &&
 		   task_spawn(api->loop, "proxy-header", let_in_proxied, handover) != NULL) {
@@ -219,19 +221,31 @@ static void deliver_diverted(struct message *message)
 
 /* Passes a connection of the CLI to a loop that serves no fleet, because a busy thread waits long for a core. Anybody
  * can claim to be the CLI, so that loop takes only a few connections. Callable on any thread. */
-static bool divert(const struct serve *serve, struct handover *handover)
+static bool divert(const struct serve *serve, const struct api_socket *socket, bool is_past_proxy_header)
 {
 	struct api_loop *api = &serve->interactive->api;
+	struct handover *handover;
 
 	if (serve->tcp_closed || count(&api->n_conns) + count(&api->n_queued) >= INTERACTIVE_CONNS ||
-	    !handshake_claims_interactive(handover->waiting.socket.fd))
+	    !handshake_claims_interactive(socket->fd))
 		return false;
 	atomic_fetch_add_explicit(&api->n_queued, 1, memory_order_relaxed);
-	handover->to = serve->interactive;
-	handover->waiting.socket.tls = handover->to->tls;
+	handover = xcalloc(1, sizeof *handover);
 	handover->message.deliver = deliver_diverted;
+	handover->to = serve->interactive;
+	handover->is_past_proxy_header = is_past_proxy_header;
+	handover->waiting.socket = *socket;
+	handover->waiting.socket.tls = handover->to->tls;
+	handover->waiting.socket.divert = NULL;
 	loop_post(api->loop, &handover->message);
 	return true;
+}
+
+/* Behind a proxy, the ClientHello can arrive at any time after the connection. Until then, the client is an anonymous
+ * connection of a fleet's loop, with all the limits of one. */
+static bool divert_late(struct api_loop *api, const struct api_socket *socket)
+{
+	return divert(LIST_ITEM(api, struct serving, api)->serve, socket, true);
 }
 
 /* Waiting sockets must not take the last descriptors. New clients would then wait in the kernel's backlog, which is
@@ -274,7 +288,9 @@ static void take_queued(struct serving *serving, size_t n, bool only_interactive
 	while (n-- > 0 && (waiting = handshake_queue_next(queue, only_interactive, now)) != NULL) {
 		struct handover *handover = dequeued(waiting);
 
-		if (!divert(serving->serve, handover))
+		if (divert(serving->serve, &waiting->socket, false))
+			free(handover);
+		else
 			take_over(handover);
 	}
 }
@@ -344,8 +360,11 @@ static void hand_over(struct serve *serve, int fd, enum network network)
 	handover->waiting.socket = (struct api_socket){ .fd = fd, .tls = handover->to->tls };
 	if (network == TCP) {
 		ip_port_there(fd, &handover->waiting.socket.from);
-		if (divert(serve, handover))
+		handover->waiting.socket.divert = divert_late;
+		if (divert(serve, &handover->waiting.socket, false)) {
+			free(handover);
 			return;
+		}
 		atomic_fetch_add_explicit(&handover->to->api.n_queued, 1, memory_order_relaxed);
 	} else {
 		handover->waiting.socket.slot = conn_share_add(SHARE_ADMIN, fd);

@@ -561,6 +561,7 @@ enum code h2_open(struct conn_pool *pool, const struct h2_options *options, stru
 		.events = &events,
 		.ctx = h2,
 		.peer = options->ctx,
+		.divert = options->divert,
 		.never_lingers = options->never_lingers,
 	};
 	bool is_open = options->tls == NULL || options->conn != NULL;

@@ -45,6 +45,7 @@ struct h2_options {
 	int64_t max_age_ms;      /* GOAWAY after so long, +-10 %; 0: never */
 	int64_t handshake_ms;    /* for TLS, and again for the client's first SETTINGS; 0: LIMIT_HANDSHAKE_MS */
 	bool never_lingers;      /* see conn_options */
+	bool (*divert)(void *ctx); /* see conn_options */
 	struct slab *slab;       /* of H2_SLAB bytes, the loop's; NULL: malloc */
 	const struct h2_events *events;
 	void *ctx; /* theirs, and the peer of the TLS context's verify callback */

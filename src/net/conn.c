@@ -21,6 +21,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -73,6 +74,9 @@ struct conn {
 	bool broken, more; /* writing failed; wants `writable` */
 	bool given_up;     /* conn_close has begun */
 	struct err *why;   /* of `broken` */
+	bool (*divert)(void *peer); /* NULL once the ClientHello has arrived */
+	void *peer;
+	int awaited; /* the socket's SO_RCVLOWAT while the ClientHello is incomplete, and otherwise 0 */
 };
 
 static const struct err fine; /* the peer has closed it */
@@ -116,7 +120,8 @@ static void destroy(struct conn *conn)
 	uv_close((uv_handle_t *)&conn->poll, on_handle_closed);
 	uv_close((uv_handle_t *)&conn->timer, on_handle_closed);
 	conn_slot_free(TAKE(conn->slot));
-	close(conn->fd);
+	if (conn->fd >= 0)
+		close(conn->fd);
 }
 
 /* It ends by itself: the owner hears of it, if there is one still. */
@@ -464,11 +469,49 @@ static void take_tls(struct conn *conn, const uint8_t *data, size_t len)
 	}
 }
 
+/* The length of the TLS record that begins with these bytes, as far as they show it. 0: it is no handshake record. */
+static int hello_length(const uint8_t *data, size_t len)
+{
+	enum { HANDSHAKE = 22, HEADER = 5, BODY_MAX = 16 << 10 };
+	int body = len >= HEADER ? data[3] << 8 | data[4] : 0;
+
+	return data[0] == HANDSHAKE && body <= BODY_MAX ? HEADER + body : 0;
+}
+
+static void await_bytes(struct conn *conn, int n)
+{
+	if (n != conn->awaited)
+		setsockopt(conn->fd, SOL_SOCKET, SO_RCVLOWAT, &n, sizeof n); /* 0 restores the default */
+	conn->awaited = n;
+}
+
+/* Leaves the ClientHello in the socket until its record is complete, and then offers the socket to `divert`. Returns
+ * true if the handshake goes on here. A wake-up before the awaited bytes are there means that the client has closed. */
+static bool offer_hello(struct conn *conn)
+{
+	ssize_t n = recv(conn->fd, conn->pool->rx, sizeof conn->pool->rx, MSG_PEEK | MSG_DONTWAIT);
+	int needed = n > 0 ? hello_length(conn->pool->rx, (size_t)n) : 0;
+
+	if (n >= conn->awaited && n < needed) {
+		await_bytes(conn, needed);
+		return false;
+	}
+	await_bytes(conn, 0);
+	if (!TAKE(conn->divert)(conn->peer))
+		return true;
+	conn->fd = -1;
+	end(conn, &fine);
+	return false;
+}
+
 static void on_readable(struct conn *conn)
 {
 	struct conn_pool *pool = conn->pool;
-	ssize_t n = recv(conn->fd, pool->rx, sizeof pool->rx, MSG_DONTWAIT);
+	ssize_t n;
 
+	if (conn->state == SHAKING && conn->divert != NULL && !offer_hello(conn))
+		return;
+	n = recv(conn->fd, pool->rx, sizeof pool->rx, MSG_DONTWAIT);
 	if (conn->state < FLUSHING)
 		conn_slot_touch(conn->slot);
 	if (n < 0) {
@@ -563,6 +606,8 @@ enum code conn_open(struct conn_pool *pool, const struct conn_options *options, 
 	conn->ctx = options->ctx;
 	conn->fd = options->fd;
 	conn->slot = options->slot;
+	conn->divert = options->divert;
+	conn->peer = options->peer;
 	conn->any_protocol = options->any_protocol;
 	conn->reads_to_end = options->reads_to_end;
 	conn->never_lingers = options->never_lingers;
@@ -604,7 +649,10 @@ void conn_hand_over(struct conn *conn, const struct conn_events *events, void *c
 bool conn_has_input(const struct conn *conn)
 {
 	uint8_t byte;
+	int unread;
 
+	if (conn->awaited > 0) /* a part of a ClientHello must not protect a silent client from eviction */
+		return ioctl(conn->fd, FIONREAD, &unread) == 0 && unread >= conn->awaited;
 	return recv(conn->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) > 0;
 }
 

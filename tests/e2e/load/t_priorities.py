@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The order of work on an overloaded server. The audit log shows that order."""
 import contextlib
+import itertools
+import json
 import os
 import select
 import signal
@@ -10,6 +12,7 @@ import ssl
 import h2
 import lib
 from cluster import Node
+from fleet import in_background, listening, pump
 from greedy_clients import NO_RATE_LIMITS, Agent, Client, await_no_tasks, backlog, dial, start
 from lib import TD, check, same, test, until
 from logins import Laptop
@@ -142,13 +145,72 @@ def cli_hello_first(w):
     until("the CLI passes the fleet's loop", lambda: laptop.cli("entry", "count", code=None)[0] == 0, 120)
 
 
+class LateProxy:
+    """A TCP proxy that passes the ClientHello on in pieces, each after the server has handled what came before."""
+
+    def __init__(self, server):
+        self.server, self.listener, self.header, self.cuts = server, listening(), b"", []
+        self.address = "127.0.0.1:%d" % self.listener.getsockname()[1]
+        in_background(self.accept)
+
+    def accept(self):
+        while True:
+            in_background(self.serve, self.listener.accept()[0])
+
+    def serve(self, client):
+        upstream = dial(self.server.port)
+        upstream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        upstream.sendall(self.header)
+        hello = read_hello(client)
+        for begin, end in itertools.pairwise([0, *self.cuts, len(hello)]):
+            dial(self.server.port, alpn="h2").close()  # a later connection of the same loop
+            upstream.sendall(hello[begin:end])
+        in_background(pump, upstream, client)
+        pump(client, upstream)
+
+
+def read_hello(sock):
+    header = sock.recv(5, socket.MSG_WAITALL)
+    return header + sock.recv(int.from_bytes(header[3:], "big"), socket.MSG_WAITALL)
+
+
+@test("priorities-cli-through-proxy", 240)
+def cli_through_proxy(w):
+    """The CLI's calls run on the CLI's loop, however late its ClientHello arrives."""
+    s = start(w, 1, server='audit_log_enabled = true proxy_protocol_trusted_cidrs = ["127.0.0.1/32"]')
+    laptop, proxy = Laptop(w).login(s), LateProxy(s)
+    laptop.edit_context(addresses=[proxy.address])
+    for proxy.header, proxy.cuts in itertools.product([b"", b"PROXY TCP4 192.0.2.7 192.0.2.1 5100 8081\r\n"],
+                                                      [[], [1, 3, 5, 60]]):
+        loops = json.loads(laptop.cli("debug", "tasks", "-output", "json"))["loops"]
+        same("the loop of the call", [loop["name"] for loop in loops if "Tasks" in str(loop["tasks"])], ["api/1"])
+    laptop.cli("entry", "count")
+    s.wait_log("192.0.2.7:5100", 10)
+
+
+@test("priorities-unfinished-hellos", 240)
+def unfinished_hellos(w):
+    """Clients that stop in the middle of the ClientHello are evicted for others, and free their descriptors."""
+    s = start(w, 1, "--nofile=700")
+    dial(s.port, alpn="h2").close()
+    descriptors, held = s.descriptors(), []
+    for i in range(700):
+        held.append(dial(s.port, "127.0.%d.%d" % (1 + i // 250, 1 + i % 250)))
+        held[-1].sendall(b"\x16\x03\x01\x02\x00\x01\x00")
+        if i % 50 == 49:
+            dial(s.port, alpn="h2").close()
+    for sock in held:
+        sock.close()
+    until("the descriptors are free", lambda: s.descriptors() <= descriptors, 30)
+
+
 def hello_after_outage(w, s, name):
     agent = w.agent(s, name, binary=lib.OUR_AGENT).start(s.cli("token", "generate").split()[1])
     s.stop()
     with socket.create_server(("127.0.0.1", s.port)) as listener:
         listener.settimeout(120)
         with listener.accept()[0] as sock:
-            hello = sock.recv(int.from_bytes(sock.recv(5, socket.MSG_WAITALL)[3:], "big"), socket.MSG_WAITALL)
+            hello = read_hello(sock)
     agent.stop()
     s.start()
     return hello
