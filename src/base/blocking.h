@@ -15,4 +15,10 @@ void blocking_forbid(bool forbidden);
 int blocking_allow(void);
 void blocking_allow_end(const int *scope);
 
+/* The CPU time until the end of the enclosing scope does not count toward the length of the loop's turn. A task must
+ * not wait inside that scope. */
+#define LONG_TURN_ALLOWED __attribute__((cleanup(long_turn_allow_end), unused)) int long_turn_scope = long_turn_allow()
+int long_turn_allow(void);
+void long_turn_allow_end(const int *scope);
+
 #endif

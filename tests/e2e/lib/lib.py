@@ -675,7 +675,7 @@ class World:
             broken = re.search(".*An invariant is violated.*", s.log() if s.child else "")
             check(not broken, lambda: "%s: %s" % (s.name, broken[0]))
             blocked = loopguard.reports(s.log() if s.child else "")
-            check(not blocked, "%s: an event loop made a blocking call\n%s" % (s.name, blocked))
+            check(not blocked, "%s: an event loop made a blocking call or had a long turn\n%s" % (s.name, blocked))
 
     def close(self, keep=False):
         for child in reversed(self.children):

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* LD_PRELOAD library that reports calls that can block an event loop (docs/design/event-loops.md). It checks which
- * thread makes a call, not how long the call takes, so a fast disk hides nothing.
+/* LD_PRELOAD library that reports what can hold up an event loop (docs/design/event-loops.md): blocking calls, and long
+ * turns. It checks which thread makes a call, not how long the call takes, so a fast disk hides nothing. It measures a
+ * turn in CPU time, so a busy machine causes no report.
  *
  * A thread is a loop once it has waited in epoll. The program says when loops may block (src/base/blocking.h). A report
  * is one line on standard error; loopguard.py turns its addresses into a backtrace. */
@@ -17,6 +18,7 @@
 #include <poll.h>
 #include <pthread.h>
 #include <pwd.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -32,9 +34,11 @@
 #include <sys/syscall.h>
 #include <sys/vfs.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
-enum { FRAMES = 24, REPORTS = 40, HELD = 16, MUTEXES = 1024 };
+enum { FRAMES = 64, REPORTS = 40, HELD = 16, MUTEXES = 1024 };
+enum { DEFAULT_TURN_MS = 250, SAMPLE_SIGNAL = SIGVTALRM, SIGNAL_STACK = 64 << 10, LIBUV_EVENTS = 1024 };
 
 static atomic_bool forbidden;
 static __thread bool is_loop;
@@ -70,8 +74,13 @@ static void in_child(void)
 	forbidden = false;
 }
 
+static int64_t turn_limit_us;
+
 __attribute__((constructor)) static void begin(void)
 {
+	const char *limit = getenv("LOOP_GUARD_TURN_MS");
+
+	turn_limit_us = 1000 * (limit != NULL && atoll(limit) > 0 ? atoll(limit) : DEFAULT_TURN_MS);
 	pthread_atfork(NULL, NULL, in_child);
 }
 
@@ -95,15 +104,12 @@ static bool is_new_report(void *const *frames, int n)
 	return false;
 }
 
-static void report(const char *call, const char *detail)
+static void report(const char *call, const char *detail, void *const *frames, int n)
 {
-	char line[1024], thread[16] = "";
-	void *frames[FRAMES];
-	int n = backtrace(frames, FRAMES), len;
+	char line[2048], thread[16] = "";
 	Dl_info program, frame;
+	int len;
 
-	if (!is_new_report(frames, n))
-		return;
 	dladdr((void *)getauxval(AT_ENTRY), &program);
 	prctl(PR_GET_NAME, thread);
 	len = snprintf(line, sizeof line, "LOOP BLOCKED: %s(%.300s) in thread \"%s\" of %.200s at", call, detail,
@@ -187,10 +193,13 @@ static bool is_watched(void)
 
 static void blocks(const char *call, const char *detail)
 {
-	int saved = errno;
+	void *frames[FRAMES];
+	int saved = errno, n;
 
 	allowed++; /* backtrace loads a library */
-	report(call, is_loop ? detail : "while it holds a mutex that a loop locks");
+	n = backtrace(frames, FRAMES);
+	if (is_new_report(frames, n))
+		report(call, is_loop ? detail : "while it holds a mutex that a loop locks", frames, n);
 	allowed--;
 	errno = saved;
 }
@@ -301,14 +310,132 @@ GUARD(int, pthread_cond_wait, (pthread_cond_t *cond, pthread_mutex_t *mutex), (c
 GUARD(int, pthread_cond_timedwait, (pthread_cond_t *cond, pthread_mutex_t *mutex, const struct timespec *until),
       (cond, mutex, until), is_loop, "")
 
-int epoll_wait(int fd, struct epoll_event *events, int n, int ms)
+/* --- long turns --- */
+
+/* A timer on the thread's CPU clock sends a signal after each quarter of the limit. Each poll restarts the timer, so a
+ * short turn gets no signal. */
+static __thread struct {
+	bool has_timer;
+	int timer;
+	int64_t began_us;         /* 0: the turn is not measured */
+	int64_t paused_us;        /* when the outermost LONG_TURN_ALLOWED began */
+	int64_t backtrace_due_us; /* the age of the turn at which the next backtrace is taken */
+	int pauses, samples, n_frames;
+	void *frames[FRAMES];
+} turn;
+
+/* These use system calls, because some tests preload a library that changes the clocks. */
+static int64_t thread_cpu_us(void)
+{
+	struct timespec now;
+
+	syscall(SYS_clock_gettime, CLOCK_THREAD_CPUTIME_ID, &now);
+	return now.tv_sec * INT64_C(1000000) + now.tv_nsec / 1000;
+}
+
+static void set_timer(int64_t us)
+{
+	const struct timespec interval = { us / 1000000, us % 1000000 * 1000 };
+
+	syscall(SYS_timer_settime, turn.timer, 0, &(struct itimerspec){ interval, interval }, NULL);
+}
+
+/* Keeps a backtrace from the second half of the turn. Unwinding from an arbitrary instruction can crash in assembly
+ * code, so it happens only in a turn that is close to the limit. */
+static void on_sample(int signal)
+{
+	int saved = errno;
+	int64_t age_us = thread_cpu_us() - turn.began_us;
+
+	turn.samples++;
+	if (turn.began_us != 0 && age_us >= turn.backtrace_due_us) {
+		turn.backtrace_due_us = 2 * age_us;
+		turn.n_frames = backtrace(turn.frames, FRAMES);
+	}
+	errno = saved;
+}
+
+static void create_timer(void)
+{
+	struct sigevent event = { .sigev_notify = SIGEV_THREAD_ID,
+				  .sigev_signo = SAMPLE_SIGNAL,
+				  ._sigev_un._tid = gettid() };
+	struct sigaction action = { .sa_handler = on_sample, .sa_flags = SA_RESTART | SA_ONSTACK };
+	sigset_t signals;
+	stack_t stack;
+
+	allowed++;
+	backtrace(turn.frames, FRAMES); /* loads a library, which a signal handler must not do */
+	allowed--;
+	if (sigaltstack(NULL, &stack) == 0 && (stack.ss_flags & SS_DISABLE) != 0) /* a task's stack is small */
+		sigaltstack(&(stack_t){ .ss_sp = malloc(SIGNAL_STACK), .ss_size = SIGNAL_STACK }, NULL);
+	sigaction(SAMPLE_SIGNAL, &action, NULL);
+	sigemptyset(&signals);
+	sigaddset(&signals, SAMPLE_SIGNAL);
+	pthread_sigmask(SIG_UNBLOCK, &signals, NULL);
+	turn.has_timer = syscall(SYS_timer_create, CLOCK_THREAD_CPUTIME_ID, &event, &turn.timer) == 0;
+}
+
+/* A virtual machine can charge a pause of its host to the running thread. The timer then fires only once. */
+static void next_turn(void)
+{
+	int64_t now_us = thread_cpu_us(), age_us = turn.began_us != 0 ? now_us - turn.began_us : 0;
+	char length[32];
+
+	turn.began_us = 0;
+	if (age_us > turn_limit_us && turn.samples > 1) {
+		snprintf(length, sizeof length, "%lld ms", (long long)age_us / 1000);
+		report("long turn ", length, turn.frames, turn.n_frames);
+		now_us = thread_cpu_us();
+	}
+	turn.samples = turn.n_frames = 0;
+	turn.backtrace_due_us = turn_limit_us / 2;
+	turn.began_us = now_us;
+	set_timer(turn_limit_us / 4);
+}
+
+static void stop_measuring(void)
+{
+	turn.began_us = 0;
+	set_timer(0);
+}
+
+void loopguard_allow_long_turn(int change)
+{
+	turn.pauses += change;
+	if (turn.began_us == 0 || turn.pauses != (change > 0))
+		return;
+	if (change > 0) {
+		set_timer(0);
+		turn.paused_us = thread_cpu_us();
+	} else {
+		turn.began_us += thread_cpu_us() - turn.paused_us;
+		set_timer(turn_limit_us / 4);
+	}
+}
+
+/* The program also has epoll instances of its own, which it reads in the middle of a turn, and in smaller batches. */
+static void before_poll(int n_events)
 {
 	is_loop = true;
+	if (n_events < LIBUV_EVENTS)
+		return;
+	if (forbidden && !turn.has_timer)
+		create_timer();
+	if (forbidden && turn.has_timer)
+		next_turn();
+	else if (turn.began_us != 0)
+		stop_measuring();
+}
+
+int epoll_wait(int fd, struct epoll_event *events, int n, int ms)
+{
+	before_poll(n);
 	return REAL(epoll_wait)(fd, events, n, ms);
 }
 
 int epoll_pwait(int fd, struct epoll_event *events, int n, int ms, const sigset_t *mask)
 {
-	is_loop = true;
+	before_poll(n);
 	return REAL(epoll_pwait)(fd, events, n, ms, mask);
 }

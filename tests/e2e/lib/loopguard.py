@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Preloads loopguard.c into servers and agents, and finds its reports in their logs (docs/design/event-loops.md)."""
+import collections
 import functools
 import re
 import shutil
@@ -8,6 +9,8 @@ import subprocess
 import preloads
 
 REPORT = re.compile(r"LOOP BLOCKED: (.*) of (\S+) at((?: 0x[0-9a-f]+)*)$", re.M)
+LONG_TURN = re.compile(r'long turn \((\d+) ms\) in thread "(.*)"')
+Turn = collections.namedtuple("Turn", "ms thread program addresses")
 
 
 @functools.cache
@@ -30,6 +33,12 @@ def backtrace(program, addresses):
 
 
 def reports(log):
-    """The blocking calls that the log reports, each with its backtrace."""
+    """The blocking calls and long turns that the log reports, each with its backtrace."""
     return "".join("%s\n%s" % (call, backtrace(program, addresses.split()))
                    for call, program, addresses in REPORT.findall(log)[:5])
+
+
+def long_turns(log):
+    """The turns above the limit, which LOOP_GUARD_TURN_MS in the process's environment sets."""
+    return [Turn(int(found[1]), found[2], program, addresses.split())
+            for what, program, addresses in REPORT.findall(log) if (found := LONG_TURN.match(what))]

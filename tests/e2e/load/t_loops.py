@@ -2,6 +2,7 @@
 """No event loop waits for the log's reader or for a disk (docs/design/event-loops.md)."""
 import contextlib
 import ctypes
+import json
 import os
 import pathlib
 import re
@@ -9,6 +10,7 @@ import signal
 import subprocess
 import time
 
+import lib
 import loopguard
 from cluster import Cluster, entries
 from lib import SERVER, TD, answer, check, has, run, same, test, tool, until
@@ -204,6 +206,88 @@ def guard(w):
          ["unlink(serving)", "fdatasync(while it holds a mutex that a loop locks)", "usleep()"])
     for program in SERVER, SERVER + "-agent":
         has("the imports of " + program, tool("nm", "-D", program), "w loopguard_forbid", "w loopguard_allow")
+
+
+SPINNER = r"""
+#include <stdbool.h>
+#include <sys/epoll.h>
+#include <time.h>
+#include <unistd.h>
+void loopguard_forbid(bool) __attribute__((weak));
+void loopguard_allow_long_turn(int) __attribute__((weak));
+static struct epoll_event events[1024];
+static long cpu_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+    return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+#define SPIN(name) static void name(long ms) \
+    { for (long end = cpu_ms() + ms; cpu_ms() < end;) for (volatile int i = 0; i < 100000; i++); }
+SPIN(harmless) SPIN(culprit) SPIN(in_pieces)
+int main(void)
+{
+    int fd = epoll_create1(0);
+    epoll_wait(fd, events, 1024, 0);
+    harmless(200); /* startup */
+    loopguard_forbid(true);
+    for (int i = 0; i < 40; i++) {
+        epoll_wait(fd, events, 1024, 0);
+        harmless(5);
+    }
+    epoll_wait(fd, events, 1024, 300); /* takes no CPU time */
+    loopguard_allow_long_turn(1);
+    harmless(200);
+    loopguard_allow_long_turn(-1);
+    epoll_wait(fd, events, 1024, 0);
+    harmless(20);
+    culprit(200);
+    epoll_wait(fd, events, 1024, 0);
+    for (int i = 0; i < 20; i++) {
+        epoll_wait(fd, events, 256, 0); /* not the loop's poll */
+        in_pieces(10);
+    }
+    epoll_wait(fd, events, 1024, 0);
+    harmless(200); /* shutdown */
+    loopguard_forbid(false);
+    epoll_wait(fd, events, 1024, 0);
+}
+"""
+
+
+@test("loops-guard-long-turns", slow=True)
+def guard_long_turns(w):
+    """The guard reports a turn that takes too much CPU time, with a backtrace from inside that turn."""
+    tool("cc", "-fPIE", "-pie", "-g", "-o", w.dir + "/spinner", w.write("spinner.c", SPINNER))
+    env = loopguard.preloaded({"LOOP_GUARD_TURN_MS": "100"})
+    turns = loopguard.long_turns(subprocess.run([w.dir + "/spinner"], env=env, capture_output=True, text=True).stderr)
+    same("long turns", len(turns), 2)
+    for turn, function in zip(turns, ("culprit", "in_pieces")):
+        check(turn.ms > 150, "the turn in %s took %d ms" % (function, turn.ms))
+        has("the backtrace", loopguard.backtrace(turn.program, turn.addresses), "main")
+    has("the backtrace", loopguard.backtrace(turns[0].program, turns[0].addresses), "culprit")
+
+
+@test("loops-guard-sees-libuv")
+def guard_sees_libuv(w):
+    """The guard recognizes the polls of both programs: it creates a timer for each loop."""
+    def timers(process):
+        return pathlib.Path("/proc/%d/timers" % process.pid).read_text().count("notify: signal/tid")
+    s = w.server().start()
+    a = joined(w, s)
+    if lib.GUARD_LOOPS and loopguard.can_guard(SERVER):
+        until("the loops have timers", lambda: timers(s) >= 4 and timers(a) >= 1, 10)
+
+
+@test("loops-cpu-quota", needs="root")
+def cpu_quota(w):
+    """A CPU quota below one core leaves one loop for the agents, one for the CLI and one for the UNIX socket."""
+    os.mkdir(w.dir + "/cgroup")
+    w.write("cgroup/cpu.max", "50000 100000\n")
+    s = w.server()
+    s.argv = ["unshare", "--mount", "sh", "-c", 'mount --bind cgroup /sys/fs/cgroup && exec "$@"', "sh"] + s.argv
+    loops = json.loads(s.start().cli("debug", "tasks", "-output", "json"))["loops"]
+    same("API loops", sorted(loop["name"] for loop in loops if "/" in loop["name"]), ["api/0", "api/1", "local/0"])
 
 
 @contextlib.contextmanager
