@@ -60,6 +60,7 @@ static void take(void *ctx)
 static void rescue(struct call *call, struct taking *t)
 {
 	BLOCKING_ALLOWED;
+	LONG_TURN_ALLOWED;
 
 	t->by.node_id = call->server->node;
 	t->by.node = call->server->config->cluster.enabled ? call->server->config->cluster.name : "";

@@ -38,7 +38,7 @@
 #include <unistd.h>
 
 enum { FRAMES = 64, REPORTS = 40, HELD = 16, MUTEXES = 1024 };
-enum { DEFAULT_TURN_MS = 250, SAMPLE_SIGNAL = SIGVTALRM, SIGNAL_STACK = 64 << 10, LIBUV_EVENTS = 1024 };
+enum { DEFAULT_TURN_MS = 500, SAMPLE_SIGNAL = SIGVTALRM, SIGNAL_STACK = 64 << 10, LIBUV_EVENTS = 1024 };
 
 static atomic_bool forbidden;
 static __thread bool is_loop;
@@ -341,7 +341,7 @@ static void set_timer(int64_t us)
 }
 
 /* Keeps a backtrace from the second half of the turn. Unwinding from an arbitrary instruction can crash in assembly
- * code, so it happens only in a turn that is close to the limit. */
+ * code, so it happens only in a turn that has used half of the limit. */
 static void on_sample(int signal)
 {
 	int saved = errno;
@@ -414,15 +414,18 @@ void loopguard_allow_long_turn(int change)
 	}
 }
 
-/* The program also has epoll instances of its own, which it reads in the middle of a turn, and in smaller batches. */
+/* The program also has epoll instances of its own, which it reads in the middle of a turn, and in smaller batches. A
+ * loop that runs entirely inside BLOCKING_ALLOWED keeps nobody waiting. */
 static void before_poll(int n_events)
 {
+	bool is_measured = forbidden && allowed == 0;
+
 	is_loop = true;
 	if (n_events < LIBUV_EVENTS)
 		return;
-	if (forbidden && !turn.has_timer)
+	if (is_measured && !turn.has_timer)
 		create_timer();
-	if (forbidden && turn.has_timer)
+	if (is_measured && turn.has_timer)
 		next_turn();
 	else if (turn.began_us != 0)
 		stop_measuring();

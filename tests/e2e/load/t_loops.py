@@ -214,6 +214,7 @@ SPINNER = r"""
 #include <time.h>
 #include <unistd.h>
 void loopguard_forbid(bool) __attribute__((weak));
+void loopguard_allow(int) __attribute__((weak));
 void loopguard_allow_long_turn(int) __attribute__((weak));
 static struct epoll_event events[1024];
 static long cpu_ms(void)
@@ -247,6 +248,12 @@ int main(void)
         epoll_wait(fd, events, 256, 0); /* not the loop's poll */
         in_pieces(10);
     }
+    epoll_wait(fd, events, 1024, 0);
+    loopguard_allow(1); /* a loop that may block */
+    epoll_wait(fd, events, 1024, 0);
+    harmless(200);
+    epoll_wait(fd, events, 1024, 0);
+    loopguard_allow(-1);
     epoll_wait(fd, events, 1024, 0);
     harmless(200); /* shutdown */
     loopguard_forbid(false);
