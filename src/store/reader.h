@@ -14,6 +14,8 @@
  * view_open and is reset by view_close. That costs half of BEGIN and COMMIT and tells the revision and the counts
  * besides. */
 
+enum { ROWS_BEFORE_YIELD = 1024 }; /* so that a page of the usual size shows one revision */
+
 struct view {
 	struct reader *reader;
 	struct db *db;

@@ -11,15 +11,13 @@
 #include "store/topics.h"
 
 #include "base/gotext.h"
+#include "base/owner.h"
 #include "base/task.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 enum { GATHERED_MAX = 10000 }; /* a search for more entries is served by a scan, which stops at the end of a page */
-/* A row that is read in order of creation costs about ten rows that are read in the order of the table. So a search
- * turns to the table after it has rejected this part of all entries. */
-enum { REJECTED_PART = 32 };
 enum { INDEX_FROM_ROWS = 4 }; /* a block of the selector index costs about as much as this many rows of one parent */
 
 enum code reader_open(const char *path, struct reader **out, struct err *err)
@@ -86,7 +84,7 @@ bool reader_has_view(const struct reader *reader)
 
 void view_close(struct view *view)
 {
-	if (view == NULL)
+	if (view == NULL || !view->reader->open) /* view_yield has failed */
 		return;
 	query_done(&view->meta);
 	db_report_steps(view->db, false);
@@ -95,6 +93,15 @@ void view_close(struct view *view)
 	reader_end(view->reader);
 	if (task_self() != NULL)
 		task_unpin();
+}
+
+enum code view_yield(struct view *view, struct err *err)
+{
+	if (!task_slice_is_over())
+		return CODE_OK;
+	view_close(view);
+	task_yield_slice();
+	return view_open(view->reader, &view, err); /* a reader's view always has the same address */
 }
 
 struct arena *view_arena(struct view *view)
@@ -308,9 +315,9 @@ struct source {
 	bool by_key;
 	struct buf keys;
 	size_t next;
-	uint64_t rejected; /* rows that the filter did not match */
+	bool has_yielded;               /* the keys may be outdated */
 	struct selector_search *search; /* NULL: the selector index is not in use */
-	bool has_tried_index;
+	struct arena *search_arena;     /* NULL: the selector index has not been tried */
 	uint64_t seq, rows_in_block; /* of the previous row; the rows that were read in its block */
 };
 
@@ -318,6 +325,7 @@ static void source_done(struct source *source)
 {
 	query_done(&source->rows);
 	buf_done(&source->keys);
+	arena_free(source->search_arena);
 }
 
 static int compare_seqs(const void *left, const void *right)
@@ -447,6 +455,28 @@ static enum code gather_few(struct view *view, const struct matcher *m, uint64_t
 	return CODE_OK;
 }
 
+/* Reads the entries of the filter's parent, or all entries. */
+static enum code source_scan(struct view *view, const struct entry_filter *filter, uint64_t after, struct source *out,
+			     struct err *err)
+{
+	int64_t parent;
+
+	if (filter->parent_id == NULL) {
+		TRY(query_open(view->db, SQL_ENTRY_ALL, &out->rows, err));
+		query_int(&out->rows, 1, (int64_t)after);
+		return CODE_OK;
+	}
+	TRY(parent_number(view->db, filter->parent_id, &parent, err));
+	if (parent == 0) {
+		out->by_key = true; /* of no keys */
+		return CODE_OK;
+	}
+	TRY(query_open(view->db, SQL_ENTRY_CHILDREN_AFTER, &out->rows, err));
+	query_int(&out->rows, 1, parent);
+	query_int(&out->rows, 2, (int64_t)(after < UINT32_MAX ? after : UINT32_MAX));
+	return CODE_OK;
+}
+
 /* Picks what looks at the fewest rows. */
 static enum code source_open(struct view *view, const struct matcher *m, uint64_t after, struct source *out,
 			     struct err *err)
@@ -454,59 +484,39 @@ static enum code source_open(struct view *view, const struct matcher *m, uint64_
 	const struct entry_filter *filter = m->filter;
 	int64_t parent = 0;
 
-	if (filter->parent_id != NULL) {
+	if (filter->parent_id != NULL && filter->spiffe_id != NULL)
 		TRY(parent_number(view->db, filter->parent_id, &parent, err));
-		if (parent == 0) {
-			out->by_key = true; /* of no keys */
-			return CODE_OK;
-		}
-	}
+	if (filter->parent_id != NULL && parent == 0)
+		return source_scan(view, filter, after, out, err);
 	if (filter->spiffe_id != NULL)
 		return gather(view, SQL_ENTRY_KEYS_BY_SPIFFE_ID, filter->spiffe_id, after, parent, out, err);
-	if (parent != 0) {
-		TRY(query_open(view->db, SQL_ENTRY_CHILDREN_AFTER, &out->rows, err));
-		query_int(&out->rows, 1, parent);
-		query_int(&out->rows, 2, (int64_t)(after < UINT32_MAX ? after : UINT32_MAX));
-		return CODE_OK;
-	}
 	if (m->federates_with.n == 1) /* every behaviour asks for that one */
 		return gather(view, SQL_FEDERATES_KEYS, m->federates_with.items[0], after, 0, out, err);
 	if (filter->downstream)
 		return gather(view, SQL_ENTRY_DOWNSTREAM_KEYS, NULL, after, 0, out, err);
 	TRY(gather_few(view, m, after, out, err));
-	if (out->by_key)
-		return CODE_OK;
-	TRY(query_open(view->db, SQL_ENTRY_ALL, &out->rows, err));
-	query_int(&out->rows, 1, (int64_t)after);
-	return CODE_OK;
+	return out->by_key ? CODE_OK : source_scan(view, filter, after, out, err);
 }
 
-/* Notes that the filter does not match the current row. If that happens often, replaces the rest of the source by the
- * keys of the later rows that match. A caller with roles matches on hidden join tokens, which the table lacks. */
-static enum code source_reject(struct view *view, const struct matcher *m, struct source *source, struct err *err)
+/* Continues after the current row, possibly in a new read transaction. */
+static enum code source_yield(struct view *view, const struct entry_filter *filter, struct source *source,
+			      struct err *err)
 {
-	int64_t seq = column_int(&source->rows, 0);
-	OWN_QUERY q = { 0 };
-	bool row;
+	uint64_t after = (uint64_t)column_int(&source->rows, 0);
 
-	if (source->by_key || m->filter->parent_id != NULL || m->filter->roles != NULL ||
-	    ++source->rejected <= (uint64_t)column_int(&view->meta, 1) / REJECTED_PART)
-		return CODE_OK;
 	query_done(&source->rows);
-	source->keys.len = 0;
-	TRY(query_first(view->db, SQL_ENTRY_TABLE, CELLS(INT(seq)), &q, &row, err));
-	while (row) {
-		if (matches(m, column_blob(&q, 2)))
-			buf_append(&source->keys, &(int64_t){ column_int(&q, 1) }, sizeof(int64_t));
-		TRY(query_step(&q, &row, err));
-	}
-	return use_keys(view, source, err);
+	arena_free(TAKE(source->search_arena));
+	source->search = NULL;
+	source->has_yielded = true;
+	TRY(view_yield(view, err));
+	if (source->by_key)
+		return query_open(view->db, SQL_ENTRY_ALL, &source->rows, err);
+	return source_scan(view, filter, after, source, err);
 }
 
 /* Moves the source from its current row past the entries that the selector index excludes. The entries of one parent
  * may be far apart, so a search among them uses only the blocks in which they are frequent. */
-static enum code source_skip(struct view *view, const struct matcher *m, struct source *source, struct arena *arena,
-			     struct err *err)
+static enum code source_skip(struct view *view, const struct matcher *m, struct source *source, struct err *err)
 {
 	uint64_t seq = (uint64_t)column_int(&source->rows, 0), next = seq + 1, end = UINT64_MAX;
 
@@ -517,12 +527,12 @@ static enum code source_skip(struct view *view, const struct matcher *m, struct 
 		if (source->rows_in_block < INDEX_FROM_ROWS)
 			return CODE_OK;
 	}
-	if (!source->has_tried_index) {
-		source->has_tried_index = true;
+	if (source->search_arena == NULL) {
+		source->search_arena = arena_new();
 		for (size_t i = 0; m->filter->roles != NULL && i < m->selectors.n; i++)
 			if (snapshot_may_hide_in(m->selectors.items[i]->value))
 				return CODE_OK; /* the index has the join token, but a role matches on its hash */
-		TRY(selector_search_new(view->db, &m->selectors, (int)m->filter->selectors->match, arena,
+		TRY(selector_search_new(view->db, &m->selectors, (int)m->filter->selectors->match, source->search_arena,
 					&source->search, err));
 	}
 	if (source->search != NULL)
@@ -534,21 +544,33 @@ static enum code source_skip(struct view *view, const struct matcher *m, struct 
 	return CODE_OK;
 }
 
+/* After a yield, the entry of a key may be gone, or have another parent. Only its sequence number never changes. */
 static enum code source_next(struct source *source, bool *row, struct err *err)
 {
-	int64_t key;
-
 	if (!source->by_key)
 		return query_step(&source->rows, row, err);
-	*row = source->next < source->keys.len;
-	if (!*row)
-		return CODE_OK;
-	memcpy(&key, source->keys.data + source->next, sizeof key);
-	source->next += sizeof key;
-	query_reset(&source->rows);
-	query_int(&source->rows, 1, key);
-	TRY(query_step(&source->rows, row, err));
-	return *row ? CODE_OK : err_set(err, CODE_DATA_LOSS, "a database index refers to an entry that does not exist");
+	while (source->next < source->keys.len) {
+		int64_t key;
+
+		memcpy(&key, source->keys.data + source->next, sizeof key);
+		source->next += sizeof key;
+		query_reset(&source->rows);
+		query_int(&source->rows, 1, source->has_yielded ? (uint32_t)key - INT64_C(1) : key);
+		TRY(query_step(&source->rows, row, err));
+		if (*row && column_int(&source->rows, 0) == (uint32_t)key)
+			return CODE_OK;
+		if (!source->has_yielded)
+			return err_set(err, CODE_DATA_LOSS, "a database index refers to an entry that does not exist");
+	}
+	*row = false;
+	return CODE_OK;
+}
+
+/* The part of a filter that `matches` leaves to the indexes. */
+static bool has_filtered_ids(const struct entry_filter *filter, const struct entry_row *row)
+{
+	return (filter->parent_id == NULL || strcmp(filter->parent_id, row->parent_id) == 0) &&
+	       (filter->spiffe_id == NULL || strcmp(filter->spiffe_id, row->spiffe_id) == 0);
 }
 
 /* Replaces *blob by what the filter's roles may see of it, which is empty if the entry is out of scope. *arena holds
@@ -574,8 +596,7 @@ static enum code restrict_to_roles(struct view *view, const struct entry_filter 
 	TRY(entry_row_fill(view, 0, shown, texts, &row, err));
 	*blob = shown;
 	/* An index has found the entry. If it did so by the token, a match would confirm a guess. */
-	if ((filter->parent_id != NULL && strcmp(filter->parent_id, row.parent_id) != 0) ||
-	    (filter->spiffe_id != NULL && strcmp(filter->spiffe_id, row.spiffe_id) != 0))
+	if (!has_filtered_ids(filter, &row))
 		blob->len = 0;
 	return CODE_OK;
 }
@@ -594,12 +615,14 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 
 	TRY(matcher_prepare(filter != NULL ? filter : &all, arena, &m, err));
 	TRY(source_open(view, &m, after < INT64_MAX ? after : INT64_MAX, &source, err));
-	while (limit == 0 || n < limit) {
+	for (size_t n_read = 0; limit == 0 || n < limit; n_read++) {
 		struct entry_row out;
 		struct span blob;
 
-		if (row && !source.by_key && m.filter->selectors != NULL)
-			TRY(source_skip(view, &m, &source, arena, err));
+		if (row && m.filter->may_yield && n_read % ROWS_BEFORE_YIELD == 0)
+			TRY(source_yield(view, m.filter, &source, err));
+		else if (row && !source.by_key && m.filter->selectors != NULL)
+			TRY(source_skip(view, &m, &source, err));
 		TRY(source_next(&source, &row, err));
 		if (!row)
 			break;
@@ -609,11 +632,11 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 			if (blob.len == 0)
 				continue;
 		}
-		if (!matches(&m, blob)) {
-			TRY(source_reject(view, &m, &source, err));
+		if (!matches(&m, blob))
 			continue;
-		}
 		TRY(entry_row_fill(view, (uint64_t)column_int(&source.rows, 0), blob, &texts, &out, err));
+		if (source.has_yielded && !has_filtered_ids(m.filter, &out))
+			continue;
 		TRY(each(&out, ctx, err));
 		n++;
 	}

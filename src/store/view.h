@@ -26,6 +26,9 @@ enum code view_open(struct reader *reader, struct view **out, struct err *err);
 void view_close(struct view *view);
 bool reader_has_view(const struct reader *reader);
 OWNABLE_STRUCT(view, view_close)
+/* For long reads in a task. If the task's time slice is over (base/owner.h), lets other tasks run, and continues in a
+ * new read transaction. The view may then show a later revision. After an error, it can only be closed. */
+enum code view_yield(struct view *view, struct err *err);
 
 uint64_t view_revision(struct view *view); /* the applied index */
 
@@ -48,6 +51,9 @@ struct entry_filter { /* all NULL/0: every entry. ANDed */
 	/* Only what these roles may read (store/role.h). Unused join tokens are hidden, also from the other filters. */
 	const struct roles *roles;
 	const char *id_prefix; /* NULL or "": any */
+	/* A long search calls view_yield. It then finds each entry that matches in all revisions meanwhile, and finds
+	 * no entry twice. */
+	bool may_yield;
 };
 
 /* INTERNAL, with SPIRE's text: the filter has an unknown match behavior. */
@@ -153,8 +159,9 @@ struct agent_filter {                 /* -1: any */
 	const struct roles *roles; /* only what these roles may read; NULL: any */
 	const struct agent_validity *validity; /* for expires_before; NULL: it applies to `not_after` */
 	const char *name;                      /* agent_name_in_selectors; NULL: any */
+	bool may_yield;                        /* see entry_filter */
 };
-#define AGENT_FILTER_ALL { NULL, NULL, -1, -1, 0, NULL, NULL, NULL }
+#define AGENT_FILTER_ALL { .banned = -1, .can_reattest = -1 }
 
 enum code view_agent(struct view *view, const char *id, struct arena *arena, struct agent_record *out, struct err *err);
 enum code view_agent_selectors(struct view *view, const char *id, struct arena *arena, Pb__Selector ***out, size_t *n,

@@ -2,6 +2,7 @@
 /* Cluster.Usage. People delete what is called unused, so that state needs evidence. Without any, it is unknown. */
 #include "api/cluster/holder_query.h"
 #include "api/handlers/svc.h"
+#include "base/owner.h"
 #include "config/oidc.h"
 #include "config/pod_certificates.h"
 #include "proto/holding_key.h"
@@ -39,7 +40,7 @@ static enum code add_to_page(const struct entry_row *row, void *ctx, struct err 
 static enum code read_entries(struct call *call, const Pb__UsageRequest *in, struct keyed_entries *entries,
 			      Pb__Usage *out)
 {
-	const struct entry_filter visible = { .roles = call->caller->roles };
+	const struct entry_filter visible = { .roles = call->caller->roles, .may_yield = true };
 	struct page page = { entries };
 	OWN_STRUCT(view) view = NULL;
 
@@ -107,12 +108,14 @@ enum code cluster_usage(struct call *call, const void *request, void *reply)
 	Pb__Usage *out = reply;
 
 	TRY(read_entries(call, in, &entries, out));
+	task_yield_slice();
 	keyed_entries_request(&entries, &question);
 	question.sums = true;
 	TRY(holders_ask(call, &question, &answers));
 	out->coverage = answers.coverage;
 	TRY(call_view(call, &view));
 	for (size_t i = 0, place = 0; i < entries.n; i++) {
+		TRY(view_yield(view, call->err));
 		place += question.keys[place] != entries.items[i].key;
 		ARENA_PUSH(call->arena, out->entries, out->n_entries,
 			   describe(call, view, &entries.items[i], &answers, place,

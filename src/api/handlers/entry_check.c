@@ -125,7 +125,7 @@ static enum code filter_id(struct call *call, const Pb__SPIFFEID *in, id_check *
 enum code entry_filter_from_proto(struct call *call, const Pb__ListEntriesRequest__Filter *in, const char *what,
 				  struct entry_filter *out, struct err *err)
 {
-	struct entry_filter filter = { .roles = call->caller->roles };
+	struct entry_filter filter = { .roles = call->caller->roles, .may_yield = true };
 
 	if (in == NULL) {
 		*out = filter;

@@ -128,7 +128,7 @@ def cli_loop(w):
 
 @test("priorities-cli-hello-first", 240, slow=True)
 def cli_hello_first(w):
-    """The server chooses a loop when it accepts a connection, so the CLI's ClientHello must be there by then."""
+    """The CLI passes the queue of the fleet's loop only if its ClientHello arrives with the connection."""
     s = w.server().start()
     laptop, early = Laptop(w).login(s), 0
     s.stop()
