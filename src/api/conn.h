@@ -16,7 +16,7 @@ struct api_socket {
 	bool is_first;           /* no other connection from its address was waiting for a handshake */
 	bool is_urgent;          /* it had to wait, and its ClientHello has TLS_URGENT */
 	struct ip_port from;     /* of a TCP client */
-	/* May be NULL. Called when the ClientHello has arrived. Returns true if it has passed the socket to another loop. */
+	/* May be NULL. Called when the ClientHello has arrived. Returns true if another loop has taken the socket. */
 	bool (*divert)(struct api_loop *api, const struct api_socket *socket);
 };
 

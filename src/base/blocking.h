@@ -4,8 +4,8 @@
 
 #include <stdbool.h>
 
-/* Declares when an event loop may block or have a long turn. Only the test library tests/e2e/lib/loopguard.c reads these declarations; see
- * docs/design/event-loops.md. */
+/* Declares when an event loop may block or have a long turn. Only the test library tests/e2e/lib/loopguard.c reads
+ * these declarations; see docs/design/event-loops.md. */
 
 /* True from the end of start-up to the beginning of shutdown. No loop may block in that time. */
 void blocking_forbid(bool forbidden);

@@ -486,7 +486,7 @@ static void await_bytes(struct conn *conn, int n)
 }
 
 /* Leaves the ClientHello in the socket until its record is complete, and then offers the socket to `divert`. Returns
- * true if the handshake goes on here. A wake-up before the awaited bytes are there means that the client has closed. */
+ * true if the handshake continues here. A wake-up without the awaited bytes means that the client has closed. */
 static bool offer_hello(struct conn *conn)
 {
 	ssize_t n = recv(conn->fd, conn->pool->rx, sizeof conn->pool->rx, MSG_PEEK | MSG_DONTWAIT);

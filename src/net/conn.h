@@ -51,8 +51,8 @@ struct conn_options {
 	const struct conn_events *events;
 	void *ctx;  /* theirs */
 	void *peer; /* of the TLS context's verify callback */
-	/* A TLS server; may be NULL. Called with `peer` when the whole ClientHello is in the socket, still unread. If it
-	 * returns true, it has taken the descriptor, and the connection ends as if the client had closed it. */
+	/* A TLS server; may be NULL. Called with `peer` when the whole ClientHello is in the socket, still unread.
+	 * If it returns true, it has taken the descriptor, and `closed` follows as if the client had left. */
 	bool (*divert)(void *peer);
 	bool never_lingers; /* for a UNIX socket: conn_close drops what the kernel does not take at once */
 };
