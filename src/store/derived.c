@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/derived.h"
 
+#include "store/history_index.h"
 #include "store/terms.h"
 
 enum code derived_confirm(struct store *store, struct err *err)
@@ -41,14 +42,16 @@ static enum code add_agent_terms(struct db *db, struct err *err)
 
 enum code derived_rebuild(struct store *store, struct err *err)
 {
+	static const char empty_tables[] = "DELETE FROM edge; DELETE FROM term; DELETE FROM history_block";
 	bool exists;
 
 	TRY(query_run(store->db, SQL_TABLE_EXISTS, CELLS(TEXT("edge")), &exists, err));
 	TRY(query_run(store->db, SQL_BEGIN, NULL, NULL, err));
-	TRY(db_exec(store->db, exists ? "DELETE FROM edge; DELETE FROM term" : schema_derived, err));
+	TRY(db_exec(store->db, exists ? empty_tables : schema_derived, err));
 	TRY(query_run(store->db, SQL_EDGES_PUT_ALL, NULL, NULL, err));
 	TRY(add_entry_terms(store->db, err));
 	TRY(add_agent_terms(store->db, err));
+	TRY(history_index_fill(store->db, err));
 	TRY(derived_confirm(store, err));
 	return query_run(store->db, SQL_COMMIT, NULL, NULL, err);
 }

@@ -11,6 +11,7 @@
 #include "store/history_counters.h"
 
 #include "base/little_endian.h"
+#include "store/history_index.h"
 
 #include <string.h>
 
@@ -128,10 +129,11 @@ static enum code append(struct store *store, Pb__ObjectKind kind, Pb__HistoryAct
 	counters_grow(r, size);
 	r->added += (uint64_t)size;
 	r->state.last_record++;
-	return row_put(store, TABLE_HISTORY_RECORD,
-		       CELLS(INT(r->state.last_record), INT(r->change), INT(store->now_ms), INT(kind), INT(action),
-			     TEXT(name), BLOB(before), BLOB(after), INT(!is_first)),
-		       err);
+	TRY(row_put(store, TABLE_HISTORY_RECORD,
+		    CELLS(INT(r->state.last_record), INT(r->change), INT(store->now_ms), INT(kind), INT(action),
+			  TEXT(name), BLOB(before), BLOB(after), INT(!is_first)),
+		    err));
+	return history_index_append(store->db, r->state.last_record, err);
 }
 
 static struct span encoded(const void *message, struct arena *arena)

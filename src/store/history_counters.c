@@ -89,6 +89,8 @@ enum code counters_load(struct store *store, struct err *err)
 
 void history_close(struct store *store)
 {
+	if (store->recorder != NULL)
+		buf_done(&store->recorder->pruned);
 	free(TAKE(store->recorder));
 }
 

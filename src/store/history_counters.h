@@ -11,6 +11,7 @@ struct recorder {
 	Pb__HistoryState saved; /* as in the table */
 	bool must_save;         /* the records after saved.last_record no longer explain the difference */
 	uint64_t added;         /* by this log entry */
+	struct buf pruned;      /* by this log entry: blocks of the index (int64_t), which may repeat */
 
 	/* What history_owner lacks. */
 	int64_t owner, owner_growth;
@@ -50,7 +51,8 @@ void counters_note_gap(struct recorder *r, int64_t record, int64_t stamp_ms);
 int64_t record_size(const char *name, size_t before, size_t after);
 int64_t record_row_size(const struct query *q);
 
-/* Prunes until the history fits into max_records, or until this log entry has done enough (history_prune.c). */
+/* At the end of a log entry: prunes until the history fits into max_records, or until the log entry has done enough.
+ * Then updates the index for all that the log entry has pruned (history_prune.c). */
 enum code history_enforce_size(struct store *store, struct err *err);
 
 #endif

@@ -2,6 +2,10 @@
 /* Bounds the history by size and by age. A change loses its records in order, and its row with the last one. */
 #include "store/history_counters.h"
 
+#include "store/history_index.h"
+
+#include <string.h>
+
 enum {
 	PRUNE_AT_ONCE = 5000, /* beyond what a log entry has added, so that a lower limit does not stall the apply */
 	PRUNE_CHUNK = 128,    /* from one author, so that a full history does not look for the largest at each write */
@@ -27,8 +31,10 @@ static bool is_due(const struct query *record, int64_t before_ms, int64_t budget
 
 static void count_pruned(struct recorder *r, const struct query *record, int64_t *budget)
 {
-	int64_t size = record_row_size(record);
+	int64_t size = record_row_size(record), block = column_int(record, RECORD_NUMBER) / HISTORY_BLOCK;
 
+	if (r->pruned.len == 0 || memcmp(r->pruned.data + r->pruned.len - sizeof block, &block, sizeof block) != 0)
+		buf_append(&r->pruned, &block, sizeof block);
 	counters_note_gap(r, column_int(record, RECORD_NUMBER), column_int(record, RECORD_STAMP_MS));
 	counters_grow(r, -size);
 	*budget -= size;
@@ -154,6 +160,9 @@ enum code history_enforce_size(struct store *store, struct err *err)
 		chunk = PRUNE_CHUNK;
 	for (uint64_t spent = 0; r->state.size > r->state.max_records && spent < budget; spent += chunk)
 		TRY(prune_largest_share(store, (int64_t)chunk, err));
+	for (size_t i = 0; i < r->pruned.len / sizeof(int64_t); i++)
+		TRY(history_index_shrink(store->db, ((const int64_t *)(const void *)r->pruned.data)[i], err));
+	r->pruned.len = 0;
 	return CODE_OK;
 }
 

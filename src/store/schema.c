@@ -54,6 +54,7 @@ const char schema_selector_index[] =
 const char schema_derived[] =
 	"ALTER TABLE meta ADD COLUMN derived_digest BLOB;"
 	"CREATE TABLE edge(key INTEGER PRIMARY KEY, child INTEGER NOT NULL, expires_at INTEGER NOT NULL);"
+	"CREATE TABLE history_block(block INTEGER PRIMARY KEY, terms BLOB NOT NULL);"
 	"CREATE TABLE term(term INTEGER NOT NULL, owner INTEGER NOT NULL, PRIMARY KEY(term, owner)) WITHOUT ROWID";
 
 #define TABLE(NAME, name, values, key)                                                                                 \
@@ -162,6 +163,12 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_TERM_DROP] = "DELETE FROM term WHERE term = ? AND owner = ?",
 	[SQL_TERM_OWNERS] = "SELECT owner FROM term WHERE term = ? AND owner > ? ORDER BY owner",
 	[SQL_TERM_COUNT] = "SELECT count(*) FROM (SELECT 1 FROM term WHERE term = ? LIMIT 100)",
+	[SQL_HISTORY_BLOCK_PUT] = "REPLACE INTO history_block VALUES(?,?)",
+	[SQL_HISTORY_BLOCK_DROP] = "DELETE FROM history_block WHERE block = ?",
+	/* Whether the row has more than ?2 bytes for each record. 256 is HISTORY_BLOCK. */
+	[SQL_HISTORY_BLOCK_EXCEEDS] = "SELECT 1 FROM history_block WHERE block = ?1 AND length(terms) > ?2 * (SELECT"
+				      " count(*) FROM history_record WHERE number BETWEEN ?1 * 256 AND ?1 * 256 + 255)",
+	[SQL_HISTORY_BLOCKS_FROM] = "SELECT block, terms FROM history_block WHERE block >= ? ORDER BY block",
 
 	/* An UPDATE rewrites the index of each column that it sets, even if the value stays the same. */
 	[SQL_AGENT_UPDATE] = "UPDATE agent SET attestation_type = ?3, version = ?4, serial = ?5, not_before = ?6,"

@@ -5,7 +5,7 @@
 #include "base/fault.h"
 #include "base/id.h"
 #include "proto/pb.h"
-#include "store/history.h"
+#include "store/history_index.h"
 #include "store/object.h"
 #include "store/reader.h"
 #include "store/snapshot_token.h"
@@ -14,6 +14,11 @@
 
 /* Reading a row costs one unit of work, and one more for each KiB of its values. */
 enum { STEP_WORK = 500, PAGE_WORK = 50000, PAGE_CHANGES = 1000, PAGE_RECORDS = 2000, PAGE_BYTES = 1 << 20 };
+enum { MATCHES_MAX = 1000 }; /* a scan for more records than this usually fills its page early */
+
+struct match {
+	uint64_t record, change;
+};
 
 struct history_scan {
 	enum code (*step)(struct history_scan *scan, struct err *err);
@@ -27,6 +32,12 @@ struct history_scan {
 	int64_t work;
 	size_t bytes; /* of the reply */
 	bool done;
+
+	/* The scan first collects the matching records with the index. If there are few, it then reads only those. */
+	uint32_t term; /* 0: it is not collecting */
+	bool has_matches;
+	struct match *matches; /* by ascending record */
+	size_t n_matches;
 
 	/* of the current step */
 	struct db *db;
@@ -181,6 +192,72 @@ static enum code match_record(struct history_scan *s, const struct query *q, Pb_
 	return CODE_OK;
 }
 
+/* --- the index --- */
+
+/* The size of a page must not tell a role about hidden records. So the list has only visible ones, and its cost does
+ * not count against the page. */
+static void end_collection(struct history_scan *s, bool is_complete)
+{
+	s->term = 0;
+	s->has_matches = is_complete;
+	s->position = s->after;
+	s->work = s->step_end = 0;
+	if (is_complete)
+		s->floor_state = FLOOR_KNOWN;
+}
+
+static enum code collect_matches(struct history_scan *s, struct err *err)
+{
+	while (may_continue(s)) {
+		Pb__HistoryRecord record;
+		OWN_QUERY q = { 0 };
+		bool row, matches;
+
+		TRY(history_index_skip(s->db, s->term, s->step_end - s->work, &s->position, &s->work, err));
+		TRY(query_first(s->db, SQL_HISTORY_RECORDS_AFTER, CELLS(INT(s->position)), &q, &row, err));
+		if (s->n_matches > MATCHES_MAX || !take_row(s, &q, row)) {
+			end_collection(s, s->n_matches <= MATCHES_MAX);
+			break;
+		}
+		TRY(match_record(s, &q, &record, &matches, err));
+		if (matches)
+			ARENA_PUSH(s->arena, s->matches, s->n_matches,
+				   ((struct match){ record.number, record.change }));
+	}
+	return CODE_OK;
+}
+
+/* Moves `q` to the next record after s->position that may match. `change` is that record's, or 0 for any. */
+static enum code next_record(struct history_scan *s, uint64_t change, struct query *q, bool *row, struct err *err)
+{
+	if (!s->has_matches && q->statement != NULL)
+		return query_step(q, row, err);
+	if (!s->has_matches && change != 0)
+		return query_first(s->db, SQL_HISTORY_RECORDS_OF_CHANGE, CELLS(INT(change), INT(s->position)), q, row,
+				   err);
+	if (!s->has_matches)
+		return query_first(s->db, SQL_HISTORY_RECORDS_AFTER, CELLS(INT(s->position)), q, row, err);
+	*row = false;
+	for (size_t i = 0; i < s->n_matches && !*row; i++) { /* a match may have been pruned since */
+		if (s->matches[i].record <= s->position || (change != 0 && s->matches[i].change != change))
+			continue;
+		query_done(q);
+		TRY(query_first(s->db, SQL_HISTORY_RECORD_GET, CELLS(INT(s->matches[i].record)), q, row, err));
+	}
+	return CODE_OK;
+}
+
+/* No change from the result on, up to s->before, has a matching record. */
+static uint64_t skip_changes(const struct history_scan *s)
+{
+	uint64_t before = s->has_matches ? 0 : s->before;
+
+	for (size_t i = 0; s->has_matches && i < s->n_matches; i++)
+		if (s->matches[i].change < s->before && s->matches[i].change >= before)
+			before = s->matches[i].change + 1;
+	return before;
+}
+
 /* --- one change --- */
 
 /* *out is NULL if the filter excludes the row's change. */
@@ -291,11 +368,7 @@ static enum code step_records(struct history_scan *s, struct err *err)
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	if (s->filter->change != 0)
-		TRY(query_first(s->db, SQL_HISTORY_RECORDS_OF_CHANGE, CELLS(INT(s->filter->change), INT(s->position)),
-				&q, &row, err));
-	else
-		TRY(query_first(s->db, SQL_HISTORY_RECORDS_AFTER, CELLS(INT(s->position)), &q, &row, err));
+	TRY(next_record(s, s->filter->change, &q, &row, err));
 	while (may_continue(s)) {
 		bool is_full = page_is_full(s, out->n_records), matches;
 		uint64_t previous = s->position;
@@ -312,7 +385,7 @@ static enum code step_records(struct history_scan *s, struct err *err)
 				TRY(list_change_of(s, &record, &matches, err));
 			if (matches)
 				TRY(add_record(s, &q, &record, err));
-			TRY(query_step(&q, &row, err));
+			TRY(next_record(s, s->filter->change, &q, &row, err));
 		}
 	}
 	for (size_t i = 0; s->done && i < out->n_changes; i++)
@@ -374,8 +447,7 @@ static enum code count_records(struct history_scan *s, struct err *err)
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_first(s->db, SQL_HISTORY_RECORDS_OF_CHANGE, CELLS(INT(s->current->number), INT(s->position)), &q,
-			&row, err));
+	TRY(next_record(s, s->current->number, &q, &row, err));
 	while (may_continue(s)) {
 		Pb__HistoryRecord record;
 		bool matches;
@@ -388,7 +460,7 @@ static enum code count_records(struct history_scan *s, struct err *err)
 		TRY(match_record(s, &q, &record, &matches, err));
 		if (matches)
 			count_record(s->current, &record, s->scratch);
-		TRY(query_step(&q, &row, err));
+		TRY(next_record(s, s->current->number, &q, &row, err));
 	}
 	return CODE_OK;
 }
@@ -417,7 +489,7 @@ static enum code begin_change(struct history_scan *s, struct err *err)
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_first(s->db, SQL_HISTORY_CHANGES_BEFORE, CELLS(INT(s->before)), &q, &row, err));
+	TRY(query_first(s->db, SQL_HISTORY_CHANGES_BEFORE, CELLS(INT(skip_changes(s))), &q, &row, err));
 	if (!row || (uint64_t)column_int(&q, CHANGE_NUMBER) < s->floor) {
 		s->done = true;
 	} else if (page_is_full(s, s->changes->n_changes)) {
@@ -460,6 +532,7 @@ static struct history_scan *scan_new(const Pb__HistoryFilter *filter, struct his
 
 	s->filter = filter ?: pb_new(&pb__history_filter__descriptor, arena);
 	s->visibility = visibility;
+	s->term = s->filter->change == 0 ? history_index_term(s->filter) : 0;
 	s->after = after < INT64_MAX ? after : INT64_MAX; /* SQLite's integers are signed */
 	s->limit = limit > 0 && limit < max_limit ? limit : max_limit;
 	s->arena = arena;
@@ -531,7 +604,7 @@ enum code view_history_step(struct view *view, struct history_scan *s, bool *don
 			s->state->last_record = first->last_record;
 		else
 			TRY(skip_old_records(s, err));
-		TRY(s->step(s, err));
+		TRY(s->term != 0 ? collect_matches(s, err) : s->step(s, err));
 	}
 	*done = s->done || s->state == NULL;
 	return CODE_OK;

@@ -13,7 +13,7 @@
 
 #define AGENT_PATH "/spire/agent/"
 
-/* The server scans its history for each subject. */
+/* Each subject costs several calls. */
 enum { SUBJECTS_MAX = 8 };
 /* Commands can overlap, so the newest record is not always in the newest change. */
 enum { CHANGES_COMPARED = 8 };
