@@ -2,6 +2,7 @@
 /* Reading bundles, federation relationships and CA journals. */
 #include "store/reader.h"
 #include "store/state.h"
+#include "store/view_federation.h"
 
 enum code view_bundle(struct view *view, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
@@ -135,4 +136,14 @@ enum code view_journals(struct view *view, struct arena *arena, Pb__Journal ***o
 		if (journal != NULL)
 			ARENA_PUSH(arena, *out, *n, journal);
 	}
+}
+
+enum code view_federating_count(struct view *view, const char *td, uint64_t *out, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	TRY(query_first(view->db, SQL_FEDERATES_COUNT, CELLS(TEXT(td)), &q, &row, err));
+	*out = (uint64_t)column_int(&q, 0);
+	return CODE_OK;
 }

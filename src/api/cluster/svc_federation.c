@@ -13,6 +13,7 @@
 #include "federation/health.h"
 #include "federation/refresh.h"
 #include "proto/pb.h"
+#include "store/view_federation.h"
 
 enum { ASK_MS = 1000 };
 
@@ -135,13 +136,8 @@ static enum code add_members(struct call *call, const Pb__ClusterFederationReque
 
 static enum code count_entries(struct view *view, Pb__ClusterFederation *domain, struct err *err)
 {
-	Pb__FederatesWithMatch match = PB__FEDERATES_WITH_MATCH__INIT;
-
-	match.match = PB__FEDERATES_WITH_MATCH__MATCH_BEHAVIOR__MATCH_ANY;
-	match.trust_domains = &domain->trust_domain;
-	match.n_trust_domains = 1;
 	domain->has_entry_count = true;
-	return view_entry_count(view, &(struct entry_filter){ .federates_with = &match }, &domain->entry_count, err);
+	return view_federating_count(view, domain->trust_domain, &domain->entry_count, err);
 }
 
 static enum code read_own(struct call *call, const char *only, bool with_entries, Pb__ClusterFederation *all)
