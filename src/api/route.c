@@ -22,6 +22,7 @@
 #include "entry.pb-c.h"
 #include "entry_checks.pb-c.h"
 #include "exchange.pb-c.h"
+#include "find.pb-c.h"
 #include "health.pb-c.h"
 #include "history.pb-c.h"
 #include "holders.pb-c.h"
@@ -218,6 +219,10 @@ const struct route routes[] = {
 	UNARY(CLUSTER, "Usage", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, cluster_usage, usage_request, usage),
 	UNARY(CLUSTER, "FindClashes", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_NOT, cluster_find_clashes,
 	      find_clashes_request, clashes),
+	READ(CLUSTER, "FindEntries", ADMINS | ROLE(ENTRIES_READ), TCP, AUDIT_CALL, entry_find, find_entries_request,
+	     list_entries_response),
+	READ(CLUSTER, "FindAgents", ADMINS | ROLE(AGENTS_READ), TCP, AUDIT_CALL, agent_find, find_agents_request,
+	     list_agents_response),
 	UNARY(CLUSTER, "CallerRoles", ONLOOKERS | ROLE(ANY_ROLE), TCP, AUDIT_NOT, cluster_caller_roles,
 	      caller_roles_request, caller_roles),
 	UNARY(CLUSTER, "ListAuthorities", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_list_authorities,

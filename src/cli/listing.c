@@ -18,6 +18,8 @@ static const struct list_type {
 } list_types[] = {
 	{ "ListEntries", "entries", "page_token", "next_page_token", "id", 500 },
 	{ "ListAgents", "agents", "page_token", "next_page_token", "id", 1000 },
+	{ "FindEntries", "entries", "page_token", "next_page_token", "id" },
+	{ "FindAgents", "agents", "page_token", "next_page_token", "id" },
 	{ "ListFederatedBundles", "bundles", "page_token", "next_page_token", "trust_domain", 500 },
 	{ "ListFederationRelationships", "federation_relationships", "page_token", "next_page_token", "trust_domain",
 	  500 },

@@ -473,8 +473,8 @@ static enum code open_client(struct reach *reach, int64_t wait_ms, struct client
 
 static bool is_read(const char *method)
 {
-	static const char *const verbs[] = { "Get",          "List",   "Count", "Check",  "Mint",
-					     "SnapshotSave", "Status", "Wait",  "History" };
+	static const char *const verbs[] = { "Get",          "List",   "Count", "Check",   "Mint",
+					     "SnapshotSave", "Status", "Wait",  "History", "Find" };
 	const char *name = strrchr(method, '/') + 1;
 
 	for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++)

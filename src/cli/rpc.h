@@ -139,6 +139,8 @@ static inline void rpc_set_reply(struct rpc rpc, const void *message)
 #define RPC_Holders CLUSTER_API, HoldersRequest, Holders, holders
 #define RPC_Usage CLUSTER_API, UsageRequest, Usage, usage
 #define RPC_FindClashes CLUSTER_API, FindClashesRequest, Clashes, clashes
+#define RPC_FindEntries CLUSTER_API, FindEntriesRequest, ListEntriesResponse, list_entries_response
+#define RPC_FindAgents CLUSTER_API, FindAgentsRequest, ListAgentsResponse, list_agents_response
 #define RPC_ExplainToken CLUSTER_API, ExplainTokenRequest, TokenExplanation, token_explanation
 #define RPC_CallerRoles CLUSTER_API, CallerRolesRequest, CallerRoles, caller_roles
 #define RPC_ListAuthorities CLUSTER_API, ListAuthoritiesRequest, Authorities, authorities

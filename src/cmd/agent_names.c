@@ -5,12 +5,12 @@
 #include "base/id.h"
 #include "cli/listing.h"
 #include "cmd/caller_roles.h"
+#include "cmd/find.h"
 #include "store/codec.h"
-
-#include "agent.pb-c.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { LOOKUP_COST = 200 }; /* a call for one agent takes about as long as listing so many entries */
 enum { LISTED_AGENTS = 8 }; /* so many fit into an error */
@@ -47,26 +47,33 @@ static void note_alias(const struct rows *rows, const Pb__Entry *entry, struct a
 		*row->name = arena_strdup(arena, name);
 }
 
-/* Searches the entries of `parent`, or with NULL all entries. Only one page is in memory at a time. */
-static enum code search_aliases(struct cli *cli, const struct rows *rows, Pb__SPIFFEID *parent, struct err *err)
+/* Only one page is in memory at a time. */
+static enum code read_aliases(struct cli *cli, const struct rows *rows, struct rpc rpc, struct err *err)
 {
-	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
-	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
-	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
 	Pb__ListEntriesResponse *page;
-	struct list_reader list = { cli, RPC(ListEntries, &request, &page) };
+	struct list_reader list = { cli, rpc_with(rpc, rpc.request, &page) };
 
-	mask.spiffe_id = mask.parent_id = mask.selectors = true;
-	filter.by_parent_id = parent;
-	request.filter = &filter;
-	request.output_mask = &mask;
 	while (listing_next(&list, err))
 		note_alias(rows, page->entries[list.index], cli_replies(cli));
 	return listing_end(&list);
 }
 
-/* Looks up each agent, or scans all entries, whichever is cheaper. */
-static enum code find_aliases(struct cli *cli, const struct rows *rows, struct err *err)
+/* Searches the entries of `parent`, or with NULL all entries. */
+static enum code search_aliases(struct cli *cli, const struct rows *rows, Pb__SPIFFEID *parent, struct err *err)
+{
+	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
+
+	mask.spiffe_id = mask.parent_id = mask.selectors = true;
+	filter.by_parent_id = parent;
+	request.filter = &filter;
+	request.output_mask = &mask;
+	return read_aliases(cli, rows, RPC(ListEntries, &request, NULL), err);
+}
+
+/* Without FindEntries: looks up each agent, or scans all entries, whichever is cheaper. */
+static enum code list_aliases(struct cli *cli, const struct rows *rows, struct err *err)
 {
 	Pb__CountEntriesRequest request = PB__COUNT_ENTRIES_REQUEST__INIT;
 	Pb__CountEntriesResponse *entries;
@@ -74,8 +81,6 @@ static enum code find_aliases(struct cli *cli, const struct rows *rows, struct e
 
 	for (size_t i = 0; i < rows->n; i++)
 		n += has_token(&rows->items[i]);
-	if (n == 0)
-		return CODE_OK;
 	TRY(cli_call(cli, RPC(CountEntries, &request, &entries), err));
 	if (n * LOOKUP_COST > (size_t)entries->count)
 		return search_aliases(cli, rows, NULL, err);
@@ -85,10 +90,49 @@ static enum code find_aliases(struct cli *cli, const struct rows *rows, struct e
 	return CODE_OK;
 }
 
+static void add_alias_query(Pb__FindEntriesRequest *request, Pb__SPIFFEID *parent, Pb__Selector **selectors, size_t n,
+			    struct arena *arena)
+{
+	Pb__ListEntriesRequest__Filter *filter = find_add_entry_query(request, arena)->filter;
+
+	filter->by_parent_id = parent;
+	filter->by_selectors = pb_new(&pb__selector_match__descriptor, arena);
+	filter->by_selectors->match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET;
+	filter->by_selectors->selectors = selectors;
+	filter->by_selectors->n_selectors = n;
+}
+
+/* An alias has the agent's ID as its only selector. Its parent is the agent, or with `in_node_entries` the server. */
+static enum code find_aliases(struct cli *cli, const struct rows *rows, bool in_node_entries, struct err *err)
+{
+	Pb__FindEntriesRequest request = PB__FIND_ENTRIES_REQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Selector **ids = arena_alloc(arena, rows->n * sizeof *ids);
+	Pb__SPIFFEID server = PB__SPIFFEID__INIT;
+	size_t n = 0;
+
+	for (const struct row *row = rows->items; row < rows->items + rows->n; row++) {
+		if (!has_token(row) || (*row->name)[0] != '\0')
+			continue;
+		ids[n] = pb_new(&pb__selector__descriptor, arena);
+		ids[n]->type = "spiffe_id";
+		ids[n]->value = row->id;
+		if (!in_node_entries)
+			add_alias_query(&request, row->agent->id, &ids[n], 1, arena);
+		server.trust_domain = row->agent->id->trust_domain;
+		n++;
+	}
+	server.path = "/spire/server";
+	if (in_node_entries)
+		add_alias_query(&request, &server, ids, n, arena);
+	return n > 0 ? read_aliases(cli, rows, RPC(FindEntries, &request, NULL), err) : CODE_OK;
+}
+
 enum code agent_names_fetch(struct cli *cli, Pb__Agent *const *agents, size_t n, const char ***names, struct err *err)
 {
 	struct arena *arena = cli_replies(cli);
 	struct rows rows = { arena_alloc(arena, n * sizeof *rows.items), n };
+	enum code rc = CODE_OK;
 
 	*names = arena_alloc(arena, n * sizeof **names);
 	for (size_t i = 0; i < n; i++) {
@@ -96,7 +140,12 @@ enum code agent_names_fetch(struct cli *cli, Pb__Agent *const *agents, size_t n,
 		rows.items[i] = (struct row){ spiffe_id_text(agents[i]->id, arena), &(*names)[i], agents[i] };
 	}
 	qsort(rows.items, n, sizeof *rows.items, by_id);
-	return find_aliases(cli, &rows, err);
+	for (size_t i = 0; i < n && rc == CODE_OK; i += AGENT_NAMES_MAX) {
+		const struct rows some = { rows.items + i, MIN(n - i, AGENT_NAMES_MAX) };
+
+		rc = find_aliases(cli, &some, false, err) ?: find_aliases(cli, &some, true, err);
+	}
+	return find_is_refused(rc) ? list_aliases(cli, &rows, err) : rc;
 }
 
 const char *agent_name(struct cli *cli, Pb__Agent *agent)
@@ -133,17 +182,78 @@ static bool is_alias_of(const Pb__Entry *entry, const Pb__Agent *agent, const ch
 	return matches == entry->n_selectors;
 }
 
-/* Lists the agents, because GetAgent for each alias would put unused tokens into the server's log. */
+static bool is_attestor_name(const char *name)
+{
+	return name[0] != '\0' && name[0] != '/';
+}
+
+static enum code keep_named(struct cli *cli, struct rpc rpc, const char *name, const Pb__ListEntriesResponse *aliases,
+			    struct named_agents *out, struct err *err)
+{
+	Pb__ListAgentsResponse *page;
+	struct list_reader list = { cli, rpc_with(rpc, rpc.request, &page) };
+
+	while (listing_next(&list, err)) {
+		const Pb__Agent *agent = page->agents[list.index];
+		const char *agent_id = spiffe_id_text(agent->id, list.scratch);
+		bool matches = is_attestor_name(name) && strcmp(agent_name_in_selectors(agent), name) == 0;
+
+		for (size_t i = 0; i < aliases->n_entries && !matches; i++)
+			matches = is_alias_of(aliases->entries[i], agent, agent_id);
+		if (matches)
+			listing_keep(&list, message_copy(agent, cli_replies(cli)));
+	}
+	TRY(listing_end(&list));
+	*out = (struct named_agents){ (Pb__Agent **)list.kept, list.n_kept };
+	return CODE_OK;
+}
+
+/* The agents that have the name from their attestor, or one of the aliases. GetAgent for each alias would put unused
+ * tokens into the server's log. */
+static enum code find_named(struct cli *cli, const char *name, const Pb__ListEntriesResponse *aliases,
+			    struct named_agents *out, struct err *err)
+{
+	Pb__FindAgentsRequest request = PB__FIND_AGENTS_REQUEST__INIT;
+	Pb__ListAgentsRequest all = PB__LIST_AGENTS_REQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+
+	if (is_attestor_name(name))
+		find_add_agent_query(&request, arena)->name = name;
+	for (size_t i = 0; i < aliases->n_entries; i++)
+		if (agent_name_in_alias(aliases->entries[i]) != NULL)
+			find_add_agent_query(&request, arena)->id = aliases->entries[i]->selectors[0]->value;
+		else if (entry_is_for_nodes(aliases->entries[i]))
+			find_add_agents_of(&request, aliases->entries[i], arena);
+	if (request.n_queries <= FIND_MAX) {
+		enum code rc = keep_named(cli, RPC(FindAgents, &request, NULL), name, aliases, out, err);
+
+		if (!find_is_refused(rc))
+			return rc;
+	}
+	return keep_named(cli, RPC(ListAgents, &all, NULL), name, aliases, out, err);
+}
+
+static enum code sees_token_agent(struct cli *cli, bool *out, struct err *err)
+{
+	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
+	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__ListAgentsResponse *page;
+	struct list_reader list = { cli, RPC(ListAgents, &request, &page) };
+
+	filter.by_attestation_type = "join_token";
+	request.filter = &filter;
+	request.page_size = 1;
+	*out = listing_next(&list, err);
+	return listing_end(&list);
+}
+
 enum code agents_named(struct cli *cli, const char *name, struct named_agents *out, struct err *err)
 {
-	Pb__ListAgentsRequest all = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__ListEntriesResponse *aliases = &(Pb__ListEntriesResponse)PB__LIST_ENTRIES_RESPONSE__INIT;
-	Pb__ListAgentsResponse *page;
-	struct list_reader list = { cli, RPC(ListAgents, &all, &page) };
 	struct arena *arena = cli_replies(cli);
 	const char *td, *path = name[0] == '/' ? name : arena_printf(arena, AGENT_NAME_PREFIX "%s", name);
-	bool is_path, hidden, incomplete = false;
 	const struct roles *roles;
+	bool is_path, hidden;
 	struct spiffe_id id;
 
 	TRY(cli_trust_domain(cli, &td, err));
@@ -152,23 +262,11 @@ enum code agents_named(struct cli *cli, const char *name, struct named_agents *o
 	hidden = is_path && !roles_see(roles, PERMIT_ENTRIES_READ, id.text);
 	if (is_path && !hidden)
 		TRY(entries_with_spiffe_id(cli, id.text, &aliases, err));
+	TRY(find_named(cli, name, aliases, out, err));
 	for (size_t i = 0; i < aliases->n_entries; i++)
-		incomplete |= agent_name_in_alias(aliases->entries[i]) != NULL &&
-			      !roles_see(roles, PERMIT_AGENTS_READ, aliases->entries[i]->selectors[0]->value);
-	while (listing_next(&list, err)) {
-		const Pb__Agent *agent = page->agents[list.index];
-		const char *agent_id = spiffe_id_text(agent->id, list.scratch);
-		bool matches = name[0] != '\0' && name[0] != '/' && strcmp(agent_name_in_selectors(agent), name) == 0;
-
-		for (size_t i = 0; i < aliases->n_entries && !matches; i++)
-			matches = is_alias_of(aliases->entries[i], agent, agent_id);
-		if (matches)
-			listing_keep(&list, message_copy(agent, arena));
-		incomplete |= hidden && strcmp(agent->attestation_type, "join_token") == 0;
-	}
-	TRY(listing_end(&list));
-	*out = (struct named_agents){ (Pb__Agent **)list.kept, list.n_kept, incomplete };
-	return CODE_OK;
+		out->incomplete |= agent_name_in_alias(aliases->entries[i]) != NULL &&
+				   !roles_see(roles, PERMIT_AGENTS_READ, aliases->entries[i]->selectors[0]->value);
+	return hidden ? sees_token_agent(cli, &out->incomplete, err) : CODE_OK; /* any of them may have the alias */
 }
 
 enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, struct err *err)
@@ -198,17 +296,10 @@ enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, s
 static enum code check_alias_is_unique(struct cli *cli, const char *name, const Pb__ListEntriesResponse *aliases,
 				       struct err *err)
 {
-	Pb__CountAgentsRequest__Filter filter = PB__COUNT_AGENTS_REQUEST__FILTER__INIT;
-	Pb__CountAgentsRequest request = PB__COUNT_AGENTS_REQUEST__INIT;
-	Pb__CountAgentsResponse *all, *with_token;
-	struct named_agents found = { 0 };
+	static const Pb__ListEntriesResponse none = PB__LIST_ENTRIES_RESPONSE__INIT;
+	struct named_agents found;
 
-	TRY(cli_call(cli, RPC(CountAgents, &request, &all), err));
-	filter.by_attestation_type = "join_token";
-	request.filter = &filter;
-	TRY(cli_call(cli, RPC(CountAgents, &request, &with_token), err));
-	if (all->count != with_token->count) /* this reads all agents */
-		TRY(agents_named(cli, name, &found, err));
+	TRY(find_named(cli, name, &none, &found, err));
 	for (size_t i = 0; i < found.n; i++) {
 		const char *id = spiffe_id_text(found.items[i]->id, cli_replies(cli));
 		bool is_excused = found.items[i]->banned;

@@ -10,7 +10,7 @@
 
 /* An agent's name comes from its attestor's selectors, or from the oldest alias of its join token: "web1" for
  * /host/web1, and otherwise the alias's path. Names are not unique, and "" means no name. Print them with `printable`.
- * These functions use only SPIRE's API, and their results are in cli_replies. */
+ * These functions also work with SPIRE, and their results are in cli_replies. */
 
 static inline bool agent_is_name(const char *text)
 {
@@ -19,7 +19,7 @@ static inline bool agent_is_name(const char *text)
 
 /* (*names)[i] is the name of agents[i]. *names is also set on failure, and then lacks the names from aliases. */
 enum code agent_names_fetch(struct cli *cli, Pb__Agent *const *agents, size_t n, const char ***names, struct err *err);
-enum { AGENT_NAMES_MAX = 1000 }; /* only a table names more agents, because that can mean reading all entries */
+enum { AGENT_NAMES_MAX = 1000 }; /* so many are named in one call, and only a table names more agents than that */
 const char *agent_name(struct cli *cli, Pb__Agent *agent); /* ignores errors */
 
 struct named_agents {

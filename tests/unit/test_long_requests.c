@@ -194,6 +194,11 @@ static const struct row rows[] = {
 	{ "Cluster.Usage", "entry_ids", "=e#", "" },
 	ENTRY_ROWS("Cluster.FindClashes", "e#"),
 	{ "Cluster.FindClashes", "removed", "=e#", ENTRY("entries", "e") },
+	{ "Cluster.FindEntries", "queries", ".id_prefix=e#", "" },
+	{ "Cluster.FindEntries", "queries.filter.by_selectors.selectors", SELECTOR, "" },
+	{ "Cluster.FindEntries", "queries.filter.by_federates_with.trust_domains", "=td#", "" },
+	{ "Cluster.FindAgents", "queries", ".name=n#", "" },
+	{ "Cluster.FindAgents", "queries.selectors", SELECTOR, "" },
 	{ "Cluster.Pods", "entry_ids", "=e#", "" },
 	{ "Cluster.RetireAuthorities", "ids", "=a#", "" },
 	/* The harness has no istio {} block, so this row covers the decoder only. */

@@ -17,9 +17,10 @@ static struct err err;
 static const struct {
 	const char *permissions, *methods;
 } decisions[] = {
-	{ ENTRY_READERS, "CountEntries ListEntries GetEntry ExplainToken FindClashes Usage Holders CheckParent" },
+	{ ENTRY_READERS, "CountEntries ListEntries GetEntry ExplainToken FindClashes Usage Holders CheckParent "
+			 "FindEntries" },
 	{ "entries:write", "BatchCreateEntry BatchUpdateEntry BatchDeleteEntry" },
-	{ AGENT_READERS, "CountAgents ListAgents GetAgent AgentContacts" },
+	{ AGENT_READERS, "CountAgents ListAgents GetAgent AgentContacts FindAgents" },
 	{ "agents:write", "DeleteAgent BanAgent" },
 	{ "tokens", "CreateJoinToken" },
 	{ "mint", "MintX509SVID MintJWTSVID" },

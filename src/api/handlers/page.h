@@ -16,6 +16,7 @@ struct list_page {
 	uint64_t after;  /* the row number in the request's token */
 	size_t limit;    /* of rows; 0: the client wants the whole list */
 	uint64_t last;   /* the number of the last row; the handler sets it for a row that it hides */
+	size_t n_rows;
 	struct buf *out;
 	bool is_full;
 };
@@ -27,5 +28,10 @@ enum code page_add(struct list_page *page, uint64_t row, struct span item, struc
 enum code page_add_message(struct list_page *page, uint64_t row, const void *item, struct err *err);
 /* `rc` is the result of that walk. An error becomes "failed to list WHAT". */
 enum code page_end(struct list_page *page, enum code rc, const char *what);
+
+/* Adds at most page->limit rows above page->after that match the query with this index. */
+typedef enum code page_query_fn(struct list_page *page, struct view *view, size_t index, void *ctx);
+/* In place of page_begin and page_end, for the requests of find.proto. Other calls can run between two queries. */
+enum code page_run_queries(struct list_page *page, size_t n, const char *token, page_query_fn *query, void *ctx);
 
 #endif

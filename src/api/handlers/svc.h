@@ -4,20 +4,22 @@
 
 #include "api/call/call.h"
 
-/* The handlers behind the rows of route.c. A unary one gets the decoded message of its row and an answer to fill, both in the
- * call's arena; a stream talks by call_recv and call_send. Not CODE_OK: what stands in call->err is what the client sees. */
+/* The handlers of the rows of route.c. A unary handler gets the decoded request and a reply to fill, both in the call's
+ * arena. A stream handler uses call_recv and call_send. After a failure, the client sees the text in call->err. */
 
 /* svc_agent.c */
-unary_handler agent_count, agent_list, agent_get, agent_delete, agent_ban, agent_renew, agent_create_join_token, agent_post_status;
+unary_handler agent_count, agent_list, agent_find, agent_get, agent_delete, agent_ban, agent_renew,
+	agent_create_join_token, agent_post_status;
 stream_handler agent_attest;
 
 /* svc_bundle.c */
 unary_handler bundle_count, bundle_get_own, bundle_get_ca_handover, bundle_append, bundle_publish_jwt;
-unary_handler bundle_list_federated, bundle_get_federated, bundle_create_federated, bundle_update_federated, bundle_set_federated,
-	bundle_delete_federated;
+unary_handler bundle_list_federated, bundle_get_federated, bundle_create_federated, bundle_update_federated,
+	bundle_set_federated, bundle_delete_federated;
 
 /* svc_entry.c */
-unary_handler entry_count, entry_list, entry_get, entry_batch_create, entry_batch_update, entry_batch_delete, entry_get_authorized;
+unary_handler entry_count, entry_list, entry_find, entry_get, entry_batch_create, entry_batch_update,
+	entry_batch_delete, entry_get_authorized;
 stream_handler entry_sync_authorized;
 
 /* svc_svid.c */
@@ -34,8 +36,10 @@ unary_handler istio_create_certificate;
 unary_handler td_list, td_get, td_create, td_update, td_delete, td_refresh;
 
 /* svc_authority.c */
-unary_handler authority_get_jwt, authority_prepare_jwt, authority_activate_jwt, authority_taint_jwt, authority_revoke_jwt;
-unary_handler authority_get_x509, authority_prepare_x509, authority_activate_x509, authority_taint_x509, authority_revoke_x509;
+unary_handler authority_get_jwt, authority_prepare_jwt, authority_activate_jwt, authority_taint_jwt,
+	authority_revoke_jwt;
+unary_handler authority_get_x509, authority_prepare_x509, authority_activate_x509, authority_taint_x509,
+	authority_revoke_x509;
 unary_handler authority_taint_x509_upstream, authority_revoke_x509_upstream;
 
 /* svc_debug.c, svc_logger.c, svc_health.c */

@@ -10,6 +10,7 @@
 #include "api/handlers/role_warning.h"
 #include "api/handlers/svc.h"
 #include "base/rand.h"
+#include "find.pb-c.h"
 #include "proto/entry_fields.h"
 #include "proto/pb.h"
 #include "store/role.h"
@@ -83,6 +84,25 @@ enum code entry_list(struct call *call, const void *request, void *reply __attri
 	TRY(call_view(call, &view));
 	return page_end(&page, view_entries(view, &filter, page.after, page.limit, list_one, &page, call->err),
 			"entries");
+}
+
+static enum code run_query(struct list_page *page, struct view *view, size_t index, void *queries)
+{
+	const Pb__EntryQuery *query = ((Pb__EntryQuery **)queries)[index];
+	struct err *err = page->call->err;
+	struct entry_filter filter;
+
+	TRY(entry_filter_from_proto(page->call, query->filter, "list", &filter, err));
+	filter.id_prefix = query->id_prefix;
+	return view_entries(view, &filter, page->after, page->limit, list_one, page, err);
+}
+
+enum code entry_find(struct call *call, const void *request, void *reply __attribute__((unused)))
+{
+	const Pb__FindEntriesRequest *req = request;
+	struct list_page page = { call, (uint32_t)MASK_ALL };
+
+	return page_run_queries(&page, req->n_queries, req->page_token, run_query, req->queries);
 }
 
 /* --- writing --- */

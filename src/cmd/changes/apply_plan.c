@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The server's entries are read page by page, and only those that the plan needs are kept. The pages are no snapshot.
- * That is safe, because each write names the content that it expects. */
+/* A plan needs the entries of its set, and the other entries that are similar to its new ones. The server finds both.
+ * If it cannot, all entries are read page by page, and only those are kept. The reads are no snapshot. That is safe,
+ * because each write names the content that it expects. */
 #include "cmd/changes/apply_plan.h"
 
 #include "base/clock.h"
@@ -12,6 +13,7 @@
 #include "cmd/changes/plan_order.h"
 #include "cmd/changes/withdrawal.h"
 #include "cmd/explain/federation_warnings.h"
+#include "cmd/find.h"
 #include "cmd/input/entry_set.h"
 #include "grpc/metadata.h"
 #include "store/codec.h"
@@ -80,6 +82,7 @@ struct comparison {
 	const struct apply_rules *rules;
 	struct plan *plan;
 	struct prune_count *count;
+	int64_t now_s;
 	struct match *matches;        /* one for each desired entry */
 	struct similar_index similar; /* of the desired entries; built on first use */
 	struct extra_entry **extras;  /* only those that are in the set or similar */
@@ -123,22 +126,94 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 	listing_keep(list, arena_memdup(arena, &extra, sizeof extra));
 }
 
+/* Whether the plan gives the entry a new SPIFFE ID, parent or selectors, which no other entry may have. */
+static bool takes_new_place(const struct comparison *c, const struct desired_entry *wanted)
+{
+	const struct match *match = &c->matches[wanted - c->desired->entries];
+
+	if (!match->exists)
+		return !entry_has_expired(wanted->entry, c->now_s);
+	return match->differing != NULL && !entries_are_similar(match->differing, wanted->entry);
+}
+
+enum owner_filter { ANY_OWNER, IN_SET, OUTSIDE_SET };
+
+static enum code compare_list(struct cli *cli, struct comparison *c, struct rpc rpc, enum owner_filter only,
+			      struct err *err)
+{
+	struct list_reader list = { cli, rpc, "Comparing with the server", confirmed_read, "entries" };
+	Pb__ListEntriesResponse *page;
+
+	list.rpc.reply = &page;
+	while (listing_next(&list, err)) {
+		const Pb__Entry *entry = page->entries[list.index];
+
+		if (only == ANY_OWNER || (only == IN_SET) == (set_entry_name(c->plan->set, entry->id) != NULL))
+			compare_stored(c, entry, &list);
+	}
+	TRY(listing_end(&list));
+	for (size_t i = 0; i < list.n_kept; i++)
+		ARENA_PUSH(c->plan->arena, c->extras, c->n_extras, list.kept[i]);
+	return CODE_OK;
+}
+
+static int by_path(const void *a, const void *b)
+{
+	return strcmp((*(Pb__Entry *const *)a)->spiffe_id->path, (*(Pb__Entry *const *)b)->spiffe_id->path);
+}
+
+/* A query costs as much as its SPIFFE ID has entries, so new entries with one SPIFFE ID share a query. */
+static void add_similar_queries(const struct comparison *c, Pb__FindEntriesRequest *request, struct arena *arena)
+{
+	const Pb__Entry **new = arena_alloc(arena, c->desired->n_entries * sizeof *new);
+	Pb__ListEntriesRequest__Filter *filter = NULL;
+	size_t n = 0;
+
+	for (size_t i = 0; i < c->desired->n_entries; i++)
+		if (takes_new_place(c, &c->desired->entries[i]))
+			new[n++] = c->desired->entries[i].entry;
+	qsort(new, n, sizeof *new, by_path);
+	for (size_t i = 0; i < n; i++) {
+		if (i > 0 && by_path(&new[i - 1], &new[i]) == 0) {
+			filter->by_parent_id = NULL;
+			continue;
+		}
+		filter = find_add_entry_query(request, arena)->filter;
+		filter->by_spiffe_id = new[i]->spiffe_id;
+		filter->by_parent_id = new[i]->parent_id;
+	}
+}
+
+static enum code find_entries(struct cli *cli, struct comparison *c, struct err *err)
+{
+	Pb__FindEntriesRequest set = PB__FIND_ENTRIES_REQUEST__INIT, similar = PB__FIND_ENTRIES_REQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+
+	find_add_entry_query(&set, arena)->id_prefix = set_entry_id(c->plan->set, "", arena);
+	TRY(compare_list(cli, c, RPC(FindEntries, &set, NULL), IN_SET, err));
+	add_similar_queries(c, &similar, arena);
+	return similar.n_queries > 0 ? compare_list(cli, c, RPC(FindEntries, &similar, NULL), OUTSIDE_SET, err)
+				     : CODE_OK;
+}
+
 static enum code read_entries(struct cli *cli, struct comparison *c, struct err *err)
 {
-	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
-	Pb__ListEntriesResponse *page;
-	struct list_reader list = { cli, RPC(ListEntries, &request, &page), "Comparing with the server", confirmed_read,
-				    "entries" };
+	Pb__ListEntriesRequest all = PB__LIST_ENTRIES_REQUEST__INIT;
 
 	for (size_t i = 0; i < c->desired->n_entries && c->rules->prune; i++)
 		ARENA_PUSH(c->plan->arena, c->paths.items, c->paths.n, c->desired->entries[i].entry->spiffe_id->path);
 	c->paths.n = strings_sort_unique(c->paths.items, c->paths.n);
-	while (listing_next(&list, err))
-		compare_stored(c, page->entries[list.index], &list);
-	TRY(listing_end(&list));
-	c->extras = (struct extra_entry **)list.kept;
-	c->n_extras = list.n_kept;
-	return CODE_OK;
+	if (c->desired->n_entries <= FIND_MAX) {
+		enum code rc = find_entries(cli, c, err);
+
+		if (!find_is_refused(rc))
+			return rc;
+		memset(c->matches, 0, c->desired->n_entries * sizeof *c->matches);
+		*c->count = (struct prune_count){ 0 };
+		c->n_extras = 0;
+		c->extras = NULL;
+	}
+	return compare_list(cli, c, RPC(ListEntries, &all, NULL), ANY_OWNER, err);
 }
 
 static const char *conflict_text(const struct comparison *c, const Pb__Entry *similar)
@@ -151,16 +226,6 @@ static const char *conflict_text(const struct comparison *c, const Pb__Entry *si
 	else if (set != NULL)
 		remedy = arena_printf(arena, "Pass -adopt to take it from the set '%s'", set);
 	return arena_printf(arena, "entry '%s' has the same SPIFFE ID, parent and selectors. %s", similar->id, remedy);
-}
-
-/* Whether the plan gives the entry a new SPIFFE ID, parent or selectors, which no other entry may have. */
-static bool takes_new_place(const struct comparison *c, const struct desired_entry *wanted, int64_t now_s)
-{
-	const struct match *match = &c->matches[wanted - c->desired->entries];
-
-	if (!match->exists)
-		return !entry_has_expired(wanted->entry, now_s);
-	return match->differing != NULL && !entries_are_similar(match->differing, wanted->entry);
 }
 
 /* Whether the files only give the set's only entry a new name and SPIFFE ID. Its workloads then keep an identity. */
@@ -185,11 +250,11 @@ static void plan_kept_entry(struct plan *plan, const Pb__Entry *entry)
 }
 
 /* Adds the deletions, and sets conflicts[i] to an entry that is in the way of the desired entry i. */
-static void plan_extra_entries(struct comparison *c, int64_t now_s, const Pb__Entry **conflicts)
+static void plan_extra_entries(struct comparison *c, const Pb__Entry **conflicts)
 {
 	for (size_t i = 0; i < c->n_extras; i++) {
 		const struct extra_entry *s = c->extras[i];
-		bool in_the_way = s->similar != NULL && takes_new_place(c, s->similar, now_s);
+		bool in_the_way = s->similar != NULL && takes_new_place(c, s->similar);
 
 		if (s->pruned || (in_the_way && c->rules->adopt))
 			plan_add(c->plan,
@@ -207,10 +272,9 @@ static void plan_entries(struct comparison *c)
 {
 	struct arena *arena = c->plan->arena;
 	const Pb__Entry **conflicts = arena_zalloc(arena, c->desired->n_entries * sizeof *conflicts);
-	int64_t now_s = clock_wall_s();
 	char when[GO_TIME_MAX];
 
-	plan_extra_entries(c, now_s, conflicts);
+	plan_extra_entries(c, conflicts);
 	for (size_t i = 0; i < c->desired->n_entries; i++) {
 		const struct desired_entry *wanted = &c->desired->entries[i];
 		const struct match *match = &c->matches[i];
@@ -225,7 +289,7 @@ static void plan_entries(struct comparison *c)
 		if (conflicts[i] != NULL) {
 			plan_set_problem(&step, PB__WRITE_PROBLEM__CAUSE__SIMILAR, conflicts[i]->id,
 					 conflict_text(c, conflicts[i]));
-		} else if (!match->exists && entry_has_expired(wanted->entry, now_s)) {
+		} else if (!match->exists && entry_has_expired(wanted->entry, c->now_s)) {
 			/* The server would delete it again. */
 			step.state = STEP_SKIPPED;
 			step.problem = arena_printf(arena, "it expired at %s",
@@ -362,7 +426,7 @@ static enum code plan_relationships(struct cli *cli, const struct desired *desir
 enum code apply_plan(struct cli *cli, const struct desired *desired, const struct apply_rules *rules, struct plan *plan,
 		     struct apply_counts *counts, struct err *err)
 {
-	struct comparison c = { desired, rules, plan, &counts->entries };
+	struct comparison c = { desired, rules, plan, &counts->entries, clock_wall_s() };
 	enum code rc;
 
 	*counts = (struct apply_counts){ 0 };

@@ -4,14 +4,13 @@
 
 #include "base/string_list.h"
 #include "cli/listing.h"
+#include "cmd/find.h"
 #include "cmd/history_client.h"
 #include "cmd/history_net.h"
 #include "cmd/history_point.h"
 #include "cmd/input/entry_set.h"
 #include "store/codec.h"
 #include "store/store.h"
-
-#include "agent.pb-c.h"
 
 #include <inttypes.h>
 
@@ -21,7 +20,7 @@ struct undo {
 	struct object_histories objects;
 	const Pb__HistoryStatus *status;
 
-	const char **agents; /* the sorted paths of the join token agents; read for the first alias */
+	const char **agents; /* sorted paths, with those of the aliases' attested agents; read for the first alias */
 	size_t n_agents;
 	bool has_agents, agents_denied;
 };
@@ -33,19 +32,37 @@ static bool is_token_alias(const Pb__ObjectValue *value)
 	return value != NULL && value->entry != NULL && entry_is_token_alias(value->entry);
 }
 
-static enum code fetch_token_agents(struct undo *u, struct err *err)
+static enum code read_token_agents(const struct undo *u, Pb__ListAgentsResponse **out, struct err *err)
 {
+	Pb__FindAgentsRequest of_aliases = PB__FIND_AGENTS_REQUEST__INIT;
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
 	Pb__AgentMask only_id = PB__AGENT_MASK__INIT;
-	Pb__ListAgentsResponse *all;
-	enum code rc;
 
-	u->has_agents = true;
+	for (size_t i = 0; i < u->objects.n; i++) {
+		const Pb__ObjectValue *restored = u->objects.items[i].first->before;
+
+		if (is_token_alias(restored))
+			find_add_agent_query(&of_aliases, u->plan->arena)->id = restored->entry->selectors[0]->value;
+	}
+	if (of_aliases.n_queries <= FIND_MAX) {
+		enum code rc = listing_read(u->cli, RPC(FindAgents, &of_aliases, out), err);
+
+		if (!find_is_refused(rc))
+			return rc;
+	}
 	filter.by_attestation_type = "join_token";
 	request.filter = &filter;
 	request.output_mask = &only_id;
-	rc = listing_read(u->cli, RPC(ListAgents, &request, &all), err);
+	return listing_read(u->cli, RPC(ListAgents, &request, out), err);
+}
+
+static enum code fetch_token_agents(struct undo *u, struct err *err)
+{
+	Pb__ListAgentsResponse *all;
+	enum code rc = read_token_agents(u, &all, err);
+
+	u->has_agents = true;
 	u->agents_denied = rc == CODE_PERMISSION_DENIED;
 	if (rc != CODE_OK)
 		return u->agents_denied ? CODE_OK : err_wrap(err, rc, "cannot list the agents");

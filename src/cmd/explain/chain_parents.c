@@ -341,6 +341,8 @@ enum code chain_climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth
 	}
 	chain->parents[depth] = parent;
 	for (size_t i = 0; i < above->n_entries; i++) {
+		if (i == LOOKUP_MANY)
+			lookups_prefetch_agents(chain->lookups, above->entries + i, above->n_entries - i);
 		chain->n = from;
 		TRY(climb_by(chain, above->entries[i], depth, err));
 		if (last_link(chain) <= LINK_NOTE && above->n_entries > 1 && chain->agent == NULL)

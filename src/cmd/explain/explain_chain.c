@@ -20,7 +20,6 @@
 #include "registrar/registrar.h"
 #include "store/codec.h"
 
-#include "bundle.pb-c.h"
 #include "store/object.h"
 
 #include <ctype.h>
@@ -81,16 +80,13 @@ static void put_next(struct buf *out, const Pb__ClusterFederation *looks)
 }
 
 /* Reports when the bundle was last refreshed, and any failure since. SPIRE lacks the call. */
-static enum code look_at_refresh(struct chain *chain, const char *td, struct err *err)
+static enum code look_at_refresh(struct chain *chain, const char *td, bool is_one_of_many, struct err *err)
 {
-	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
-	Pb__ClusterFederation *looks;
+	const Pb__ClusterFederation *looks;
 	char time[GO_TIME_MAX];
 	OWN_BUF text = { 0 };
-	enum code rc;
+	enum code rc = lookup_federation(chain->lookups, td, is_one_of_many, &looks, err);
 
-	request.trust_domain = td;
-	rc = lookup_call(chain->lookups, RPC(Federation, &request, &looks), err);
 	if (is_unavailable(rc))
 		return CODE_OK;
 	TRY(rc);
@@ -121,20 +117,20 @@ static enum code look_at_refresh(struct chain *chain, const char *td, struct err
 /* A missing bundle does not prevent the SVID, so the steps are at most notes. */
 static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
+	bool has_many = entry->n_federates_with >= LOOKUP_MANY;
+
 	for (size_t i = 0; i < entry->n_federates_with; i++) {
-		Pb__GetFederatedBundleRequest request = PB__GET_FEDERATED_BUNDLE_REQUEST__INIT;
 		const char *td = entry->federates_with[i];
-		Pb__Bundle *bundle;
+		const Pb__Bundle *bundle;
 		enum code rc;
 
-		request.trust_domain = td;
 		check_part(chain, EXPLAIN_BUNDLE, td, NULL);
 		if (!roles_see(chain->roles, PERMIT_FEDERATION_READ, td)) {
 			SAY(chain, LINK_NOTE, "%s cannot see the bundle of %s",
 			    caller_roles_text(chain->roles, chain->cli->arena), td);
 			continue;
 		}
-		rc = lookup_call(chain->lookups, RPC(GetFederatedBundle, &request, &bundle), err);
+		rc = lookup_bundle(chain->lookups, td, has_many, &bundle, err);
 		if (rc == CODE_NOT_FOUND) {
 			SAY(chain, LINK_NOTE,
 			    "the bundle of %s is missing, so the workload cannot verify that trust domain", td);
@@ -149,7 +145,7 @@ static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry,
 			SAY(chain, LINK_OK, "the bundle of %s is present, with %zu X.509 and %zu JWT authorities", td,
 			    bundle->n_x509_authorities, bundle->n_jwt_authorities);
 		}
-		TRY(look_at_refresh(chain, td, err));
+		TRY(look_at_refresh(chain, td, has_many, err));
 	}
 	return CODE_OK;
 }
@@ -419,6 +415,7 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 	TRY(read_question(&chain, question, &id, err));
 	TRY(resolve_agent(&chain, err));
 	TRY(find_entries(&chain, id, &found, err));
+	lookups_prefetch_parents(&lookups, found->entries, found->n_entries);
 	chain_prepare_use(&chain, found);
 	result.spiffe_id = id_text(&chain, id);
 	result.chains = arena_alloc(cli->arena, (found->n_entries + 1) * sizeof *result.chains);

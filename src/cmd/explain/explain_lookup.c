@@ -2,16 +2,23 @@
 #include "cmd/explain/explain_lookup.h"
 
 #include "base/clock.h"
+#include "base/id.h"
+#include "base/string_list.h"
 #include "cli/guess.h"
 #include "cli/listing.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
+#include "cmd/find.h"
 #include "cmd/input/entry_set.h"
+#include "federation/health.h"
 #include "proto/pb.h"
 #include "store/codec.h"
 
+#include "bundle.pb-c.h"
+
 #include <search.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
 	AGENTS_MAX = 200,
@@ -160,18 +167,26 @@ void lookups_set_entries(struct lookups *lookups, Pb__Entry *const *entries, siz
 		lookups_plan(lookups, NULL, entries[i]);
 }
 
-void lookups_set_agents(struct lookups *lookups, Pb__Agent *const *agents, size_t n)
+static void index_agents(struct lookups *lookups, Pb__Agent *const *agents, size_t n)
 {
-	lookups->has_all_agents = lookups->lacks_contacts = true;
 	for (size_t i = 0; i < n; i++) {
 		const Pb__Agent *agent = agents[i];
+		struct group *same_id = group_of(lookups, "agent", agent->id->path, agent->id->trust_domain);
 
-		group_add(lookups, group_of(lookups, "agent", agent->id->path, agent->id->trust_domain), agent);
+		if (same_id->n > 0)
+			continue;
+		group_add(lookups, same_id, agent);
 		for (size_t k = 0; k < agent->n_selectors; k++)
 			group_add(lookups,
 				  group_of(lookups, "selector", agent->selectors[k]->type, agent->selectors[k]->value),
 				  agent);
 	}
+}
+
+void lookups_set_agents(struct lookups *lookups, Pb__Agent *const *agents, size_t n)
+{
+	lookups->has_all_agents = lookups->lacks_contacts = true;
+	index_agents(lookups, agents, n);
 }
 
 /* --- entries and agents --- */
@@ -245,6 +260,102 @@ enum code lookups_preload(struct lookups *lookups, size_t max, size_t max_agents
 	return CODE_OK;
 }
 
+/* --- many objects in one call --- */
+
+/* Whether the indexes have the entries or the agent with a SPIFFE ID, or the agents with some selectors. */
+static bool is_prefetched(struct lookups *lookups, const char *kind, const char *key)
+{
+	return group_of(lookups, "prefetched", kind, key)->n > 0;
+}
+
+static void set_prefetched(struct lookups *lookups, const char *kind, struct strings keys)
+{
+	for (size_t i = 0; i < keys.n; i++)
+		group_add(lookups, group_of(lookups, "prefetched", kind, keys.items[i]), keys.items[i]);
+}
+
+static const char *selectors_key(const Pb__Entry *entry, struct arena *arena)
+{
+	OWN_BUF key = { 0 };
+
+	for (size_t i = 0; i < entry->n_selectors; i++)
+		buf_printf(&key, "%s:%zu:%s", entry->selectors[i]->type, strlen(entry->selectors[i]->value),
+			   entry->selectors[i]->value);
+	return arena_strdup(arena, buf_text(&key));
+}
+
+static bool prefetch(struct lookups *lookups, struct rpc rpc, size_t n_queries)
+{
+	struct list_reader list = { lookups->cli, rpc, NULL, fetch_cached, lookups };
+
+	return n_queries >= LOOKUP_MANY && listing_collect(&list, &(struct err){ 0 }) == CODE_OK;
+}
+
+void lookups_prefetch_agents(struct lookups *lookups, Pb__Entry *const *entries, size_t n)
+{
+	Pb__FindAgentsRequest request = PB__FIND_AGENTS_REQUEST__INIT;
+	struct arena *arena = lookups->cli->arena;
+	struct strings ids = { 0 }, selectors = { 0 };
+	Pb__ListAgentsResponse *found;
+
+	if (lookups->has_all_agents || !caller_may(lookups->roles, PERMIT_AGENTS_READ))
+		return;
+	for (size_t i = 0; i < n && ids.n + selectors.n < FIND_MAX; i++) {
+		if (entry_is_for_nodes(entries[i])) {
+			find_add_agents_of(&request, entries[i], arena);
+			ARENA_PUSH(arena, selectors.items, selectors.n, selectors_key(entries[i], arena));
+		} else if (id_path_is_reserved(entries[i]->parent_id->path)) {
+			ARENA_PUSH(arena, ids.items, ids.n, spiffe_id_text(entries[i]->parent_id, arena));
+		}
+	}
+	ids.n = strings_sort_unique(ids.items, ids.n);
+	for (size_t i = 0; i < ids.n; i++)
+		find_add_agent_query(&request, arena)->id = ids.items[i];
+	if (!prefetch(lookups, RPC(FindAgents, &request, &found), request.n_queries))
+		return;
+	index_agents(lookups, found->agents, found->n_agents);
+	set_prefetched(lookups, "agent", ids);
+	set_prefetched(lookups, "selectors", selectors);
+}
+
+void lookups_prefetch_parents(struct lookups *lookups, Pb__Entry *const *entries, size_t n)
+{
+	Pb__FindEntriesRequest request = PB__FIND_ENTRIES_REQUEST__INIT;
+	struct arena *arena = lookups->cli->arena;
+	Pb__ListEntriesResponse *found = &(Pb__ListEntriesResponse)PB__LIST_ENTRIES_RESPONSE__INIT, *reply;
+	struct strings paths = { 0 };
+	struct group all = { 0 };
+
+	for (size_t i = 0; i < n; i++) {
+		group_add(lookups, &all, entries[i]);
+		if (entries[i]->parent_id->path[0] != '\0' && !id_path_is_reserved(entries[i]->parent_id->path))
+			ARENA_PUSH(arena, paths.items, paths.n, entries[i]->parent_id->path);
+	}
+	paths.n = strings_sort_unique(paths.items, paths.n);
+	paths.n = MIN(paths.n, FIND_MAX);
+	for (size_t i = 0; i < paths.n; i++) {
+		Pb__SPIFFEID *id = pb_new(&pb__spiffeid__descriptor, arena);
+
+		id->trust_domain = lookups->td;
+		id->path = paths.items[i];
+		find_add_entry_query(&request, arena)->filter->by_spiffe_id = id;
+	}
+	if (prefetch(lookups, RPC(FindEntries, &request, &reply), request.n_queries)) {
+		found = reply;
+		set_prefetched(lookups, "entries", paths);
+	}
+	for (size_t i = 0; i < found->n_entries; i++) {
+		struct group *same_id = group_of(lookups, "added", found->entries[i]->spiffe_id->path, "");
+
+		group_add(lookups, same_id, found->entries[i]);
+		if (same_id->n <= LOOKUP_MANY) /* an alias can have thousands of agents, and one of them is enough */
+			group_add(lookups, &all, found->entries[i]);
+	}
+	lookups_prefetch_agents(lookups, (Pb__Entry *const *)all.items, all.n);
+}
+
+/* --- single objects --- */
+
 enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,
 			 struct err *err)
 {
@@ -265,7 +376,7 @@ enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const 
 	}
 	filter.by_spiffe_id = &by;
 	request.filter = &filter;
-	if (!lookups->has_all_entries)
+	if (!lookups->has_all_entries && !is_prefetched(lookups, "entries", id->path))
 		TRY(listing_collect(&list, err));
 	found = group_of(lookups, "added", id->path, "");
 	for (size_t i = 0; all != NULL && i < all->n_entries; i++)
@@ -306,11 +417,8 @@ static enum code list_token_agents(struct lookups *lookups, struct err *err)
 
 	filter.by_attestation_type = "join_token";
 	request.filter = &filter;
-	while (listing_next(&list, err)) {
-		const Pb__Agent *agent = page->agents[list.index];
-
-		group_add(lookups, group_of(lookups, "agent", agent->id->path, agent->id->trust_domain), agent);
-	}
+	while (listing_next(&list, err))
+		index_agents(lookups, &page->agents[list.index], 1);
 	TRY(listing_end(&list));
 	lookups->has_token_agents = true;
 	return CODE_OK;
@@ -319,7 +427,9 @@ static enum code list_token_agents(struct lookups *lookups, struct err *err)
 enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__Agent **out, struct err *err)
 {
 	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
-	enum token_state state = lookups->has_all_agents ? TOKEN_UNKNOWN : token_state_of(lookups, id);
+	bool is_known =
+		lookups->has_all_agents || is_prefetched(lookups, "agent", spiffe_id_text(id, lookups->cli->arena));
+	enum token_state state = is_known ? TOKEN_UNKNOWN : token_state_of(lookups, id);
 	Pb__SPIFFEID asked = *id;
 	enum code rc;
 
@@ -329,7 +439,7 @@ enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb
 	if (state == TOKEN_UNKNOWN) {
 		const struct group *found = group_of(lookups, "agent", id->path, id->trust_domain);
 
-		if (!lookups->has_all_agents && !lookups->has_token_agents)
+		if (!is_known && !lookups->has_token_agents)
 			TRY(list_token_agents(lookups, err));
 		*out = found->n > 0 ? found->items[0] : NULL;
 		return CODE_OK;
@@ -374,9 +484,11 @@ enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__SelectorMatch match = PB__SELECTOR_MATCH__INIT;
 	struct list_reader list = { lookups->cli, RPC(ListAgents, &request, &page), NULL, fetch_cached, lookups };
+	bool is_known = lookups->has_all_agents ||
+			is_prefetched(lookups, "selectors", selectors_key(alias, lookups->cli->arena));
 	Pb__Agent **absent = NULL;
 
-	if (lookups->has_all_agents)
+	if (is_known)
 		list.fetch = fetch_matching;
 	match.match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUPERSET;
 	match.selectors = alias->selectors;
@@ -395,7 +507,7 @@ enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias
 	TRY(listing_end(&list));
 	found.agents = (Pb__Agent **)list.kept;
 	found.n_agents = list.n_kept;
-	found.next_page_token = lookups->has_all_agents && list.n_kept == AGENTS_MAX ? "more" : request.page_token;
+	found.next_page_token = is_known && list.n_kept == AGENTS_MAX ? "more" : request.page_token;
 	if (found.n_agents == 0 && absent != NULL) {
 		found.agents = absent;
 		found.n_agents = 1;
@@ -447,6 +559,42 @@ const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *ag
 		lookups->contacts = found;
 	group_add(lookups, known, found);
 	return found;
+}
+
+enum code lookup_bundle(struct lookups *lookups, const char *td, bool is_one_of_many, const Pb__Bundle **out,
+			struct err *err)
+{
+	Pb__ListFederatedBundlesRequest all = PB__LIST_FEDERATED_BUNDLES_REQUEST__INIT;
+	Pb__GetFederatedBundleRequest one = PB__GET_FEDERATED_BUNDLE_REQUEST__INIT;
+	Pb__ListFederatedBundlesResponse *page;
+	struct list_reader list = { lookups->cli, RPC(ListFederatedBundles, &all, &page), NULL, fetch_cached, lookups };
+
+	for (*out = NULL; is_one_of_many && *out == NULL && listing_next(&list, err);)
+		if (strcmp(page->bundles[list.index]->trust_domain, td) == 0)
+			*out = page->bundles[list.index];
+	TRY(listing_end(&list));
+	one.trust_domain = td;
+	return *out != NULL ? CODE_OK : lookup_call(lookups, RPC(GetFederatedBundle, &one, out), err);
+}
+
+enum code lookup_federation(struct lookups *lookups, const char *td, bool is_one_of_many,
+			    const Pb__ClusterFederation **out, struct err *err)
+{
+	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
+	Pb__ClusterFederation *all, *found = NULL;
+
+	request.all = true;
+	if (is_one_of_many && lookup_call(lookups, RPC(Federation, &request, &all), &(struct err){ 0 }) == CODE_OK)
+		found = federation_find(all, td);
+	if (found != NULL) {
+		found->silent = all->silent;
+		found->n_silent = all->n_silent;
+		*out = found;
+		return CODE_OK;
+	}
+	request.all = false;
+	request.trust_domain = td;
+	return lookup_call(lookups, RPC(Federation, &request, out), err);
 }
 
 /* --- suggestions --- */

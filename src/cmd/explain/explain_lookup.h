@@ -5,6 +5,7 @@
 #include "cmd/caller_roles.h"
 
 #include "agent.pb-c.h"
+#include "cluster.pb-c.h"
 #include "contacts.pb-c.h"
 #include "entry.pb-c.h"
 
@@ -54,6 +55,13 @@ void lookups_set_agents(struct lookups *lookups, Pb__Agent *const *agents, size_
 enum code lookups_preload(struct lookups *lookups, size_t max, size_t max_agents, Pb__ListEntriesResponse *out,
 			  struct err *err);
 
+enum { LOOKUP_MANY = 5 }; /* from this number of objects on, one call fetches them together */
+/* These two save the calls of later lookups, if the server has FindAgents and FindEntries. The first fetches the agents
+ * that are the entries' parents, or that match them as node entries. The second also fetches the parents' entries,
+ * and some of their agents. Call it at most once, and without the four functions above. */
+void lookups_prefetch_agents(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
+void lookups_prefetch_parents(struct lookups *lookups, Pb__Entry *const *entries, size_t n);
+
 /* The cache's slot for a key. It holds NULL at first. */
 void **lookup_slot(struct lookups *lookups, const char *key);
 
@@ -78,6 +86,12 @@ const Pb__ListEntriesResponse *lookup_some(struct lookups *lookups, Pb__ListEntr
 
 /* Contacts among which this agent's is, if it has one. NULL: the server does not tell. */
 const Pb__AgentContacts *lookup_contacts(struct lookups *lookups, const char *agent_id);
+
+/* A partner's bundle, and the state of its refreshes. With `is_one_of_many`, they come from the lists of all. */
+enum code lookup_bundle(struct lookups *lookups, const char *td, bool is_one_of_many, const Pb__Bundle **out,
+			struct err *err);
+enum code lookup_federation(struct lookups *lookups, const char *td, bool is_one_of_many,
+			    const Pb__ClusterFederation **out, struct err *err);
 
 /* The path of the agent's alias or node entry that is nearest to a mistyped one. NULL: none, or a tie. */
 const char *lookup_similar_parent(struct lookups *lookups, const char *path);

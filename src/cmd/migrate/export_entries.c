@@ -1,20 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `export entries`: prints entries as a -data file or as YAML, which `apply` reads. The output has a stable order and
- * no defaults, so that it suits version control. It uses only SPIRE's API. */
+ * no defaults, so that it suits version control. It also works with SPIRE. */
 #include "base/gotext.h"
 #include "base/json_writer.h"
 #include "cli/cli.h"
 #include "cli/listing.h"
 #include "cli/terminal.h"
 #include "cmd/commands.h"
+#include "cmd/find.h"
 #include "cmd/input/entry_json.h"
 #include "cmd/input/entry_set.h"
 #include "cmd/migrate/entry_yaml.h"
 #include "store/codec.h"
 #include "store/snapshot_token.h"
 #include "store/store.h"
-
-#include "entry.pb-c.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -69,13 +68,14 @@ static bool is_selected(const struct export_options *o, const Pb__Entry *entry, 
 	       (!o->unmanaged || set_of_id(entry->id, scratch) == NULL);
 }
 
-static enum code fetch_entries(struct cli *cli, const struct export_options *o, struct selection *out, struct err *err)
+static enum code select_entries(struct cli *cli, const struct export_options *o, struct rpc rpc, struct selection *out,
+				struct err *err)
 {
-	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__ListEntriesResponse *page;
-	struct list_reader list = { cli, RPC(ListEntries, &request, &page), "Reading from the server" };
+	struct list_reader list = { cli, rpc_with(rpc, rpc.request, &page), "Reading from the server" };
 	enum code rc;
 
+	*out = (struct selection){ 0 };
 	while (listing_next(&list, err)) {
 		const Pb__Entry *entry = page->entries[list.index];
 
@@ -89,6 +89,21 @@ static enum code fetch_entries(struct cli *cli, const struct export_options *o, 
 	rc = listing_end(&list);
 	out->entries = (Pb__Entry **)list.kept;
 	out->n = list.n_kept;
+	return rc;
+}
+
+static enum code fetch_entries(struct cli *cli, const struct export_options *o, struct selection *out, struct err *err)
+{
+	Pb__FindEntriesRequest set = PB__FIND_ENTRIES_REQUEST__INIT;
+	Pb__ListEntriesRequest all = PB__LIST_ENTRIES_REQUEST__INIT;
+	enum code rc = CODE_OK;
+
+	if (o->set != any_set) {
+		find_add_entry_query(&set, cli->arena)->id_prefix = set_entry_id(o->set, "", cli->arena);
+		rc = select_entries(cli, o, RPC(FindEntries, &set, NULL), out, err);
+	}
+	if (o->set == any_set || find_is_refused(rc))
+		rc = select_entries(cli, o, RPC(ListEntries, &all, NULL), out, err);
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "cannot list the entries");
 }
 

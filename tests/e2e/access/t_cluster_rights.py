@@ -14,7 +14,7 @@ ALLOWED = {
                                    "Federation Pods CallerRoles",
     "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords RoleSet "
                           "RoleDelete RoleList RoleCheck ExplainToken FindClashes Usage Holders CheckParent "
-                          "CheckEndpoint",
+                          "CheckEndpoint FindEntries FindAgents",
     "socket login operator": "Diagnostics Token Remove Leave Promote Demote Replace PauseAutopilot Transfer Tasks "
                              "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke Settings "
                              "SettingsChange Isolate",
