@@ -53,6 +53,7 @@ const char schema_selector_index[] =
 /* derived.h describes it. */
 const char schema_derived[] =
 	"ALTER TABLE meta ADD COLUMN derived_digest BLOB;"
+	"CREATE INDEX agent_banned ON agent(seq) WHERE serial = '';"
 	"CREATE TABLE edge(key INTEGER PRIMARY KEY, child INTEGER NOT NULL, expires_at INTEGER NOT NULL);"
 	"CREATE TABLE history_block(block INTEGER PRIMARY KEY, terms BLOB NOT NULL);"
 	"CREATE TABLE term(term INTEGER NOT NULL, owner INTEGER NOT NULL, PRIMARY KEY(term, owner)) WITHOUT ROWID";
@@ -176,8 +177,8 @@ static const char *const texts[SQL_COUNT] = {
 			     " incarnation = ?12 WHERE id = ?1 AND +seq = ?2 AND +not_after = ?7",
 	[SQL_AGENT_ALL] = AGENT_COLUMNS "WHERE seq > ? ORDER BY seq",
 	[SQL_AGENT_SELECTORS_ALL] = "SELECT id, seq, blob FROM agent_selectors CROSS JOIN agent ON seq = agent",
-	/* For both, a scan of the table is faster than a lookup for each row of an index. */
-	[SQL_AGENT_BANNED] = AGENT_COLUMNS "WHERE serial = '' AND +seq > ? ORDER BY +seq",
+	[SQL_AGENT_BANNED] = AGENT_COLUMNS "INDEXED BY agent_banned WHERE serial = '' AND seq > ? ORDER BY seq",
+	/* A scan of the table is faster than a lookup for each row of an index. */
 	[SQL_AGENT_REATTESTABLE] = "SELECT count(*), coalesce(min(+not_after), 0) FROM agent "
 				   "WHERE can_reattest & 1 AND +not_after > ? AND serial <> ''",
 	[SQL_TOKEN_COUNT] = "SELECT count(*) FROM token WHERE expires_at > ?",

@@ -191,6 +191,9 @@ typedef enum code bundle_fn(uint64_t seq, const char *td, struct span blob, void
 enum code view_bundles(struct view *view, uint64_t after, size_t limit, bundle_fn *each, void *ctx, struct err *err);
 enum code view_bundle_count(struct view *view, uint64_t *out, struct err *err);
 
+/* The number of entries that federate with the trust domain. It reads none of them. */
+enum code view_federating_count(struct view *view, const char *td, uint64_t *out, struct err *err);
+
 /* Federation relationships; trust_domain_bundle is the stored bundle, if any. */
 enum code view_relationship(struct view *view, const char *td, struct arena *arena, Pb__FederationRelationship **out,
 			    struct err *err);

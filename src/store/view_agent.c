@@ -173,12 +173,11 @@ enum code view_agents(struct view *view, const struct agent_filter *filter, uint
 		TRY(match_prepare(filter->selectors, "", arena, &set, err));
 	}
 	TRY(choose_terms(view, filter, &set, arena, &search, err));
-	sql = filter->banned > 0 && limit == 0 && search.n == 0 ? SQL_AGENT_BANNED : SQL_AGENT_ALL;
+	sql = filter->banned > 0 && search.n == 0 ? SQL_AGENT_BANNED : SQL_AGENT_ALL;
 	for (size_t n_read = 0; limit == 0 || n < limit; n_read++) {
 		if (filter->may_yield && n_read > 0 && n_read % ROWS_BEFORE_YIELD == 0) {
 			query_done(&q);
 			TRY(view_yield(view, err));
-			sql = SQL_AGENT_ALL; /* the other statement would read the whole table again */
 		}
 		if (q.statement == NULL) {
 			TRY(query_open(view->db, sql, &q, err));

@@ -2,7 +2,6 @@
 /* Reading bundles, federation relationships and CA journals. */
 #include "store/reader.h"
 #include "store/state.h"
-#include "store/view_federation.h"
 
 enum code view_bundle(struct view *view, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err)
 {

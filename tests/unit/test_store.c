@@ -276,7 +276,7 @@ TEST(statements_find_their_rows_by_an_index)
 					  SQL_MEMBER_ALL,         SQL_ORIGIN_ALL,
 					  SQL_CONF_GET,           SQL_CLUSTER_GET,
 					  SQL_CONF_SET,           SQL_CLUSTER_SET,
-					  SQL_TOKEN_COUNT,        SQL_AGENT_BANNED,
+					  SQL_TOKEN_COUNT,
 					  SQL_LOGIN_ALL,          SQL_TABLE_EXISTS,
 					  SQL_ROLE_ALL,           SQL_HISTORY_LARGEST_OWNER,
 					  SQL_ENTRY_TABLE,        SQL_ENTRY_DOWNSTREAM_KEYS,

@@ -202,7 +202,7 @@ static enum code add_stored(const struct entry_row *row, void *ctx, struct err *
 static enum code list_stored(struct search *s, struct selector_set set, Pb__SelectorMatch__MatchBehavior behavior)
 {
 	Pb__SelectorMatch match = { .selectors = set.items, .n_selectors = set.n, .match = behavior };
-	struct entry_filter filter = { .selectors = &match, .roles = s->call->caller->roles };
+	struct entry_filter filter = { .selectors = &match, .roles = s->call->caller->roles, .may_yield = true };
 	size_t max = s->n_stored + HOLDER_ENTRIES_MAX;
 
 	for (size_t i = 0; i < s->scope.n && set.n > 0; i++) {

@@ -184,16 +184,17 @@ static enum code compare_at_parent(struct search *s, struct strings hints)
 	s->has_one_agent = starts.n == 1;
 	if (starts.n == 0)
 		starts = (struct strings){ &s->at->parent_id, 1 };
-	for (size_t i = 0; i < starts.n; i++) {
-		view_close(TAKE(view));
-		TRY(pause_if_due(call));
-		TRY(call_view(call, &view));
-		for (size_t k = 0; k < hints.n; k++)
+	for (size_t i = 0; i < starts.n && !task_cancelled(); i++)
+		for (size_t k = 0; k < hints.n; k++) {
+			TRY(view_yield(view, call->err));
 			TRY(view_authorized_by_hint(view, starts.items[i], call_now_s(call), hints.items[k],
 						    compare_stored_hint, s, call->err));
-	}
-	for (size_t i = 0; i < s->n_at; i++)
+		}
+	view_close(TAKE(view));
+	for (size_t i = 0; i < s->n_at; i++) {
+		TRY(pause_if_due(call));
 		compare_hints(s, s->at[i].entry);
+	}
 	return CODE_OK;
 }
 

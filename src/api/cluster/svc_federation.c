@@ -13,7 +13,6 @@
 #include "federation/health.h"
 #include "federation/refresh.h"
 #include "proto/pb.h"
-#include "store/view_federation.h"
 
 enum { ASK_MS = 1000 };
 

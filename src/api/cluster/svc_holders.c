@@ -54,7 +54,7 @@ static enum code add_dependents(struct query *q, struct view *view)
 	return CODE_OK;
 }
 
-static enum code add_expected_agents(struct query *q)
+static enum code add_expected_agents(struct query *q, struct view *view)
 {
 	struct strings parents = { 0 }, found;
 	struct call *call = q->call;
@@ -68,11 +68,7 @@ static enum code add_expected_agents(struct query *q)
 		ARENA_PUSH(call->arena, parents.items, parents.n, q->entries.items[i].parent_id);
 	parents.n = strings_sort_unique(parents.items, parents.n);
 	for (size_t i = 0; i < parents.n && MAX(q->question.n_agents, i) < EXPECTED_MAX; i++) {
-		OWN_STRUCT(view) view = NULL;
-
-		if (task_slice_is_over())
-			task_yield_slice();
-		TRY(call_view(call, &view));
+		TRY(view_yield(view, call->err));
 		TRY(view_agents_of_parent(view, parents.items[i], call_now_s(call), call->server->config->agent_ttl_s,
 					  EXPECTED_MAX, call->arena, &found, call->err));
 		for (size_t k = 0; k < found.n; k++)
@@ -113,8 +109,7 @@ static enum code prepare(struct query *q)
 		ask_for_key(q, 0, UINT64_MAX);
 	q->question.id = in->agent_id;
 	q->question.from_bucket = in->page;
-	view_close(TAKE(view));
-	return in->page == 0 ? add_expected_agents(q) : CODE_OK;
+	return in->page == 0 ? add_expected_agents(q, view) : CODE_OK;
 }
 
 /* The state of an SVID also depends on its successors, so the serial number only finds the entries to ask for. Any

@@ -70,6 +70,7 @@ static enum code parse_filter(struct call *call, const Pb__ListAgentsRequest__Fi
 {
 	*out = (struct agent_filter)AGENT_FILTER_ALL;
 	out->roles = call->caller->roles;
+	out->may_yield = true;
 	if (in == NULL)
 		return CODE_OK;
 	out->attestation_type = in->by_attestation_type;

@@ -36,17 +36,18 @@ static void gauge(const char *name, double value)
 static void fill_counts(struct view *view)
 {
 	const struct entry_filter entries = { 0 };
-	struct agent_filter agents = AGENT_FILTER_ALL;
-	uint64_t n;
+	struct agent_filter banned = AGENT_FILTER_ALL;
+	uint64_t n, n_banned;
 
 	if (view_entry_count(view, &entries, &n, NULL) == CODE_OK)
 		gauge(NAME "_entries", (double)n);
-	for (int banned = 0; banned <= 1; banned++) {
-		agents.banned = banned;
-		if (view_agent_count(view, &agents, &n, NULL) == CODE_OK)
-			metric_set(metric_get(METRIC_GAUGE, NAME "_agents",
-					      METRIC_LABELS({ "state", banned ? "banned" : "attested" })),
-				   (double)n);
+	banned.banned = 1;
+	if (view_agent_count(view, NULL, &n, NULL) == CODE_OK &&
+	    view_agent_count(view, &banned, &n_banned, NULL) == CODE_OK) {
+		metric_set(metric_get(METRIC_GAUGE, NAME "_agents", METRIC_LABELS({ "state", "attested" })),
+			   (double)(n - n_banned));
+		metric_set(metric_get(METRIC_GAUGE, NAME "_agents", METRIC_LABELS({ "state", "banned" })),
+			   (double)n_banned);
 	}
 	gauge(NAME "_revision", (double)view_revision(view));
 	gauge(NAME "_agents_connected", (double)api_conn_agents());

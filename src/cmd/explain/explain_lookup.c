@@ -17,6 +17,7 @@
 #include "bundle.pb-c.h"
 
 #include <search.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 
@@ -199,10 +200,20 @@ bool selectors_have(Pb__Selector *const *selectors, size_t n, const Pb__Selector
 	return false;
 }
 
+static int by_selector(const void *a, const void *b)
+{
+	return selector_compare(*(Pb__Selector *const *)a, *(Pb__Selector *const *)b);
+}
+
+/* An entry can have many thousands of selectors, so one list is sorted. */
 bool selectors_have_all(Pb__Selector *const *selectors, size_t n, Pb__Selector *const *wanted, size_t n_wanted)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Selector **sorted;
+	size_t n_sorted = selectors_set(selectors, n, arena, &sorted);
+
 	for (size_t i = 0; i < n_wanted; i++)
-		if (!selectors_have(selectors, n, wanted[i]))
+		if (bsearch(&wanted[i], sorted, n_sorted, sizeof(Pb__Selector *), by_selector) == NULL)
 			return false;
 	return true;
 }

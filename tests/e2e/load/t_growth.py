@@ -13,7 +13,7 @@ from sized_server import SizedServer, entry
 
 GROWTH = 2
 RUNS = 5
-SELECTOR_BLOCK = 256  # as in src/store/selector_index.h
+BLOCK = 256  # as in src/store/selector_index.h and history_index.h
 COUNTERS = {"steps": re.compile(r"trefoil_store_steps_total"), "calls": re.compile(r"spire_server_rpc_(?!.*elapsed).*")}
 # A smaller count is raised to these. A cache can save all steps, and background jobs add a few hundred each second.
 FLOORS = {"steps": 500, "calls": 1}
@@ -37,7 +37,7 @@ def count_once(port: int, operation: Operation) -> dict[str, float]:
 def complete_block(s: SizedServer) -> None:
     """A search by selectors reads all entries of the index's last, incomplete block. Their number is bounded, but
     would differ between the two sizes. So this uses up the block's sequence numbers."""
-    ids = ["filler%d" % i for i in range(-s.call("Entry.CountEntries", {})["count"] % SELECTOR_BLOCK)]
+    ids = ["filler%d" % i for i in range(-s.call("Entry.CountEntries", {})["count"] % BLOCK)]
     if ids:
         s.create(entry("/" + name, "/filler", "unix:user:" + name, id=name) for name in ids)
         s.call("Entry.BatchDeleteEntry", {"ids": ids})
