@@ -324,7 +324,7 @@ enum code chain_climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth
 		miss_agent(chain, parent);
 		return CODE_OK;
 	}
-	TRY(find_entries(chain, parent, &above, err));
+	TRY(find_entries(chain, parent, false, &above, err));
 	check_part(chain, EXPLAIN_PARENT, id, NULL);
 	if (depth == PARENTS_MAX || is_circular(chain, parent, depth)) {
 		SAY(chain, LINK_BROKEN, "the parent chain at %s is circular or has more than 16 levels", id);
@@ -347,13 +347,18 @@ enum code chain_climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth
 		TRY(climb_by(chain, above->entries[i], depth, err));
 		if (last_link(chain) <= LINK_NOTE && above->n_entries > 1 && chain->agent == NULL)
 			chain->steps[from].finding =
-				arena_printf(chain->cli->arena, "%s (one of %zu entries with this SPIFFE ID)",
-					     chain->steps[from].finding, above->n_entries);
+				arena_printf(chain->cli->arena, "%s (one of %zu%s entries with this SPIFFE ID)",
+					     chain->steps[from].finding, above->n_entries,
+					     above->next_page_token[0] != '\0' ? " or more" : "");
 		if (last_link(chain) == LINK_OK)
 			return CODE_OK;
 		if (hope(chain) >= best_hope) {
 			best_hope = hope(chain);
 			best = chain_copy_steps(chain, from);
+		}
+		if (i + 1 == above->n_entries && above->next_page_token[0] != '\0') { /* none of the first few works */
+			TRY(find_entries(chain, parent, true, &above, err));
+			lookups_prefetch_agents(chain->lookups, above->entries, above->n_entries);
 		}
 	}
 	if (best != NULL)

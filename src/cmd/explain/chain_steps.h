@@ -126,7 +126,7 @@ static inline bool sees_all_agents(const struct chain *chain)
 	return sees(chain, PERMIT_AGENTS_READ, &(Pb__SPIFFEID){ .trust_domain = chain->td, .path = "/spire/agent/" });
 }
 
-static inline enum code find_entries(const struct chain *chain, const Pb__SPIFFEID *id,
+static inline enum code find_entries(const struct chain *chain, const Pb__SPIFFEID *id, bool wants_all,
 				     const Pb__ListEntriesResponse **out, struct err *err)
 {
 	static const Pb__ListEntriesResponse none = PB__LIST_ENTRIES_RESPONSE__INIT;
@@ -135,7 +135,7 @@ static inline enum code find_entries(const struct chain *chain, const Pb__SPIFFE
 	/* The server would reject the filter, or the call. */
 	if (!may_have_entries(chain, id) || !sees(chain, PERMIT_ENTRIES_READ, id))
 		return CODE_OK;
-	return lookup_entries(chain->lookups, id, out, err);
+	return lookup_entries(chain->lookups, id, wants_all, out, err);
 }
 
 /* NULL: there is none, or the caller cannot see it. */

@@ -357,7 +357,7 @@ static enum code resolve_agent(struct chain *chain, struct err *err)
 
 	if (chain->agent == NULL)
 		return CODE_OK;
-	TRY(find_entries(chain, chain->agent, &named, err));
+	TRY(find_entries(chain, chain->agent, true, &named, err));
 	for (size_t i = named->n_entries; i > 0 && agent == NULL; i--) /* the latest one */
 		TRY(find_agent(chain, named->entries[i - 1]->parent_id, &agent, err));
 	if (agent != NULL)
@@ -414,7 +414,7 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 		return chain_follow_token(&chain, question, out, err);
 	TRY(read_question(&chain, question, &id, err));
 	TRY(resolve_agent(&chain, err));
-	TRY(find_entries(&chain, id, &found, err));
+	TRY(find_entries(&chain, id, true, &found, err));
 	lookups_prefetch_parents(&lookups, found->entries, found->n_entries);
 	chain_prepare_use(&chain, found);
 	result.spiffe_id = id_text(&chain, id);

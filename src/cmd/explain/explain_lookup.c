@@ -23,6 +23,7 @@
 
 enum {
 	AGENTS_MAX = 200,
+	FIRST_ENTRIES = 20,
 	SOME_MIN = 500,         /* one page */
 	GUESS_MS = 100,         /* a suggestion must not hold up a command at an overloaded server */
 	GUESSES_MAX = 1000000,  /* comparisons for all suggestions together */
@@ -367,8 +368,17 @@ void lookups_prefetch_parents(struct lookups *lookups, Pb__Entry *const *entries
 
 /* --- single objects --- */
 
-enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,
-			 struct err *err)
+static bool replaces_any(struct lookups *lookups, const Pb__ListEntriesResponse *page)
+{
+	bool replaces = false;
+
+	for (size_t i = 0; i < page->n_entries; i++)
+		replaces |= group_of(lookups, "replaced", page->entries[i]->id, "")->n > 0;
+	return replaces;
+}
+
+enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, bool wants_all,
+			 const Pb__ListEntriesResponse **out, struct err *err)
 {
 	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
@@ -387,8 +397,15 @@ enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const 
 	}
 	filter.by_spiffe_id = &by;
 	request.filter = &filter;
-	if (!lookups->has_all_entries && !is_prefetched(lookups, "entries", id->path))
+	if (!lookups->has_all_entries && !is_prefetched(lookups, "entries", id->path)) {
+		request.page_size = FIRST_ENTRIES;
+		TRY(lookup_call(lookups, RPC(ListEntries, &request, out), err));
+		if ((*out)->n_entries == FIRST_ENTRIES && (*out)->next_page_token[0] != '\0' && !wants_all &&
+		    !replaces_any(lookups, *out))
+			return CODE_OK;
+		request.page_size = (*out)->n_entries == FIRST_ENTRIES ? 0 : FIRST_ENTRIES; /* the call is cached */
 		TRY(listing_collect(&list, err));
+	}
 	found = group_of(lookups, "added", id->path, "");
 	for (size_t i = 0; all != NULL && i < all->n_entries; i++)
 		if (group_of(lookups, "replaced", all->entries[i]->id, "")->n == 0)

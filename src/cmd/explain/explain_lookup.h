@@ -68,9 +68,9 @@ void **lookup_slot(struct lookups *lookups, const char *key);
 /* cli_call, once for each request. A failure is cached too. */
 enum code lookup_call(struct lookups *lookups, struct rpc rpc, struct err *err);
 
-/* All entries with the SPIFFE ID. */
-enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,
-			 struct err *err);
+/* The entries with the SPIFFE ID. Without `wants_all`, only the first few of many, and then a `next_page_token`. */
+enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, bool wants_all,
+			 const Pb__ListEntriesResponse **out, struct err *err);
 
 /* *out is NULL if the agent is not attested. */
 enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__Agent **out, struct err *err);

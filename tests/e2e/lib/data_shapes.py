@@ -23,6 +23,10 @@ SERVER_PATH = "/spire/server"
 UID = "unix:uid:1000"
 ALL_NODES = "k8s_psat:cluster:demo"
 ENTRIES_OF_AGENT = 10
+# These check each agent that should have the entry.
+ABOUT_HOLDERS = "holders", "entry delete"
+# These walk all parents of an agent. Only the agent's own connection caches them.
+WITH_WALK = "entry create", "entry edit", *ABOUT_HOLDERS
 
 
 def nothing() -> None:
@@ -49,18 +53,18 @@ class State:
 @dataclasses.dataclass
 class Shape:
     """The sizes are the smaller values of n, for the benchmark and for the tests. The larger ones are ten times as
-    large. In a shape that is `linear`, an operation has to read all n objects."""
+    large. The operations in `linear` have to read all n objects."""
     fill: Callable[[SizedServer, int], State]
     unit: str
     bench_size: int
     test_size: int
-    linear: bool
+    linear: tuple[str, ...]
 
 
 SHAPES: dict[str, Shape] = {}
 
 
-def shape(unit: str, bench_size: int, test_size: int, linear: bool = False) -> Callable:
+def shape(unit: str, bench_size: int, test_size: int, linear: tuple[str, ...] = ()) -> Callable:
     def register(fill: Callable[[SizedServer, int], State]) -> None:
         SHAPES[fill.__name__.replace("_", "-")] = Shape(fill, unit, bench_size, test_size, linear)
     return register
@@ -180,7 +184,7 @@ def node_entries(s: SizedServer, n: int) -> State:
     }, machines[0])
 
 
-@shape("agents that share an alias", 200, 30)
+@shape("agents that share an alias", 200, 30, ("explain", *ABOUT_HOLDERS))  # a listing sorts all keys of the alias
 def shared_alias(s: SizedServer, n: int) -> State:
     """Each join token gives the same alias, and each agent holds an SVID of the entry below it."""
     s.start()
@@ -191,6 +195,7 @@ def shared_alias(s: SizedServer, n: int) -> State:
         link = s.link(machine)
         s.sign(link, "app")
         link.close()
+    s.connected = Follower(s.link(machines[0]))  # without one, a command looks for a working agent among all
     return State({
         **everyday(s, machines[-1], "/host/web"),
         "holders of the held entry": Operation(s.command("holders", "/app"), n),
@@ -199,7 +204,7 @@ def shared_alias(s: SizedServer, n: int) -> State:
     }, machines[-1])
 
 
-@shape("agents that match one node entry", 200, 30)
+@shape("agents that match one node entry", 200, 120, ABOUT_HOLDERS)  # a command reads at most 200 of them
 def node_pool(s: SizedServer, n: int) -> State:
     s.start()
     machines = attest_nodes(s, n)
@@ -225,7 +230,7 @@ def rich_entries(s: SizedServer, n: int) -> State:
     return State(everyday(s, machine, machine.path, *flags), machine)
 
 
-@shape("parents below one agent", 200, 128)
+@shape("parents below one agent", 200, 128, WITH_WALK)
 def many_parents(s: SizedServer, n: int) -> State:
     s.start()
     machine = s.attest_node("m0")
@@ -234,7 +239,7 @@ def many_parents(s: SizedServer, n: int) -> State:
     return State(everyday(s, machine, "/parent%d" % (n - 1)), machine)
 
 
-@shape("aliases with one selector", 200, 128)
+@shape("aliases with one selector", 200, 128, WITH_WALK)
 def many_aliases(s: SizedServer, n: int) -> State:
     s.start()
     machine = s.attest_node("m0")
@@ -243,7 +248,8 @@ def many_aliases(s: SizedServer, n: int) -> State:
     return State({**everyday(s, machine, "/alias%d" % (n - 1)), **agent_life(s)}, machine)
 
 
-@shape("parents in a chain", 10, 5, linear=True)
+@shape("parents in a chain", 10, 5,
+       (*WITH_WALK, "sync of the new entry", "sync of the deletion", "X509-SVID"))  # the entry adds a parent
 def chain(s: SizedServer, n: int) -> State:
     s.start()
     machine = s.attest_node("m0")
@@ -254,7 +260,7 @@ def chain(s: SizedServer, n: int) -> State:
     return State(operations, machine)
 
 
-@shape("agents with 100 selectors", 50, 10)
+@shape("agents with 100 selectors", 100, 60)  # a search counts at most 100 agents for each selector
 def many_selectors(s: SizedServer, n: int) -> State:
     """All agents share the selectors. Each has a node entry with two of them and with its name."""
     s.start()

@@ -5,6 +5,7 @@ The work is counted in SQLite's steps and in API calls. `tests/peer/bench shapes
 """
 import re
 
+import history_api
 import metrics
 from data_shapes import SHAPES, Operation, Shape, nothing
 from lib import World, check, free_port, test
@@ -43,6 +44,15 @@ def complete_block(s: SizedServer) -> None:
         s.call("Entry.BatchDeleteEntry", {"ids": ids})
 
 
+def complete_history_block(s: SizedServer) -> None:
+    """The same for a search of the history. Each update adds one record."""
+    s.create([entry("/marker", "/filler", "unix:user:marker", id="marker")])
+    last = next(history_api.pages(s.server, "Changes", limit=1))["status"].get("last_record", 0)
+    s.call("Entry.BatchUpdateEntry", {"entries": [{"id": "marker", "jwt_svid_ttl": 100 + i}
+                                                  for i in range(-(last + 1) % BLOCK)],
+                                      "input_mask": {"jwt_svid_ttl": True}})
+
+
 def count(w: World, shape: Shape, n: int) -> dict[tuple[str, str], float]:
     """Returns the count for each operation and unit, divided by the size of the operation's job. Background jobs
     add to some runs, so the smallest count applies. What a scrape costs is subtracted."""
@@ -50,6 +60,7 @@ def count(w: World, shape: Shape, n: int) -> dict[tuple[str, str], float]:
     s = SizedServer(w, "size-%d" % n, top=TELEMETRY % port)
     operations = {"scrape": Operation(nothing), **shape.fill(s, n).operations}
     complete_block(s)
+    complete_history_block(s)
     runs = [{name: count_once(port, operation) for name, operation in operations.items()} for _ in range(RUNS)]
     check(all(read_counters(port).values()), "the metrics lack a counter")
     s.server.kill()
@@ -62,11 +73,11 @@ def count(w: World, shape: Shape, n: int) -> dict[tuple[str, str], float]:
 
 def check_growth(w: World, shape: Shape) -> None:
     small, large = count(w, shape, shape.test_size), count(w, shape, 10 * shape.test_size)
-    limit = GROWTH * (10 if shape.linear else 1)
     grown = ["%s: from %.4g to %.4g %s" % (name, small[name, unit], large[name, unit], unit)
-             for name, unit in small if large[name, unit] > limit * small[name, unit]]
-    check(not grown, "with %d instead of %d %s, the work grows more than %d times\n%s" % (
-        10 * shape.test_size, shape.test_size, shape.unit, limit, "\n".join(grown)))
+             for name, unit in small
+             if large[name, unit] > GROWTH * (10 if name in shape.linear else 1) * small[name, unit]]
+    check(not grown, "with %d instead of %d %s, the work grows too much\n%s" % (
+        10 * shape.test_size, shape.test_size, shape.unit, "\n".join(grown)))
 
 
 for shape_name, each_shape in SHAPES.items():
