@@ -323,6 +323,7 @@ static enum code compare_state(struct diff *diff, Pb__AgentSyncResponse *out)
 		memcpy(diff->last->digest, out->digest.data, HASH_LEN);
 		last_sync_free(call->conn->last_sync);
 		call->conn->last_sync = TAKE(diff->last);
+		out->offers_delta = true;
 	}
 	return CODE_OK;
 }

@@ -14,6 +14,11 @@ static struct {
 	size_t page; /* items in a response */
 	int n_calls, n_syncs, n_items, n_probes;
 	bool is_older, fails_parts, names_unknown_hash;
+	bool offers_delta, loses_response;
+	int n_deltas, n_digests; /* responses with `is_delta`, and requests with a digest */
+	uint8_t digest;          /* of the last complete response */
+	Pb__Entry *sent[72];     /* copies of the entries as of that response */
+	size_t n_sent;
 } news;
 
 static ProtobufCBinaryData hash_of(const void *message)
@@ -68,6 +73,47 @@ static void add_state(const Pb__AgentSyncRequest *request, Pb__AgentSyncResponse
 	news.n_items += (int)response->n_items;
 }
 
+static Pb__Entry *find_in(Pb__Entry **entries, size_t n, const char *id)
+{
+	for (size_t i = 0; i < n; i++)
+		if (strcmp(entries[i]->id, id) == 0)
+			return entries[i];
+	return NULL;
+}
+
+static void add_changes(const Pb__AgentSyncRequest *request, Pb__AgentSyncResponse *response)
+{
+	news.n_digests++;
+	response->news = current_news();
+	response->is_delta = news.offers_delta && span_is(pb_span(request->digest), &news.digest, 1);
+	response->more = !response->is_delta;
+	if (response->more)
+		return;
+	news.n_deltas++;
+	for (size_t i = 0; i < server.n_entries; i++) {
+		Pb__AgentSyncResponse__Item *item = pb_new(&pb__agent_sync_response__item__descriptor, arena);
+		Pb__Entry *sent = find_in(news.sent, news.n_sent, server.entries[i]->id);
+
+		item->entry = server.entries[i];
+		item->hash = hash_of(item->entry);
+		if (sent == NULL || !same_bytes(pb_span(hash_of(sent)), pb_span(item->hash)))
+			ARENA_PUSH(arena, response->items, response->n_items, item);
+	}
+	for (size_t i = 0; i < news.n_sent; i++)
+		if (find_in(server.entries, server.n_entries, news.sent[i]->id) == NULL)
+			ARENA_PUSH(arena, response->removed, response->n_removed, news.sent[i]->id);
+}
+
+static void remember(Pb__AgentSyncResponse *response)
+{
+	news.digest++;
+	response->digest = (ProtobufCBinaryData){ 1, &news.digest };
+	response->offers_delta = news.offers_delta;
+	CHECK(server.n_entries <= sizeof news.sent / sizeof *news.sent);
+	for (news.n_sent = 0; news.n_sent < server.n_entries; news.n_sent++)
+		news.sent[news.n_sent] = arena_memdup(arena, server.entries[news.n_sent], sizeof(Pb__Entry));
+}
+
 static Pb__BatchNewX509SVIDResponse__Result *sign_key(const Pb__AgentSyncRequest__Key *key)
 {
 	Pb__BatchNewX509SVIDResponse__Result *result =
@@ -112,8 +158,17 @@ static void answer_delta(struct grpc_stub_call *call, struct span bytes)
 	}
 	news.n_calls++;
 	server.client_cert = der_of(call->client_cert);
-	if (!request->sign_only)
-		add_state(request, &response);
+	if (!request->sign_only) {
+		CHECK(request->accepts_delta);
+		(request->digest.len > 0 ? add_changes : add_state)(request, &response);
+		if (!response.more)
+			remember(&response);
+	}
+	if (news.loses_response) {
+		news.loses_response = false;
+		grpc_stub_finish(call, &(struct err){ CODE_INTERNAL });
+		return;
+	}
 	if (request->sign_only || !news.fails_parts)
 		add_svids(request, &response);
 	grpc_stub_send(call, &response);
@@ -151,7 +206,7 @@ static void setup_delta(void)
 
 static void reset_counts(void)
 {
-	news.n_calls = news.n_syncs = news.n_items = 0;
+	news.n_calls = news.n_syncs = news.n_items = news.n_deltas = news.n_digests = 0;
 }
 
 /* `settle` does not wait for a call of the long poll's task. */
@@ -341,6 +396,7 @@ DELTA_TEST(random_changes_converge_across_pages_restarts_and_older_servers)
 			start("");
 		} else if (event < 3) {
 			news.is_older = rand_r(&seed) % 2;
+			news.offers_delta = rand_r(&seed) % 4 != 0;
 			lose_connection();
 		} else {
 			announce();
@@ -436,6 +492,99 @@ DELTA_TEST(the_spread_of_a_large_fleet_survives_a_restart)
 	server.is_down = true;
 	start("");
 	CHECK_NUM(agent.reconnect_spread_ms, 4500);
+}
+
+/* --- deltas --- */
+
+static void start_with_deltas(void)
+{
+	news.offers_delta = true;
+	add_entry("b");
+	start("");
+	reset_counts();
+}
+
+DELTA_TEST(a_delta_adds_changes_and_removes_entries_in_one_call)
+{
+	start_with_deltas();
+	server.entries[0]->hint = "changed";
+	server.n_entries--;
+	add_entry("c");
+	announce();
+	check_converged();
+	CHECK(news.n_deltas == 1 && news.n_syncs == 0);
+}
+
+DELTA_TEST(a_server_without_deltas_gets_hashes_at_once)
+{
+	start("");
+	add_entry("b");
+	announce();
+	check_converged();
+	CHECK_NUM(news.n_digests, 0);
+}
+
+DELTA_TEST(a_new_connection_begins_with_hashes)
+{
+	start_with_deltas();
+	server.n_entries--;
+	lose_connection();
+	await_long_poll();
+	check_converged();
+	CHECK(news.n_digests == 0 && news.n_syncs == 1);
+}
+
+DELTA_TEST(a_lost_delta_loses_no_deletion)
+{
+	start_with_deltas();
+	server.n_entries--;
+	news.loses_response = true;
+	announce();
+	pass(SYNC_S);
+	check_converged();
+	CHECK(news.n_deltas == 1 && news.n_syncs == 1);
+}
+
+DELTA_TEST(a_malformed_entry_in_a_delta_removes_its_predecessor)
+{
+	start_with_deltas();
+	server.entries[1]->n_selectors = 0;
+	announce();
+	CHECK(cache_find(agent.cache, "b") == NULL && news.n_deltas == 1 && news.n_syncs == 1);
+}
+
+DELTA_TEST(a_comparison_follows_a_delta_only_if_the_federated_trust_domains_change)
+{
+	static const char *partner[] = { "partner.org" };
+	static const struct {
+		size_t entry, n_partners;
+		int n_comparisons;
+	} steps[] = { { 0, 1, 1 }, { 0, 1, 0 }, { 1, 1, 0 }, { 0, 0, 0 }, { 1, 0, 1 } };
+
+	start_with_deltas();
+	for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+		Pb__Entry *entry = server.entries[steps[i].entry];
+
+		reset_counts();
+		entry->federates_with = partner;
+		entry->n_federates_with = steps[i].n_partners;
+		entry->revision_number++;
+		announce();
+		check_converged();
+		CHECK(news.n_deltas == 1 && news.n_syncs == steps[i].n_comparisons);
+	}
+}
+
+DELTA_TEST(a_change_that_deltas_miss_arrives_after_about_an_hour)
+{
+	start_with_deltas();
+	server.n_entries--;
+	news.n_sent--;
+	for (int i = 0; i < 14; i++) {
+		pass(290);
+		end_wait();
+	}
+	check_converged();
 }
 
 /* --- the return --- */

@@ -87,6 +87,8 @@ struct cache {
 	 * with the cache, so that a restart loses no deletion. */
 	struct record *departed;
 	struct bundle *bundles;
+	void *domains;           /* the trust domains that records federate with (domains.c) */
+	uint64_t domain_changes; /* how often one of them has come or gone */
 	void *jwts_by_key;
 	struct {
 		void *by_entry;
@@ -133,6 +135,12 @@ size_t cache_match(const struct cache *cache, const char *selectors, struct aren
 size_t cache_match_unexpired(const struct cache *cache, const char *selectors, struct arena *arena,
 			     struct record ***out);
 void cache_check_entry_expiry(struct cache *cache); /* counts an expiry as a change */
+
+/* --- the trust domains that records federate with --- */
+
+void cache_add_domains(struct cache *cache, const struct record *record);
+void cache_remove_domains(struct cache *cache, const struct record *record);
+const char *cache_list_domains(const struct cache *cache, const char *except, struct buf *out); /* texts.h */
 
 /* --- bundles --- */
 

@@ -310,6 +310,7 @@ static void drop(struct cache *cache, struct record *record)
 		at = &(*at)->next_by_selector;
 	*at = record->next_by_selector;
 	drop_svid(cache, record);
+	cache_remove_domains(cache, record);
 	cache->n_records--;
 	cache->n_by_name -= goes_by_name(record);
 	cache->changes++;
@@ -340,6 +341,7 @@ struct record *cache_put(struct cache *cache, const Pb__Entry *entry, uint32_t n
 		return NULL;
 	record = record_new(entry, id.text);
 	record->number = number == 0 && old != NULL ? old->number : number;
+	cache_add_domains(cache, record); /* before the old record goes, so that a common trust domain stays */
 	if (old != NULL) {
 		record->used = old->used;
 		record->fetched_s = old->fetched_s;

@@ -102,6 +102,9 @@ struct agent {
 	uint64_t delta_connection;    /* of the last complete sync, if that used News.Sync */
 	uint64_t fallback_connection; /* its server has no News.Sync, or cannot serve this agent with it */
 	struct buf digest;            /* from News.Sync, while the cache has exactly what it stands for */
+	bool is_digest_local;         /* it comes from a delta, and is valid only on delta_connection */
+	bool offers_delta;            /* the server of delta_connection can send the changes since the digest */
+	int64_t compared_ms;          /* when a server last compared all entries and bundles in News.Sync */
 	struct buf mark;              /* for the long poll */
 	int64_t reconnect_spread_ms;  /* as the server has asked */
 	int64_t switch_due_ms;        /* when to reconnect with a renewed SVID; 0: the SVID is in use */

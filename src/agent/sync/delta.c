@@ -6,6 +6,9 @@
  * sent again if it still exists, and is otherwise removed when the sync is complete. Hashes are not persisted, so a
  * new version of the agent receives the fields that an older one did not store.
  *
+ * On the connection of its last sync, the agent sends only that sync's digest, and receives a delta: the entries that
+ * have changed or gone since. A delta has no bundles. If it may not suffice, a call with hashes follows at once.
+ *
  * An agent that has lost its connection returns in one round trip: the first call also renews its own SVID and some
  * X509-SVIDs. It needs more calls if it attests instead of renewing, if the workloads' keys are not ec-p256, if an
  * entry is new, or if one of more than DIGEST_ABOVE entries has changed. */
@@ -19,6 +22,7 @@
 #include "proto/pb.h"
 
 enum { DIGEST_ABOVE = 256 }; /* entries; for fewer, their hashes cost less than a second round trip might */
+enum { COMPARE_MS = DELTA_SYNC_MS * 5 / 6 }; /* so the periodic sync is never a delta, even if it comes early */
 
 static const uint8_t no_hash[SYNC_HASH_LEN];
 
@@ -140,8 +144,8 @@ static enum code take_changes(struct agent *agent, const Pb__AgentSyncResponse *
 	return CODE_OK;
 }
 
-static enum code complete(struct agent *agent, const Pb__AgentSyncResponse *response, struct entry_counts *counts,
-			  struct err *err)
+/* After a complete comparison. */
+static enum code remove_outdated(struct agent *agent, struct entry_counts *counts, struct err *err)
 {
 	const struct bundle *own = cache_bundle(agent->cache, agent->config->trust_domain);
 	size_t bucket;
@@ -158,20 +162,64 @@ static enum code complete(struct agent *agent, const Pb__AgentSyncResponse *resp
 			cache_remove_bundle(agent->cache, bundle->message->trust_domain);
 	}
 	log_missing_bundles(agent);
+	agent->compared_ms = clock_mono_ms();
+	agent->is_digest_local = false;
+	return CODE_OK;
+}
+
+static void remove_listed(struct agent *agent, const Pb__AgentSyncResponse *delta, struct entry_counts *counts)
+{
+	for (size_t i = 0; i < delta->n_removed; i++) {
+		struct record *record = cache_find(agent->cache, delta->removed[i]);
+
+		if (record != NULL)
+			remove_entry(agent, record, counts);
+	}
+	agent->is_digest_local |= delta->n_items + delta->n_removed > 0;
+}
+
+static void complete(struct agent *agent, const Pb__AgentSyncResponse *response, const struct entry_counts *counts)
+{
+	count_entries(counts);
 	buf_append(&agent->digest, response->digest.data, response->digest.len);
+	agent->offers_delta = response->offers_delta;
 	agent->delta_connection = uplink_connection(agent->uplink);
 	agent->synced_connection = 0;
 	agent->has_news = false;
 	take_mark(agent, response->news);
+}
+
+/* Sets *more if the sync needs another call, which then has hashes. */
+static enum code take_state(struct agent *agent, const Pb__AgentSyncResponse *response, const struct held *held,
+			    struct progress *progress, bool *more, struct err *err)
+{
+	uint64_t domain_changes = agent->cache->domain_changes;
+
+	*more = response->more;
+	agent->digest.len = 0;
+	TRY(take_changes(agent, response, held, progress, err));
+	if (response->is_delta) {
+		remove_listed(agent, response, &progress->counts);
+		/* Only a comparison removes the predecessor of a malformed entry, and adds or removes a bundle. */
+		*more |= progress->n_stored < response->n_items || agent->cache->domain_changes != domain_changes;
+	} else if (!*more) {
+		TRY(remove_outdated(agent, &progress->counts, err));
+	}
+	if (!*more)
+		complete(agent, response, &progress->counts);
 	return CODE_OK;
 }
 
 /* --- one sync --- */
 
-/* A large set is usually unchanged, unless the long poll has reported a change. */
 static bool prefers_digest(const struct agent *agent)
 {
-	return agent->digest.len > 0 && agent->cache->n_records > DIGEST_ABOVE && !agent->has_news;
+	if (agent->digest.len == 0 || !agent->cache->is_known)
+		return false;
+	if (agent->offers_delta && is_delta_current(agent))
+		return clock_mono_ms() < agent->compared_ms + COMPARE_MS && !holds_empty_bundle(agent);
+	/* A large set is usually unchanged, unless the long poll has reported a change. */
+	return !agent->is_digest_local && agent->cache->n_records > DIGEST_ABOVE && !agent->has_news;
 }
 
 /* A server sends again what the agent cannot store. If a response has nothing else, the sync would never end. */
@@ -228,6 +276,7 @@ static enum code exchange(struct agent *agent, struct extras *extras, struct pro
 	if (extras->signs)
 		TRY(add_due_keys(agent, arena, &request, &keys, err));
 	extras->renews = extras->signs = false; /* only the first call carries them */
+	request.accepts_delta = true;
 	request.lacks_cutoff = agent->cache->order_cutoff == 0;
 	request.replaces_agent = agent->replaces_agent;
 	TRY(call_with_report(agent, &request, arena, &response, err));
@@ -238,16 +287,14 @@ static enum code exchange(struct agent *agent, struct extras *extras, struct pro
 	}
 	if (request.renewal == NULL && leader_search_is_due(agent, response->news))
 		TRY(leader_search(agent, err)); /* first, so that stale state does not replace newer state */
-	agent->digest.len = 0;
-	rc = take_changes(agent, response, &held, progress, err);
-	if (rc == CODE_OK && !response->more)
-		rc = complete(agent, response, &progress->counts, err);
+	if (response->is_delta && request.digest.len == 0)
+		return err_set(err, CODE_INTERNAL, "the server sent a delta, although the agent has sent no digest");
+	rc = take_state(agent, response, &held, progress, more, err);
 	if (request.renewal != NULL && response->renewal != NULL) /* after the bundle, which may have a taint */
 		extras->has_renewed =
 			own_svid_take_later(agent, response->renewal, arena, &(struct err){ 0 }) == CODE_OK;
 	TRY(rc);
 	take_due_svids(agent, &request, response, keys);
-	*more = response->more;
 	return is_stuck(&request, response, progress) ? fall_back(agent) : CODE_OK;
 }
 

@@ -210,31 +210,32 @@ static enum code fetch_all(struct syncing *s, Pb__EntryMask *mask, struct err *e
 
 /* --- one sync --- */
 
-static void count(const struct entry_counts *counts, uint64_t removed)
+void count_entries(const struct entry_counts *counts)
 {
 	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_add", NULL), counts->added);
 	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_update", NULL), counts->updated);
-	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_remove", NULL), removed);
+	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_remove", NULL), counts->removed);
 	metric_set(metric_get(METRIC_GAUGE, "sync_entries_missing", NULL), (double)counts->added);
 	metric_set(metric_get(METRIC_GAUGE, "sync_entries_stale", NULL), (double)counts->updated);
-	metric_set(metric_get(METRIC_GAUGE, "sync_entries_dropped", NULL), (double)removed);
+	metric_set(metric_get(METRIC_GAUGE, "sync_entries_dropped", NULL), (double)counts->removed);
 }
 
-void remove_unseen_entries(struct agent *agent, const struct entry_counts *counts)
+void remove_entry(struct agent *agent, struct record *record, struct entry_counts *counts)
 {
-	struct cache *cache = agent->cache;
-	uint64_t removed = 0;
+	log_debug("Entry removed", CACHE_MANAGER, KV("entry", record->id), KV("spiffe_id", record->spiffe_id));
+	cache_remove(agent->cache, record);
+	counts->removed++;
+}
+
+void remove_unseen_entries(struct agent *agent, struct entry_counts *counts)
+{
 	size_t bucket;
 
-	for (struct record *record = cache_next(cache, &bucket, NULL), *next; record != NULL; record = next) {
-		next = cache_next(cache, &bucket, record);
-		if (record->seen == agent->syncs_begun)
-			continue;
-		log_debug("Entry removed", CACHE_MANAGER, KV("entry", record->id), KV("spiffe_id", record->spiffe_id));
-		cache_remove(cache, record);
-		removed++;
+	for (struct record *record = cache_next(agent->cache, &bucket, NULL), *next; record != NULL; record = next) {
+		next = cache_next(agent->cache, &bucket, record);
+		if (record->seen != agent->syncs_begun)
+			remove_entry(agent, record, counts);
 	}
-	count(counts, removed);
 }
 
 static enum code sync_fields(struct agent *agent, bool omit_svid_fields, struct err *err)
@@ -256,6 +257,7 @@ static enum code sync_fields(struct agent *agent, bool omit_svid_fields, struct 
 	buf_done(&s.witnessed);
 	TRY(rc);
 	remove_unseen_entries(agent, &s.counts);
+	count_entries(&s.counts);
 	return CODE_OK;
 }
 

@@ -80,18 +80,20 @@ void own_svid_deny(struct agent *agent, bool is_withdrawn);
 /* Makes the cached entries equal to the server's. After a failure no entry has been removed. */
 enum code sync_entries(struct agent *agent, struct err *err);
 struct entry_counts {
-	uint64_t added, updated;
+	uint64_t added, updated, removed;
 };
 /* Returns the cached record, which stays as it is if it equals the entry. NULL: the entry is malformed. */
 struct record *store_entry(struct agent *agent, const Pb__Entry *entry, uint32_t number, struct entry_counts *counts);
-/* Completes a sync: removes the records whose `seen` is another sync's, and updates the metrics. */
-void remove_unseen_entries(struct agent *agent, const struct entry_counts *counts);
+void remove_entry(struct agent *agent, struct record *record, struct entry_counts *counts);
+void remove_unseen_entries(struct agent *agent, struct entry_counts *counts); /* whose `seen` is another sync's */
+void count_entries(const struct entry_counts *counts);                        /* in the metrics, after a sync */
 
 /* delta.c */
 struct extras { /* what a sync does besides */
 	bool renews, signs;
 	bool has_renewed;
 };
+enum { DELTA_SYNC_MS = 60 * 60 * 1000 }; /* bounds the harm of a change that a server has failed to report */
 bool server_may_have_delta(const struct agent *agent);
 bool is_delta_current(const struct agent *agent); /* News.Sync has completed a sync on this connection */
 /* For both, UNIMPLEMENTED means that the caller must use SPIRE's calls instead. */
@@ -105,6 +107,8 @@ enum code sync_own_bundle(struct agent *agent, struct uplink *uplink, struct err
 enum code fetch_own_bundle(struct uplink *uplink, struct arena *arena, Pb__Bundle **out, struct err *err);
 enum code store_own_bundle(struct agent *agent, Pb__Bundle *bundle, struct err *err); /* the same, without the call */
 void log_missing_bundles(const struct agent *agent);
+/* A server stops sending an empty federated bundle after a minute, and reports no change for that. */
+bool holds_empty_bundle(const struct agent *agent);
 enum code sync_once(struct agent *agent, struct extras *extras, struct err *err);
 
 /* news.c */

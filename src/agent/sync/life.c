@@ -18,7 +18,6 @@ enum {
 	LONGEST_PAUSE_MS = 5000,
 	LOOK_MS = 5000, /* at the clock, which may jump */
 	TOLD_SYNC_MS = 5 * 60 * 1000,
-	DELTA_SYNC_MS = 60 * 60 * 1000, /* bounds the harm of a notification that a server has failed to send */
 	ASK_EVERY_MS = 1000,
 	FILE_WAIT_MS = 60 * 1000, /* like SPIRE's agent, and less than systemd's start timeout */
 	DENY_MS = 500,
@@ -487,15 +486,6 @@ static enum code sync_with_retry(struct agent *agent, struct extras *extras, str
 		return rc;
 	agent->syncs_begun++; /* entries that only the first attempt has seen do not count */
 	return sync_once(agent, extras, err);
-}
-
-/* A server stops sending an empty federated bundle after a minute, and reports no change for that. */
-static bool holds_empty_bundle(const struct agent *agent)
-{
-	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
-		if (bundle->message->n_x509_authorities + bundle->message->n_jwt_authorities == 0)
-			return true;
-	return false;
 }
 
 static int64_t next_sync_ms(const struct agent *agent)

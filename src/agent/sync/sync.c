@@ -102,32 +102,28 @@ static enum code sync_federated(void *ctx, struct err *err)
 	return CODE_OK;
 }
 
-/* Lists the foreign trust domains that the entries federate with (texts.h). */
-static const char *list_federated(const struct agent *agent, struct buf *domains)
-{
-	size_t bucket;
-
-	CACHE_FOR (record, bucket, agent->cache)
-		TEXTS_FOR (name, record->federates_with)
-			if (!texts_have(buf_text(domains), name) && strcmp(name, agent->config->trust_domain) != 0)
-				texts_add(domains, "%s", name);
-	return buf_text(domains);
-}
-
 void log_missing_bundles(const struct agent *agent)
 {
 	OWN_BUF list = { 0 };
-	const char *domains = list_federated(agent, &list);
+	const char *domains = cache_list_domains(agent->cache, agent->config->trust_domain, &list);
 
 	TEXTS_FOR (name, domains)
 		if (cache_bundle(agent->cache, name) == NULL)
 			log_missing(name);
 }
 
+bool holds_empty_bundle(const struct agent *agent)
+{
+	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
+		if (bundle->message->n_x509_authorities + bundle->message->n_jwt_authorities == 0)
+			return true;
+	return false;
+}
+
 static enum code sync_bundles(struct agent *agent, struct err *err)
 {
 	OWN_BUF list = { 0 };
-	const char *domains = list_federated(agent, &list);
+	const char *domains = cache_list_domains(agent->cache, agent->config->trust_domain, &list);
 	size_t n = 0;
 
 	for (const struct bundle *bundle = agent->cache->bundles, *next; bundle != NULL; bundle = next) {

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Identities for pods without an annotation or a quorum, and Events for wrong annotations."""
 import json
+import os
 
 from cluster import UNAVAILABLE, Cluster
 from kube import CORE, Kube
-from lib import OUR_AGENT, ROOT, TD, answer, check, claims, has, same, test, until
+from lib import OUR_AGENT, ROOT, TD, answer, check, claims, create_entry, has, same, test, until
 from psat import ALLOWED, attest_request, plugin, reach
 from registrar import QUICK, annotated, entries, registrar
 from small_kube import Pods, Tokens
+from workloads import DELEGATED, Caller, admin_of, field, served, values
 
 WEB, CHOSEN = "spiffe://%s/ns/dev/sa/web" % TD, 'identity_namespaces = ["dev"]'
 PREFIX = "registrar.demo."
@@ -132,6 +134,32 @@ def our_agent(w):
         agent.wait_log('"Creating X509-SVID" entry_id=' + entry, 40)
         survivor.kill()
         survivor.spawn()
+
+
+@test("pod-identities-provisional-withdrawn", limit=300, slow=True)
+def provisional_withdrawn(w):
+    """No write reports the end of a provisional entry, so a sync that sends only changes would miss it."""
+    pods, token, attestor = two_nodes(w)
+    stored = PREFIX + pods.pod("stored", "")
+    c = Cluster(w, 3, plugins=attestor, top=registrar(CHOSEN, demo=pods.config))
+    survivor, others = choose_survivor(c)
+    admin = admin_of(w, "agent")
+    agent = w.agent(survivor, psat=("demo", w.write("token", token)), binary=OUR_AGENT,
+                    agent='admin_socket_path = "%s" authorized_delegates = ["spiffe://%s/delegate"]' % (admin, TD))
+    agent.start().wait_log('"Creating X509-SVID" entry_id=' + stored, 40)
+    create_entry(survivor, "delegate", agent.id(survivor), "unix:uid:%d" % os.getuid())
+    served(agent, "delegate")
+    entries_before = entries(survivor)
+    survivor.active_authority("jwt")
+    for node in others:
+        node.kill()
+    uid = pods.pod("provisional", "")
+    selectors = b"".join(field(1, field(1, "k8s") + field(2, selector["value"].replace(stored[len(PREFIX):], uid)))
+                         for selector in entries_before[stored]["selectors"])
+    with Caller(agent, path=admin).begin(DELEGATED + "SubscribeToX509SVIDs", selectors) as stream:
+        until("the pod has an SVID", lambda: values(stream.message(), 1), 60)
+        pods.delete(uid)
+        until("the pod has no SVID", lambda: not values(stream.message(), 1), 60)
 
 
 @test("pod-events", limit=240, needs="kube")
