@@ -59,9 +59,8 @@ static enum code check_certificate(void *path, struct err *err)
 static enum code check_svids(void *arg, struct err *err)
 {
 	const struct cache *cache = ((struct agent *)arg)->cache;
-	size_t bucket;
 
-	CACHE_FOR (record, bucket, cache)
+	RECORDS_FOR (record, &cache->active)
 		if (record->refused_ms != 0 && clock_mono_ms() - record->refused_ms < EVERY_MS)
 			return err_set(err, CODE_UNAVAILABLE, "the requests for %s keep failing", record->spiffe_id);
 	return CODE_OK;

@@ -228,11 +228,11 @@ static inline enum code on_ready(struct agent *ready __attribute__((unused)), st
 }
 
 /* Does what the Workload API does after each change. */
-static inline void on_change(struct agent *changed)
+static inline void on_change(struct agent *changed, bool only_touched)
 {
 	bool coming = false;
 
-	changed->cache->round++;
+	changed->cache->round += !only_touched;
 	if (in_use != NULL)
 		agent_use_svid(changed, cache_find(changed->cache, in_use), 0, &coming);
 }

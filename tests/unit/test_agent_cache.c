@@ -103,6 +103,44 @@ CACHE_TEST(hash_collisions_lose_and_confuse_no_entries)
 	CHECK_NUM(cache->n_records, N / 2);
 }
 
+CACHE_TEST(a_change_of_a_record_concerns_only_callers_with_its_selector)
+{
+	put("a", "unix:uid:1");
+	put("b", "unix:uid:2");
+	cache_forget_touches(cache);
+	set_svid(cache, "a", "chain");
+	CHECK(cache_is_touched(cache, texts_of("unix:gid:7 unix:uid:1")));
+	CHECK(!cache_is_touched(cache, texts_of("unix:uid:2")));
+	cache_forget_touches(cache);
+	put("b", "unix:uid:3");
+	CHECK(cache_is_touched(cache, texts_of("unix:uid:2")) && cache_is_touched(cache, texts_of("unix:uid:3")));
+	CHECK(!cache_is_touched(cache, texts_of("unix:uid:1")));
+	CHECK_NUM(cache->changes, cache->record_changes);
+}
+
+CACHE_TEST(each_expiry_is_noticed_once_also_after_a_step_of_the_clock)
+{
+	static const struct {
+		int64_t at_s;
+		int n_changes;
+	} steps[] = { { 9, 0 }, { 10, 1 }, { 11, 0 }, { 5, 1 }, { 20, 2 }, { 30, 0 } };
+
+	cache_check_entry_expiry(cache);
+	for (int i = 2; i > 0; i--) {
+		Pb__Entry *entry = new_entry(FORMAT("e%d", i), "unix:uid:1");
+
+		entry->expires_at = START_S + 10 * i;
+		cache_put(cache, entry, 0);
+	}
+	for (size_t i = 0; i < LENGTH(steps); i++) {
+		uint64_t before = cache->changes;
+
+		now_s = START_S + steps[i].at_s;
+		cache_check_entry_expiry(cache);
+		CHECK_NUM(cache->changes - before, steps[i].n_changes);
+	}
+}
+
 CACHE_TEST(a_record_equals_an_entry_with_the_same_id_and_selectors)
 {
 	const struct record *record = put("a", "unix:uid:1 unix:gid:2");

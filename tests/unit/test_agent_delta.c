@@ -15,6 +15,7 @@ static struct {
 	int n_calls, n_syncs, n_items, n_probes;
 	bool is_older, fails_parts, names_unknown_hash;
 	bool offers_delta, loses_response;
+	int n_holdings;          /* requests with holdings */
 	int n_deltas, n_digests; /* responses with `is_delta`, and requests with a digest */
 	uint8_t digest;          /* of the last complete response */
 	Pb__Entry *sent[72];     /* copies of the entries as of that response */
@@ -157,6 +158,7 @@ static void answer_delta(struct grpc_stub_call *call, struct span bytes)
 		return;
 	}
 	news.n_calls++;
+	news.n_holdings += request->holdings.len > 0;
 	server.client_cert = der_of(call->client_cert);
 	if (!request->sign_only) {
 		CHECK(request->accepts_delta);
@@ -573,6 +575,19 @@ DELTA_TEST(a_comparison_follows_a_delta_only_if_the_federated_trust_domains_chan
 		check_converged();
 		CHECK(news.n_deltas == 1 && news.n_syncs == steps[i].n_comparisons);
 	}
+}
+
+DELTA_TEST(a_report_of_the_holdings_waits_for_the_pause_and_then_needs_no_other_cause)
+{
+	start_with_deltas();
+	news.n_holdings = 0;
+	agent.holdings_due_ms = mono_ms + 10 * 1000; /* as with 20,000 entries */
+	cache_note_fetch(agent.cache, cache_find(agent.cache, "a"), now_s);
+	sync_soon(&agent);
+	settle();
+	CHECK(news.n_deltas == 1 && news.n_holdings == 0);
+	pass(10);
+	CHECK_NUM(news.n_holdings, 1);
 }
 
 DELTA_TEST(a_change_that_deltas_miss_arrives_after_about_an_hour)

@@ -178,6 +178,30 @@ LIFE_TEST(an_svid_is_not_evicted_while_the_update_of_its_stream_waits)
 	CHECK_NUM(agent.cache->n_svids, 1);
 }
 
+LIFE_TEST(routine_work_skips_the_entries_that_have_neither_an_svid_nor_a_caller)
+{
+	size_t n_active = 0;
+
+	for (int i = 0; i < 50; i++)
+		add_entry(FORMAT("e%d", i));
+	start("x509_svid_cache_max_size = 3");
+	pass(SYNC_S);
+	RECORDS_FOR (record, &agent.cache->active)
+		n_active++;
+	CHECK(n_active == 3 && agent.cache->n_svids == 3);
+}
+
+LIFE_TEST(a_new_entry_and_its_svid_begin_no_round_of_all_streams)
+{
+	uint32_t round;
+
+	start("");
+	round = agent.cache->round;
+	add_entry("b");
+	pass(SYNC_S);
+	CHECK(svid_of("b") != NULL && agent.cache->round == round);
+}
+
 LIFE_TEST(missing_svids_are_signed_by_their_rank)
 {
 	enum { N = 70 }; /* more than one batch */

@@ -326,6 +326,31 @@ CACHE_TEST(the_keys_of_a_deleted_entry_leave_the_file)
 	}
 }
 
+static enum code flush_in_steps(void *)
+{
+	kept_flush_in_steps(cache);
+	return CODE_OK;
+}
+
+CACHE_TEST(other_tasks_run_and_save_tokens_while_a_large_file_is_rewritten)
+{
+	enum { N = 8 * RECORDS_PER_TURN };
+	struct test_task *rewrite;
+
+	for (int i = 0; i < N; i++)
+		cache_put(cache, new_entry(FORMAT("e%d", i), FORMAT("unix:uid:%d", i)), 0);
+	delete_a();
+	rewrite = start_task(flush_in_steps, NULL);
+	AWAIT(exists(path_of(FORMAT("%s/cache.new", cache_directory()))));
+	put_jwt(cache, 1, "token");
+	kept_flush(cache);
+	CHECK(rewrite->task != NULL);
+	await_task(rewrite);
+	restart();
+	CHECK_NUM(cache->n_records, N);
+	CHECK_STR(cached_jwt(cache, 1), "token");
+}
+
 CACHE_TEST(a_large_file_is_not_rewritten_for_each_deletion_but_soon_and_after_a_restart)
 {
 	cache_put(cache, new_entry("large", "unix:uid:1"), 0);

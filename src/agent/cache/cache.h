@@ -20,7 +20,8 @@ struct svid { /* an X509-SVID */
 };
 
 struct record { /* an entry */
-	struct record *next_by_id, *next_by_selector;
+	struct record *next_by_id, *next_by_selector, **at_by_selector; /* the last one points to this record */
+	struct link link; /* in the cache's `active` or `to_prefetch`, or in no list */
 	const char *spiffe_id, *hint;
 	const char *selectors, *federates_with; /* texts.h; plain names */
 	const char *filed;                      /* the selector under which it is found */
@@ -78,11 +79,17 @@ struct jwt {
 };
 
 enum { CACHE_BUCKETS = 4096 };
+/* After it has handled this many records, the sync task sleeps for 1 ms, so that the loop serves callers. */
+enum { RECORDS_PER_TURN = 1024 };
 
 struct cache {
 	struct record *by_id[CACHE_BUCKETS], *by_selector[CACHE_BUCKETS];
 	size_t n_records, n_svids, n_stored, n_by_name; /* n_stored: of n_svids; n_by_name: records that name a user or a group */
-	size_t n_expired;                               /* of n_records, as of the last cache_check_entry_expiry */
+	/* An agent can have far more entries than it uses. A record becomes active when it gets an SVID, a refusal, a
+	 * caller or an SVIDStore, and stays so. Routine work reads only these, the least recently used first. */
+	struct link active;
+	struct link to_prefetch;                 /* the other records, except those that are `on_demand` */
+	int64_t expiry_checked_s, next_expiry_s; /* see cache_check_entry_expiry */
 	/* Removed or replaced records whose SVID may still be in an SVIDStore, linked by next_by_id. They are saved
 	 * with the cache, so that a restart loses no deletion. */
 	struct record *departed;
@@ -97,7 +104,9 @@ struct cache {
 	struct link jwts;
 	size_t n_jwts, jwt_bytes, jwts_max;
 	uint64_t changes; /* of records, X509-SVIDs and bundles */
-	uint64_t order_cutoff; /* see proto/entry_age.h; 0: no server has given one */
+	uint64_t record_changes;        /* those of them that cache_touch has counted */
+	bool is_touched[CACHE_BUCKETS]; /* like by_selector; see cache_touch */
+	uint64_t order_cutoff;          /* see proto/entry_age.h; 0: no server has given one */
 	uint32_t round;   /* records that were `used` in it are in use */
 	bool is_known;    /* a server has told all entries once: a caller without one has none */
 	struct kept *kept; /* kept.h: hears of each change; NULL: nobody does */
@@ -114,6 +123,18 @@ struct record *cache_find(const struct cache *cache, const char *id);
 struct record *cache_next(const struct cache *cache, size_t *bucket, const struct record *after);
 /* `bucket` is a size_t of the caller's. The body removes none. */
 #define CACHE_FOR(at, bucket, cache) for (struct record *at = cache_next(cache, &(bucket), NULL); at != NULL; at = cache_next(cache, &(bucket), at))
+
+struct record *cache_next_in(const struct link *list, const struct link *after);
+/* For cache->active and cache->to_prefetch. The body must not remove or activate a record. */
+#define RECORDS_FOR(at, list)                                                                                          \
+	for (struct record *at = cache_next_in(list, list); at != NULL; at = cache_next_in(list, &at->link))
+void cache_activate(struct cache *cache, struct record *record); /* makes it the most recently used one */
+void cache_note_fetch(struct cache *cache, struct record *record, int64_t at_s);
+
+/* Counts a change that concerns only the callers that match this record. */
+void cache_touch(struct cache *cache, const struct record *record);
+bool cache_is_touched(const struct cache *cache, const char *selectors); /* false: no such change concerns the caller */
+void cache_forget_touches(struct cache *cache);
 
 /* In the place of the one with its id, whose SVID stays, due at once, if the SPIFFE ID is the same. NULL: it is not well formed. */
 struct record *cache_put(struct cache *cache, const Pb__Entry *entry, uint32_t number);
@@ -159,5 +180,6 @@ struct jwt *cache_jwt(struct cache *cache, const uint8_t key[JWT_KEY_LEN]); /* N
 bool jwt_is_valid_now(const struct jwt *jwt);
 void cache_put_jwt(struct cache *cache, const Pb__KeptJwt *jwt);
 void cache_remove_jwt(struct cache *cache, struct jwt *jwt);
+bool cache_remove_jwts_of(struct cache *cache, const char *entry_id); /* returns whether the entry had any */
 
 #endif

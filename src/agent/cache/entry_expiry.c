@@ -5,9 +5,9 @@
 
 #include "base/clock.h"
 
-static bool has_expired(const struct record *record)
+static bool has_expired(const struct record *record, int64_t now_s)
 {
-	return record->expires_at_s != 0 && record->expires_at_s <= clock_wall_s();
+	return record->expires_at_s != 0 && record->expires_at_s <= now_s;
 }
 
 size_t cache_match_unexpired(const struct cache *cache, const char *selectors, struct arena *arena,
@@ -16,17 +16,25 @@ size_t cache_match_unexpired(const struct cache *cache, const char *selectors, s
 	size_t n_matching = cache_match(cache, selectors, arena, out), n = 0;
 
 	for (size_t i = 0; i < n_matching; i++)
-		if (!has_expired((*out)[i]))
+		if (!has_expired((*out)[i], clock_wall_s()))
 			(*out)[n++] = (*out)[i];
 	return n;
 }
 
+/* Reads the records only if one may have expired since the last call, or if the clock has stepped back. */
 void cache_check_entry_expiry(struct cache *cache)
 {
-	size_t n_expired = 0, bucket;
+	int64_t now_s = clock_wall_s(), last_s = cache->expiry_checked_s;
+	size_t bucket;
 
-	CACHE_FOR (record, bucket, cache)
-		n_expired += has_expired(record);
-	cache->changes += n_expired != cache->n_expired;
-	cache->n_expired = n_expired;
+	cache->expiry_checked_s = now_s;
+	if (now_s >= last_s && now_s < cache->next_expiry_s)
+		return;
+	cache->next_expiry_s = INT64_MAX;
+	CACHE_FOR (record, bucket, cache) {
+		if (has_expired(record, now_s) != has_expired(record, last_s))
+			cache_touch(cache, record);
+		if (record->expires_at_s > now_s && record->expires_at_s < cache->next_expiry_s)
+			cache->next_expiry_s = record->expires_at_s;
+	}
 }

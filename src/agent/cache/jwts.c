@@ -3,6 +3,7 @@
 
 #include "agent/cache/kept.h"
 #include "base/clock.h"
+#include "base/sum.h"
 
 #include <search.h>
 #include <stdlib.h>
@@ -76,6 +77,18 @@ void cache_remove_jwt(struct cache *cache, struct jwt *jwt)
 	cache->n_jwts--;
 	cache->jwt_bytes -= strlen(jwt->token);
 	free(jwt);
+}
+
+bool cache_remove_jwts_of(struct cache *cache, const char *entry_id)
+{
+	uint64_t entry_sum = sum_add(0, entry_id, strlen(entry_id));
+
+	if (tfind(&entry_sum, &cache->jwt_shares.by_entry, by_entry) == NULL)
+		return false;
+	LIST_FOR_SAFE (item, &cache->jwts)
+		if (LIST_ITEM(item, struct jwt, link)->entry_sum == entry_sum)
+			cache_remove_jwt(cache, LIST_ITEM(item, struct jwt, link));
+	return true;
 }
 
 bool jwt_is_valid_now(const struct jwt *jwt)

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/sum.h"
 #include "base/systemd.h"
+#include "base/task.h"
 #include "ca/der.h"
 #include "proto/pb.h"
 
@@ -32,7 +33,7 @@ struct kept {
 	FILE *file; /* NULL: it is to be written anew */
 	size_t len, whole_len;
 	int64_t again_ms;
-	bool needs_purge;
+	bool needs_purge, is_rewriting;
 	int64_t next_purge_ms;
 };
 
@@ -43,6 +44,7 @@ struct head {
 /* Anybody can make a folder in /dev/shm before we do. */
 static int open_folder(struct kept *kept)
 {
+	BLOCKING_ALLOWED; /* the folder is in memory */
 	struct stat st;
 	int fd;
 
@@ -167,10 +169,10 @@ static void remove_files(struct kept *kept)
 	rmdir(buf_text(&kept->folder));
 }
 
-static bool write_anew(struct cache *cache, int folder)
+static bool begin_file(struct cache *cache, int folder)
 {
+	BLOCKING_ALLOWED; /* the folder is in memory */
 	struct kept *kept = cache->kept;
-	size_t bucket;
 	int fd;
 
 	close_file(kept);
@@ -186,11 +188,26 @@ static bool write_anew(struct cache *cache, int folder)
 		kept_entry(kept, record);
 		kept_gone(kept, record->id, "");
 	}
+	return true;
+}
+
+/* The old file is complete, and stays until the rename. Between the steps, other tasks can only add tokens. */
+static bool write_anew(struct cache *cache, int folder, bool in_steps)
+{
+	struct kept *kept = cache->kept;
+	size_t bucket, n = 0;
+
+	if (!begin_file(cache, folder))
+		return false;
 	CACHE_FOR (record, bucket, cache) {
 		kept_entry(kept, record);
 		if (record_svid(record) != NULL)
 			kept_svid(kept, record);
+		if (in_steps && ++n % RECORDS_PER_TURN == 0)
+			task_sleep(1);
 	}
+	BLOCKING_ALLOWED;
+
 	LIST_FOR (item, &cache->jwts)
 		kept_jwt(kept, LIST_ITEM(item, struct jwt, link));
 	kept->whole_len = kept->len;
@@ -200,25 +217,27 @@ static bool write_anew(struct cache *cache, int folder)
 /* logind empties /dev/shm of a user who logs out. */
 static bool goes_on(struct kept *kept)
 {
+	BLOCKING_ALLOWED; /* the folder is in memory */
 	struct stat st;
 
 	return kept->file != NULL && kept->len < 2 * kept->whole_len + SLACK && fflush(kept->file) == 0 && !ferror(kept->file) &&
 	       fstat(fileno(kept->file), &st) == 0 && st.st_nlink > 0;
 }
 
-void kept_flush(struct cache *cache)
+static void flush(struct cache *cache, bool in_steps)
 {
-	BLOCKING_ALLOWED; /* the folder is in memory */
 	struct kept *kept = cache->kept;
 	struct err result;
 	int folder;
 
-	if (kept == NULL || !cache->is_known || clock_mono_ms() < kept->again_ms ||
+	if (kept == NULL || !cache->is_known || kept->is_rewriting || clock_mono_ms() < kept->again_ms ||
 	    (clock_mono_ms() < kept_purge_due_ms(cache) && goes_on(kept)))
 		return;
+	kept->needs_purge = false; /* first, because another task can ask for the next purge meanwhile */
+	kept->is_rewriting = true;
 	folder = open_folder(kept);
 	result.code = CODE_OK;
-	if (folder < 0 || !write_anew(cache, folder)) {
+	if (folder < 0 || !write_anew(cache, folder, in_steps)) {
 		err_errno(&result, CODE_UNAVAILABLE, errno, "write in", buf_text(&kept->folder));
 		if (!job_has_problem(JOB_CACHE))
 			log_warn("Failed to save the SVID cache; after a restart, the agent has no SVIDs until it "
@@ -231,8 +250,18 @@ void kept_flush(struct cache *cache)
 	job_report(JOB_CACHE, NULL, result.code, result.text);
 	if (folder >= 0)
 		close(folder);
-	kept->needs_purge = false;
+	kept->is_rewriting = false;
 	kept->next_purge_ms = clock_mono_ms() + (int64_t)(kept->whole_len / PURGE_BYTES_PER_MS);
+}
+
+void kept_flush(struct cache *cache)
+{
+	flush(cache, false);
+}
+
+void kept_flush_in_steps(struct cache *cache)
+{
+	flush(cache, true);
 }
 
 void kept_purge_now(struct cache *cache)

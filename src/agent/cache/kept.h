@@ -15,6 +15,8 @@ const char *kept_base_directory(struct arena *arena);
 void kept_open(struct cache *cache, const char *data_dir, struct span owner);
 void kept_set_owner(struct cache *cache, struct span owner); /* before that SVID is stored */
 void kept_flush(struct cache *cache);                        /* before callers hear of a change */
+/* The same for the sync task. If the file must be rewritten, it lets other tasks run meanwhile. */
+void kept_flush_in_steps(struct cache *cache);
 /* When kept_flush must be called to remove the secrets of deleted entries from the file; INT64_MAX: there are none. */
 int64_t kept_purge_due_ms(const struct cache *cache);
 void kept_purge_now(struct cache *cache); /* does not wait for that time */

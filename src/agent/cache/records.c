@@ -28,6 +28,8 @@ struct cache *cache_new(size_t jwts_max)
 	struct cache *cache = xcalloc(1, sizeof *cache);
 
 	list_init(&cache->jwts);
+	list_init(&cache->active);
+	list_init(&cache->to_prefetch);
 	cache->jwts_max = jwts_max;
 	cache->round = 1;
 	return cache;
@@ -71,6 +73,47 @@ struct record *cache_next(const struct cache *cache, size_t *bucket, const struc
 		if (cache->by_id[*bucket] != NULL)
 			return cache->by_id[*bucket];
 	return NULL;
+}
+
+struct record *cache_next_in(const struct link *list, const struct link *after)
+{
+	return after->next != list ? LIST_ITEM(after->next, struct record, link) : NULL;
+}
+
+void cache_activate(struct cache *cache, struct record *record)
+{
+	list_remove(&record->link);
+	list_push(&cache->active, &record->link);
+}
+
+void cache_note_fetch(struct cache *cache, struct record *record, int64_t at_s)
+{
+	if (record->fetched_s == 0)
+		cache_activate(cache, record);
+	if (at_s > record->fetched_s)
+		record->fetched_s = (uint32_t)at_s;
+}
+
+/* --- whom a change concerns: a caller that matches a record has the selector under which it is filed --- */
+
+void cache_touch(struct cache *cache, const struct record *record)
+{
+	cache->is_touched[bucket_of(record->filed)] = true;
+	cache->record_changes++;
+	cache->changes++;
+}
+
+bool cache_is_touched(const struct cache *cache, const char *selectors)
+{
+	TEXTS_FOR (at, selectors)
+		if (cache->is_touched[bucket_of(at)])
+			return true;
+	return false;
+}
+
+void cache_forget_touches(struct cache *cache)
+{
+	memset(cache->is_touched, 0, sizeof cache->is_touched);
 }
 
 /* --- from an entry, and back --- */
@@ -126,6 +169,7 @@ static struct record *record_new(const Pb__Entry *entry, const char *spiffe_id)
 		texts_add(&texts, "%s", entry->federates_with[i]);
 	record = xcalloc(1, sizeof *record + texts.len + 1);
 	memcpy(record->id, texts.data, texts.len);
+	list_init(&record->link);
 	record->spiffe_id = strchr(record->id, '\0') + 1;
 	record->hint = strchr(record->spiffe_id, '\0') + 1;
 	record->selectors = record->id + selectors_at;
@@ -266,13 +310,23 @@ static void file(struct cache *cache, struct record *record)
 	}
 	first = &cache->by_selector[bucket_of(record->filed)];
 	record->next_by_selector = *first;
+	record->at_by_selector = first;
+	if (*first != NULL)
+		(*first)->at_by_selector = &record->next_by_selector;
 	*first = record;
 	first = &cache->by_id[bucket_of(record->id)];
 	record->next_by_id = *first;
 	*first = record;
 	cache->n_records++;
 	cache->n_by_name += goes_by_name(record);
-	cache->changes++;
+	if (record->svid != NULL || record->is_stored || record->used != 0 || record->fetched_s != 0 ||
+	    record->workloads != 0)
+		cache_activate(cache, record);
+	else if (!record->on_demand)
+		list_push(&cache->to_prefetch, &record->link);
+	if (record->expires_at_s > cache->expiry_checked_s && record->expires_at_s < cache->next_expiry_s)
+		cache->next_expiry_s = record->expires_at_s;
+	cache_touch(cache, record);
 }
 
 static void drop_svid(struct cache *cache, struct record *record)
@@ -285,35 +339,24 @@ static void drop_svid(struct cache *cache, struct record *record)
 	free(TAKE(record->svid));
 }
 
-/* Returns whether the entry had any. */
-static bool drop_jwts(struct cache *cache, const struct record *record)
-{
-	uint64_t entry_sum = sum_add(0, record->id, strlen(record->id));
-	size_t before = cache->n_jwts;
-
-	LIST_FOR_SAFE (item, &cache->jwts)
-		if (LIST_ITEM(item, struct jwt, link)->entry_sum == entry_sum)
-			cache_remove_jwt(cache, LIST_ITEM(item, struct jwt, link));
-	return cache->n_jwts != before;
-}
-
 static void drop(struct cache *cache, struct record *record)
 {
 	struct record **at = &cache->by_id[bucket_of(record->id)];
 
-	if (drop_jwts(cache, record) || record->has_had_svid)
+	if (cache_remove_jwts_of(cache, record->id) || record->has_had_svid)
 		kept_purge(cache->kept);
 	while (*at != record)
 		at = &(*at)->next_by_id;
 	*at = record->next_by_id;
-	for (at = &cache->by_selector[bucket_of(record->filed)]; *at != record;)
-		at = &(*at)->next_by_selector;
-	*at = record->next_by_selector;
+	*record->at_by_selector = record->next_by_selector;
+	if (record->next_by_selector != NULL)
+		record->next_by_selector->at_by_selector = record->at_by_selector;
+	list_remove(&record->link);
 	drop_svid(cache, record);
 	cache_remove_domains(cache, record);
 	cache->n_records--;
 	cache->n_by_name -= goes_by_name(record);
-	cache->changes++;
+	cache_touch(cache, record);
 	if (!record->is_stored) {
 		free(record);
 		return;
@@ -368,7 +411,7 @@ void cache_remove(struct cache *cache, struct record *record)
 void cache_set_svid(struct cache *cache, struct record *record, const struct svid *svid)
 {
 	drop_svid(cache, record);
-	cache->changes++;
+	cache_touch(cache, record);
 	if (svid != NULL) {
 		uint8_t *bytes;
 
@@ -378,6 +421,8 @@ void cache_set_svid(struct cache *cache, struct record *record, const struct svi
 		record->svid->chain.data = memcpy(bytes, svid->chain.data, svid->chain.len);
 		record->svid->key.data = memcpy(bytes + svid->chain.len, svid->key.data, svid->key.len);
 		record->svid->number = cache->changes;
+		if (!record->has_had_svid) /* a renewal is no use */
+			cache_activate(cache, record);
 		record->has_had_svid = true;
 		cache->n_svids++;
 		cache->n_stored += record->is_stored;

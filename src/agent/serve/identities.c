@@ -9,6 +9,8 @@
 #include "base/sum.h"
 #include "proto/pb_wire.h"
 
+#include <stdlib.h>
+
 enum { JWT_CALL_BYTES = 6 << 10 }; /* a deeper stack, and the stream to the server */
 enum { JWT_COPIES = 4 };           /* of the audiences, while a request is on its way to the server and back */
 enum { JWT_RENEWALS_MS = 1000 };   /* how long one call waits for the renewals of all its cached tokens */
@@ -56,14 +58,29 @@ size_t rpc_rank(const struct rpc_call *call)
 	return caller_state(call->grpc.conn->account)->n_calls;
 }
 
-/* Of those with one hint the oldest counts; of these the first. */
-static bool gives_way(struct record *const *records, size_t n, size_t at)
+/* Compares places in an array of records. */
+static int by_hint_and_age(const void *left, const void *right)
 {
-	for (size_t i = 0; records[at]->hint[0] != '\0' && i < n; i++)
-		if (strcmp(records[i]->hint, records[at]->hint) == 0 &&
-		    (records[i]->created_at < records[at]->created_at || (records[i]->created_at == records[at]->created_at && i < at)))
-			return true;
-	return false;
+	struct record **a = *(struct record * *const *)left, **b = *(struct record * *const *)right;
+	int64_t a_s = (*a)->created_at, b_s = (*b)->created_at;
+
+	return strcmp((*a)->hint, (*b)->hint) ?: (a_s > b_s) - (a_s < b_s) ?: (a > b) - (a < b);
+}
+
+/* Of the records with one hint, the oldest counts, and of these the first. Replaces the others with NULL. */
+static void keep_one_for_each_hint(struct record **records, size_t n, struct arena *arena)
+{
+	struct record ***places = arena_alloc(arena, n * sizeof *places);
+	size_t n_hints = 0;
+
+	for (size_t i = 0; i < n; i++)
+		if (records[i]->hint[0] != '\0')
+			places[n_hints++] = &records[i];
+	if (n_hints > 1)
+		qsort(places, n_hints, sizeof *places, by_hint_and_age);
+	for (size_t i = n_hints; i > 1; i--)
+		if (strcmp((*places[i - 1])->hint, (*places[i - 2])->hint) == 0)
+			*places[i - 1] = NULL;
 }
 
 static bool any_federates(struct record *const *records, size_t n, const char *name)
@@ -85,14 +102,16 @@ void identities_of(struct agent *agent, const char *selectors, unsigned how, str
 	*out = (struct identities){ .records = arena_alloc(arena, n * sizeof *all), .bundles = arena_alloc(arena, n_bundles * sizeof own) };
 	if (own == NULL)
 		return;
-	for (size_t i = 0; i < n; i++)
-		if (!((how & ONE_A_HINT) && gives_way(all, n, i)) && !((how & NOT_PRIVILEGED) && all[i]->is_privileged))
-			out->records[out->n++] = all[i];
 	out->bundles[out->n_bundles++] = own;
 	for (struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
 		if (bundle != own && (bundle->has_valid_ca || (how & FOR_JWT)) &&
 		    any_federates(all, n, bundle->message->trust_domain))
 			out->bundles[out->n_bundles++] = bundle;
+	if (how & ONE_A_HINT)
+		keep_one_for_each_hint(all, n, arena);
+	for (size_t i = 0; i < n; i++)
+		if (all[i] != NULL && !((how & NOT_PRIVILEGED) && all[i]->is_privileged))
+			out->records[out->n++] = all[i];
 }
 
 enum code identities_with_svids(struct agent *agent, struct identities *ids, bool *wait, struct err *err)
@@ -173,7 +192,7 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 		if (now == NULL || !record_is_of(now, entries[i]))
 			return err_set(err, CODE_UNAVAILABLE,
 				       "could not fetch JWT-SVID: the entry changed during the request");
-		now->fetched_s = (uint32_t)clock_wall_s();
+		cache_note_fetch(call->agent->cache, now, clock_wall_s());
 		usage_changed(call->agent);
 		(*out)[i]->id = entries[i]->spiffe_id;
 		(*out)[i]->hint = entries[i]->hint;

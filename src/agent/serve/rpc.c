@@ -306,6 +306,23 @@ void rpc_notify(struct rpc_socket *socket)
 		grpc_resume(&LIST_ITEM(item, struct rpc_call, link)->grpc);
 }
 
+void rpc_notify_touched(struct rpc_socket *socket)
+{
+	const struct workload_attestation *untouched = NULL; /* the streams of a process usually share one */
+	const struct cache *cache = socket->agent->cache;
+
+	LIST_FOR_SAFE (item, &socket->watchers) {
+		struct rpc_call *call = LIST_ITEM(item, struct rpc_call, link);
+
+		if (call->attestation == NULL ||
+		    (call->attestation != untouched && cache_is_touched(cache, call->attestation->selectors)) ||
+		    (call->subject != NULL && cache_is_touched(cache, call->subject->selectors)))
+			grpc_resume(&call->grpc);
+		else
+			untouched = call->attestation;
+	}
+}
+
 void rpc_notify_users(struct rpc_socket *socket, const struct workload_attestation *attestation)
 {
 	LIST_FOR (item, &socket->watchers) {

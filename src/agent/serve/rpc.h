@@ -102,6 +102,7 @@ void rpc_drain(struct rpc_socket *socket, int64_t accepted_before_ms, int64_t fi
 
 /* The cache has changed: calls `push` of each watcher, at once or when it is the caller's turn. */
 void rpc_notify(struct rpc_socket *socket);
+void rpc_notify_touched(struct rpc_socket *socket); /* only the watchers that cache_is_touched names */
 void rpc_notify_users(struct rpc_socket *socket,
 		      const struct workload_attestation *attestation); /* only its watchers */
 

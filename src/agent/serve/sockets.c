@@ -278,17 +278,20 @@ static bool has_deferred(const struct sockets *sockets)
 	return sockets->public.n_deferred + sockets->admin.n_deferred > 0;
 }
 
-void sockets_notify(struct agent *agent)
+void sockets_notify(struct agent *agent, bool only_touched)
 {
+	void (*notify)(struct rpc_socket *) = only_touched ? rpc_notify_touched : rpc_notify;
+
 	if (!has_deferred(agent->sockets))
 		agent->open_rounds = 0;
-	agent->cache->round++;
+	agent->cache->round += !only_touched;
 	usage_changed(agent);
 	if (agent->sockets->public.listener != NULL)
-		rpc_notify(&agent->sockets->public);
+		notify(&agent->sockets->public);
 	if (agent->sockets->admin.listener != NULL)
-		rpc_notify(&agent->sockets->admin);
-	agent->open_rounds = has_deferred(agent->sockets) ? agent->open_rounds + 1 : 0;
+		notify(&agent->sockets->admin);
+	cache_forget_touches(agent->cache);
+	agent->open_rounds = has_deferred(agent->sockets) ? agent->open_rounds + !only_touched : 0;
 }
 
 void sockets_close(struct agent *agent)

@@ -33,7 +33,7 @@ void pages_close(struct agent *agent);
 /* For a systemd service and for -handover, from the start: `status` and probes must work before the agent serves. */
 void sockets_open_status(struct agent *agent);
 enum code sockets_open(struct agent *agent, struct err *err); /* once it has an SVID */
-void sockets_notify(struct agent *agent);                     /* begins a round of the cache */
+void sockets_notify(struct agent *agent, bool only_touched);  /* for all streams, it begins a round of the cache */
 void sockets_close(struct agent *agent);                      /* the pages; the sockets close as the loop stops */
 void sockets_free(struct agent *agent);                       /* after the loop */
 enum code sockets_check_ready(const struct agent *agent, struct err *err); /* includes agent_check_ready */

@@ -81,13 +81,12 @@ static void describe_bundle(const Pb__Bundle *bundle, Pb__AgentReportDetails *ou
 static void describe_cache(const struct agent *agent, Pb__AgentReportDetails *out, struct arena *arena)
 {
 	const struct bundle *own = cache_bundle(agent->cache, agent->config->trust_domain);
-	size_t bucket;
 
 	describe_bundle(own != NULL ? own->message : agent->trusted, out, arena);
 	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
 		out->federated_bundles += bundle != own;
 	out->entries = (uint32_t)agent->cache->n_records;
-	CACHE_FOR (record, bucket, agent->cache)
+	RECORDS_FOR (record, &agent->cache->active)
 		out->x509_svids += record_svid(record) != NULL;
 	LIST_FOR (item, &agent->cache->jwts)
 		out->jwt_svids += jwt_is_valid_now(LIST_ITEM(item, struct jwt, link));

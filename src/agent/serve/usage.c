@@ -43,7 +43,7 @@ static size_t note_use(const struct rpc_call *call, bool is_open)
 		struct record *record = ids.records[i];
 		int64_t fetched_s = MAX(began_s, record->svid != NULL ? record->svid->valid_from_s : 0);
 
-		record->fetched_s = (uint32_t)MAX(record->fetched_s, fetched_s);
+		cache_note_fetch(call->agent->cache, record, fetched_s);
 		/* A process counts once, but each call of a delegate stands for another workload. */
 		if (is_open && (call->subject != NULL || record->last_counted != call->pid)) {
 			record->workloads += record->workloads < UINT16_MAX;
@@ -79,7 +79,7 @@ void usage_note_validation(struct agent *agent, const struct identities *ids)
 {
 	for (size_t i = 0; i < ids->n; i++)
 		if (ids->records[i]->federates_with[0] != '\0') {
-			ids->records[i]->fetched_s = (uint32_t)clock_wall_s();
+			cache_note_fetch(agent->cache, ids->records[i], clock_wall_s());
 			usage_changed(agent);
 		}
 }
@@ -233,9 +233,7 @@ enum code usage_take_files_report(struct rpc_call *call, const void *request, st
 
 static void count(struct agent *agent)
 {
-	size_t bucket;
-
-	CACHE_FOR (record, bucket, agent->cache) {
+	RECORDS_FOR (record, &agent->cache->active) {
 		record->workloads = record->is_stored;
 		record->last_counted = -1;
 	}

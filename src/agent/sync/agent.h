@@ -114,6 +114,7 @@ struct agent {
 	uint64_t n_requested;         /* entries that were requested by ID, or received from News.Sync */
 	bool omits_svid_fields;       /* a response with the DNS names and TTLs was too large */
 	int64_t sign_due_s;
+	int64_t evict_ms;          /* before then, the streams may not have marked their SVIDs as used (sign.c) */
 	int64_t last_wall_s;       /* to notice a step of the clock */
 	int64_t bundle_refetch_ms; /* before then, an SVID of an unknown CA causes no request for the bundle */
 	struct backoff own_backoff, sync_backoff, sign_backoff;
@@ -125,6 +126,7 @@ struct agent {
 	struct refusal *refusals; /* report.c */
 	struct delivery_problem *delivery_problems; /* holdings.h */
 	uint64_t holdings_sum;                      /* of the holdings that were last reported */
+	int64_t holdings_due_ms;                    /* the next report of them waits until then */
 	uint64_t problems_sum;                      /* of the problems that were last reported */
 	uint64_t bootstrap_sum;                     /* of the trust_bundle_path and the SVID that last matched */
 	int64_t server_boot_ms;                     /* a server's wall clock minus clock_boot_ms; 0: unknown */
@@ -136,7 +138,7 @@ struct agent {
 
 	/* From agent_live: it has an SVID for the first time, and may serve; what callers are to be told may have changed. */
 	enum code (*ready)(struct agent *agent, struct err *err);
-	void (*changed)(struct agent *agent);
+	void (*changed)(struct agent *agent, bool only_touched); /* see cache_touch */
 	struct sockets *sockets; /* agent/serve's */
 };
 

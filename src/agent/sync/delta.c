@@ -19,6 +19,7 @@
 #include "base/clock.h"
 #include "base/job.h"
 #include "base/limits.h"
+#include "base/task.h"
 #include "proto/pb.h"
 
 enum { DIGEST_ABOVE = 256 }; /* entries; for fewer, their hashes cost less than a second round trip might */
@@ -102,7 +103,8 @@ static ProtobufCBinaryData join_hashes(const struct held *held, struct arena *ar
 
 struct progress {
 	struct entry_counts counts;
-	size_t n_stored; /* items of the last response */
+	size_t n_stored;     /* items of the last response */
+	uint64_t connection; /* of that response; another one may replace it while the items are stored */
 };
 
 static enum code take_item(struct agent *agent, const Pb__AgentSyncResponse__Item *item, struct progress *progress,
@@ -138,8 +140,11 @@ static enum code take_changes(struct agent *agent, const Pb__AgentSyncResponse *
 			return err_set(err, CODE_INTERNAL, "the server named a hash that the agent has not sent");
 		memset(held->hashes[response->outdated[i]], 0, SYNC_HASH_LEN);
 	}
-	for (size_t i = 0; i < response->n_items; i++)
+	for (size_t i = 0; i < response->n_items; i++) {
 		TRY(take_item(agent, response->items[i], progress, err));
+		if ((i + 1) % (RECORDS_PER_TURN / 4) == 0) /* storing an entry costs more than saving or removing it */
+			task_sleep(1);
+	}
 	agent->n_requested += response->n_items;
 	return CODE_OK;
 }
@@ -178,12 +183,12 @@ static void remove_listed(struct agent *agent, const Pb__AgentSyncResponse *delt
 	agent->is_digest_local |= delta->n_items + delta->n_removed > 0;
 }
 
-static void complete(struct agent *agent, const Pb__AgentSyncResponse *response, const struct entry_counts *counts)
+static void complete(struct agent *agent, const Pb__AgentSyncResponse *response, const struct progress *progress)
 {
-	count_entries(counts);
+	count_entries(&progress->counts);
 	buf_append(&agent->digest, response->digest.data, response->digest.len);
 	agent->offers_delta = response->offers_delta;
-	agent->delta_connection = uplink_connection(agent->uplink);
+	agent->delta_connection = progress->connection;
 	agent->synced_connection = 0;
 	agent->has_news = false;
 	take_mark(agent, response->news);
@@ -206,7 +211,7 @@ static enum code take_state(struct agent *agent, const Pb__AgentSyncResponse *re
 		TRY(remove_outdated(agent, &progress->counts, err));
 	}
 	if (!*more)
-		complete(agent, response, &progress->counts);
+		complete(agent, response, progress);
 	return CODE_OK;
 }
 
@@ -229,16 +234,33 @@ static bool is_stuck(const Pb__AgentSyncRequest *request, const Pb__AgentSyncRes
 	return response->more && request->digest.len == 0 && progress->n_stored == 0;
 }
 
+/* A report of the holdings makes both sides read all the agent's entries, so the pause after it grows with them.
+ * Returns the sum of the holdings that the server has after this call. */
+static uint64_t add_holdings(struct agent *agent, Pb__AgentSyncRequest *request, struct arena *arena)
+{
+	enum { RECORDS_PER_MS = 2 };
+	int64_t pause_ms = agent->holdings_due_ms - clock_mono_ms();
+	uint64_t sum = holdings_sum(agent);
+
+	if (sum == agent->holdings_sum && is_delta_current(agent))
+		return sum;
+	if (pause_ms > 0 && agent->holdings_sum != 0 && agent->is_told && is_delta_current(agent)) {
+		sync_within(agent, pause_ms);
+		return agent->holdings_sum;
+	}
+	request->holdings = pb_bytes(holdings_encode(agent, arena));
+	agent->holdings_due_ms = clock_mono_ms() + (int64_t)agent->cache->n_records / RECORDS_PER_MS;
+	return sum;
+}
+
 static enum code call_with_report(struct agent *agent, Pb__AgentSyncRequest *request, struct arena *arena,
 				  Pb__AgentSyncResponse **out, struct err *err)
 {
 	enum { PROMPT_MS = 10 * 1000 }; /* the time in a later response may be old */
 	int64_t began_ms = clock_boot_ms();
-	uint64_t sum = holdings_sum(agent), connection = agent->delta_connection;
+	uint64_t sum = add_holdings(agent, request, arena), connection = agent->delta_connection;
 
 	report_add(agent, request, arena);
-	if (sum != agent->holdings_sum || !is_delta_current(agent))
-		request->holdings = pb_bytes(holdings_encode(agent, arena));
 	agent->holdings_sum = 0;
 	TRY(call_delta(agent, request, arena, out, err));
 	job_report(JOB_NEXT_START, "because of the servers",
@@ -289,6 +311,7 @@ static enum code exchange(struct agent *agent, struct extras *extras, struct pro
 		TRY(leader_search(agent, err)); /* first, so that stale state does not replace newer state */
 	if (response->is_delta && request.digest.len == 0)
 		return err_set(err, CODE_INTERNAL, "the server sent a delta, although the agent has sent no digest");
+	progress->connection = uplink_connection(agent->uplink);
 	rc = take_state(agent, response, &held, progress, more, err);
 	if (request.renewal != NULL && response->renewal != NULL) /* after the bundle, which may have a taint */
 		extras->has_renewed =

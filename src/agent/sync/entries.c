@@ -16,6 +16,7 @@
 
 #include "base/clock.h"
 #include "base/reason.h"
+#include "base/task.h"
 #include "entry.pb-c.h"
 #include "proto/entry_fields.h"
 
@@ -224,7 +225,8 @@ void remove_entry(struct agent *agent, struct record *record, struct entry_count
 {
 	log_debug("Entry removed", CACHE_MANAGER, KV("entry", record->id), KV("spiffe_id", record->spiffe_id));
 	cache_remove(agent->cache, record);
-	counts->removed++;
+	if (++counts->removed % RECORDS_PER_TURN == 0)
+		task_sleep(1);
 }
 
 void remove_unseen_entries(struct agent *agent, struct entry_counts *counts)

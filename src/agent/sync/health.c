@@ -6,9 +6,7 @@
 
 bool holds_valid_svid(const struct agent *agent)
 {
-	size_t bucket;
-
-	CACHE_FOR (record, bucket, agent->cache)
+	RECORDS_FOR (record, &agent->cache->active)
 		if (record_svid(record) != NULL)
 			return true;
 	LIST_FOR (item, &agent->cache->jwts)
@@ -19,7 +17,7 @@ bool holds_valid_svid(const struct agent *agent)
 
 enum code agent_check_ready(const struct agent *agent, struct err *err)
 {
-	size_t bucket, n_refused = 0;
+	size_t n_refused = 0;
 
 	if (!agent->cache->is_known)
 		return err_set(err, CODE_UNAVAILABLE, "the agent has not reached a server since it started");
@@ -28,7 +26,7 @@ enum code agent_check_ready(const struct agent *agent, struct err *err)
 	if (clock_wall_s() >= agent->own.not_after_s)
 		return err_set(err, CODE_UNAVAILABLE,
 			       "the agent's own SVID has expired, and the agent has no valid workload SVID");
-	CACHE_FOR (record, bucket, agent->cache)
+	RECORDS_FOR (record, &agent->cache->active)
 		n_refused += record->refused_ms != 0;
 	if ((agent->is_failing || n_refused == agent->cache->n_records) && agent->cache->n_records > 0)
 		return err_set(err, CODE_UNAVAILABLE,

@@ -36,9 +36,8 @@ static const char *problem_of(const struct agent *agent, const struct record *re
 uint64_t holdings_sum(const struct agent *agent)
 {
 	uint64_t sum = 1 + 2 * agent->cache->order_cutoff;
-	size_t bucket;
 
-	CACHE_FOR (record, bucket, agent->cache) {
+	RECORDS_FOR (record, &agent->cache->active) {
 		uint32_t use = record->workloads ?: record->fetched_s / FETCH_STEP_S;
 
 		if (use != 0)
@@ -71,6 +70,11 @@ static void put_holding(const struct agent *agent, const struct record *record, 
 	pb_encode(&part, out); /* concatenated messages merge */
 }
 
+static bool is_used(const struct record *record)
+{
+	return record->fetched_s != 0 || record->workloads > 0;
+}
+
 struct span holdings_encode(const struct agent *agent, struct arena *arena)
 {
 	Pb__AgentHoldings head = PB__AGENT_HOLDINGS__INIT;
@@ -80,9 +84,11 @@ struct span holdings_encode(const struct agent *agent, struct arena *arena)
 	head.now = clock_wall_s();
 	head.order_cutoff = agent->cache->order_cutoff;
 	pb_encode(&head, &out);
-	for (int is_used = 1; is_used >= 0; is_used--)
-		CACHE_FOR (record, bucket, agent->cache)
-			if ((record->fetched_s != 0 || record->workloads > 0) == is_used && n++ < HOLDINGS_REPORTED_MAX)
-				put_holding(agent, record, &out);
+	RECORDS_FOR (record, &agent->cache->active)
+		if (is_used(record) && n++ < HOLDINGS_REPORTED_MAX)
+			put_holding(agent, record, &out);
+	CACHE_FOR (record, bucket, agent->cache)
+		if (!is_used(record) && n++ < HOLDINGS_REPORTED_MAX)
+			put_holding(agent, record, &out);
 	return (struct span){ arena_memdup(arena, out.data, out.len), out.len };
 }

@@ -84,7 +84,7 @@ struct entry_counts {
 };
 /* Returns the cached record, which stays as it is if it equals the entry. NULL: the entry is malformed. */
 struct record *store_entry(struct agent *agent, const Pb__Entry *entry, uint32_t number, struct entry_counts *counts);
-void remove_entry(struct agent *agent, struct record *record, struct entry_counts *counts);
+void remove_entry(struct agent *agent, struct record *record, struct entry_counts *counts); /* may wait for a turn */
 void remove_unseen_entries(struct agent *agent, struct entry_counts *counts); /* whose `seen` is another sync's */
 void count_entries(const struct entry_counts *counts);                        /* in the metrics, after a sync */
 
@@ -158,6 +158,9 @@ bool accept_x509_svid(struct agent *agent, struct record *record, struct svid sv
 /* For a new JWT-SVID, from any task. May wait for a sync. UNAVAILABLE: the bundle lacks the signing key. */
 enum code await_jwt_key(struct agent *agent, const char *token, struct err *err);
 bool jwt_may_be_cached(const struct agent *agent, const char *token); /* its key is in the bundle, and not tainted */
+
+/* report.c */
+void sync_within(struct agent *agent, int64_t ms); /* only on a connection that has completed a News.Sync */
 
 /* health.c */
 bool holds_valid_svid(const struct agent *agent); /* of a workload, X.509 or JWT */

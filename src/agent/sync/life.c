@@ -164,7 +164,7 @@ static enum code give_up(struct agent *agent, const char *why, const char *remed
 	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED) {
 		agent->cache->is_known = true; /* open streams get a denial, so that `files` removes its keys */
 		agent->is_failing = true;
-		agent->changed(agent);
+		agent->changed(agent, false);
 		task_sleep(DENY_MS);
 	}
 	return err->code;
@@ -354,7 +354,6 @@ static enum code attest(struct agent *agent, struct err *err)
 	bool is_first = agent->own.arena == NULL, starts_anew = !agent->has_cached_bundle;
 	int64_t began_ms = clock_mono_ms();
 	enum code rc = starts_anew ? bootstrap(agent, err) : CODE_OK;
-	size_t bucket;
 
 	if (rc == CODE_OK)
 		rc = own_svid_attest_or_return(agent, err);
@@ -371,7 +370,7 @@ static enum code attest(struct agent *agent, struct err *err)
 	else
 		log_info("Successfully reattested node", MANAGER, KV("spiffe_id", agent->own.spiffe_id));
 	if (starts_anew) /* the CA of before may be gone */
-		CACHE_FOR (record, bucket, agent->cache)
+		RECORDS_FOR (record, &agent->cache->active)
 			cache_set_svid(agent->cache, record, NULL);
 	agent->must_attest = false;
 	note_accepted(agent);
@@ -617,7 +616,7 @@ static enum code tidy(struct agent *agent, struct err *err __attribute__((unused
 	cache_check_bundle_expiry(agent->cache);
 	report_prune(agent);
 	if (clock_mono_ms() >= kept_purge_due_ms(agent->cache))
-		kept_flush(agent->cache);
+		kept_flush_in_steps(agent->cache);
 	return CODE_OK;
 }
 
@@ -639,16 +638,18 @@ static enum code take_turn(struct agent *agent, struct err *err)
 {
 	static enum code (*const steps[])(struct agent *, struct err *) = { tidy, use_renewed_svid, keep_own,
 									    keep_in_sync, keep_signed };
+	struct cache *cache = agent->cache;
 
 	for (size_t i = 0; i < sizeof steps / sizeof steps[0] && !task_cancelled(); i++) {
-		uint64_t changes = agent->cache->changes;
+		uint64_t changes = cache->changes, general_changes = changes - cache->record_changes;
 		bool was_failing = agent->is_failing;
 
 		TRY(steps[i](agent, err));
-		if (agent->cache->changes == changes && agent->is_failing == was_failing)
+		if (cache->changes == changes && agent->is_failing == was_failing)
 			continue;
-		kept_flush(agent->cache);
-		agent->changed(agent);
+		kept_flush_in_steps(cache);
+		agent->changed(agent, cache->changes - cache->record_changes == general_changes &&
+					      agent->is_failing == was_failing);
 		condition_wake(&agent->progress);
 	}
 	return CODE_OK;

@@ -35,7 +35,7 @@ struct refusal {
 	char selectors[];
 };
 
-static void sync_within(struct agent *agent, int64_t ms)
+void sync_within(struct agent *agent, int64_t ms)
 {
 	if (!is_delta_current(agent) || agent->sync_due_ms <= clock_mono_ms() + ms)
 		return;

@@ -10,6 +10,7 @@
 
 enum { BATCH_MIN = 4, BATCH_MAX = 64, AGAIN_S = 5, TARGET_MARGIN_S = 12 * 3600 };
 enum { WITH_SYNC_MAX = 16 }; /* a slow signer must not delay the entries for long */
+enum { ROUND_MS = 5000 };    /* how often the streams are asked while too many SVIDs seem to be in use */
 enum urgency { AWAITED, DUE, AHEAD, NOT_NOW };
 
 void warn_if_too_short(const struct agent *agent, const char *spiffe_id, const char *entry_id, int64_t life_s)
@@ -46,6 +47,7 @@ const struct svid *agent_use_svid(struct agent *agent, struct record *record, si
 	if (record->used != agent->cache->round || rank < record->rank)
 		record->rank = (uint32_t)rank;
 	record->used = agent->cache->round;
+	cache_activate(agent->cache, record);
 	if (svid == NULL && record->refused_ms == 0) {
 		*coming |= !agent->is_failing;
 		uplink_hurry(agent->uplink);
@@ -57,40 +59,39 @@ const struct svid *agent_use_svid(struct agent *agent, struct record *record, si
 
 /* --- room --- */
 
-static void evict(struct agent *agent, size_t max)
+static bool is_over_limit(const struct agent *agent)
 {
-	struct cache *cache = agent->cache;
+	return agent->cache->n_svids - agent->cache->n_stored > agent->config->agent->x509_cache_max;
+}
 
-	while (cache->n_svids - cache->n_stored > max) {
-		struct record *oldest = NULL;
-		size_t bucket;
-
-		CACHE_FOR (record, bucket, cache)
-			if (record->svid != NULL && !is_in_use(agent, record) &&
-			    (oldest == NULL || record->used < oldest->used)) {
-				oldest = record;
-				if (record->used == 0)
-					break;
-			}
-		if (oldest == NULL)
-			return;
-		cache_set_svid(cache, oldest, NULL);
+/* SVIDs that no caller has ever wanted go first. */
+static void evict(struct agent *agent)
+{
+	for (int was_used = 0; was_used <= 1; was_used++) {
+		RECORDS_FOR (record, &agent->cache->active) {
+			if (!is_over_limit(agent))
+				return;
+			if (record->svid != NULL && (record->used != 0) == was_used && !is_in_use(agent, record))
+				cache_set_svid(agent->cache, record, NULL);
+		}
 	}
 }
 
+/* Only a new round shows which SVIDs are still in use. It visits all streams, and one that is still sending takes part
+ * later. So the next eviction waits. */
 void tidy_svids(struct agent *agent)
 {
-	struct cache *cache = agent->cache;
-	size_t max = agent->config->agent->x509_cache_max, bucket;
-
 	if (clock_wall_s() >= agent->sign_due_s)
-		CACHE_FOR (record, bucket, cache)
+		RECORDS_FOR (record, &agent->cache->active)
 			if (record->svid != NULL && record_svid(record) == NULL)
-				cache_set_svid(cache, record, NULL);
-	if (cache->n_svids - cache->n_stored <= max)
+				cache_set_svid(agent->cache, record, NULL);
+	if (clock_mono_ms() < agent->evict_ms)
 		return;
-	agent->changed(agent); /* a new round: who is still there uses its SVIDs again */
-	evict(agent, max);
+	evict(agent);
+	if (!is_over_limit(agent))
+		return;
+	agent->evict_ms = clock_mono_ms() + ROUND_MS;
+	agent->changed(agent, false);
 }
 
 /* --- choosing --- */
@@ -129,12 +130,12 @@ static void add_by_rank(struct batch *batch, struct record *record, size_t max)
 static int64_t choose(struct agent *agent, size_t awaited_max, size_t others_max, struct batch *out)
 {
 	const struct cache *cache = agent->cache;
-	size_t max = agent->config->agent->x509_cache_max, held = cache->n_svids - cache->n_stored, bucket;
+	size_t max = agent->config->agent->x509_cache_max, held = cache->n_svids - cache->n_stored;
 	int64_t now_s = clock_wall_s(), next_s = INT64_MAX;
 	enum urgency first = AHEAD;
 
 	out->n = 0;
-	CACHE_FOR (record, bucket, cache) {
+	RECORDS_FOR (record, &cache->active) {
 		enum urgency urgency = urgency_of(agent, record, now_s, &next_s);
 
 		if (urgency < first) {
@@ -145,6 +146,11 @@ static int64_t choose(struct agent *agent, size_t awaited_max, size_t others_max
 			add_by_rank(out, record, awaited_max);
 		else if (urgency == first && out->n < others_max && (urgency != AHEAD || held + out->n < max))
 			out->records[out->n++] = record;
+	}
+	RECORDS_FOR (record, &cache->to_prefetch) {
+		if (first != AHEAD || out->n >= others_max || held + out->n >= max)
+			break;
+		out->records[out->n++] = record;
 	}
 	return next_s;
 }
@@ -189,7 +195,8 @@ static void take_result(struct agent *agent, struct record *record, const Pb__Ba
 	if (failure == NULL)
 		return;
 	log_warn("Failed to mint X509 SVID", MANAGER, KV("entry_id", record->id), KV("error", failure));
-	agent->cache->changes++;
+	cache_activate(agent->cache, record);
+	agent->cache->changes++; /* for all streams, so that the new round shows whether the SVID is still wanted */
 }
 
 static void say_signing(const struct record *record)

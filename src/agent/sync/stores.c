@@ -287,12 +287,11 @@ void stores_keep(void *agent)
 	while (!task_cancelled()) {
 		uint64_t changes = cache->changes;
 		struct err err;
-		size_t bucket;
 
 		for (const struct record *record = cache->departed; record != NULL; record = record->next_by_id)
 			add_place(&places, record);
 		if (cache->n_stored > 0)
-			CACHE_FOR (record, bucket, cache)
+			RECORDS_FOR (record, &cache->active)
 				if (record->is_stored && record->svid != NULL)
 					add_place(&places, record);
 		each_due(&places, delete_if_gone);

@@ -137,9 +137,8 @@ static void revalidate_own(struct agent *agent, struct bundle *own)
 static void revalidate_x509(struct agent *agent, struct bundle *own)
 {
 	int64_t n_tainted = 0, n_removed = 0;
-	size_t bucket;
 
-	CACHE_FOR (record, bucket, agent->cache) {
+	RECORDS_FOR (record, &agent->cache->active) {
 		struct svid *svid = record->svid;
 		struct leaf leaf;
 

@@ -241,3 +241,18 @@ def cost(w):
             create(s, *[entry("e%d" % n, NOBODY + n) for n in numbers])
             costs.append(min(change() for _ in range(4)))  # the server's own jobs read too
     check(costs[1] < 1.5 * costs[0], "steps with 300 and with 3,000 entries: %s" % costs)
+
+
+@test("agent-keeps-svids-in-use")
+def keeps_svids_in_use(w):
+    """A stream has more SVIDs than the cache may hold. None of them is evicted and signed again."""
+    s = w.server().start()
+    create(s, entry("a"))
+    a = joined(w, s, agent="x509_svid_cache_max_size = 1")
+    with Caller(a).begin() as stream:
+        gets(stream, "a")
+        since = a.mark()
+        for last in "bcd":
+            create(s, entry(last))
+            receives(stream, "the stream has " + last, lambda message: last in names(message))
+        same("new SVIDs", re.findall(r'"Creating X509-SVID" entry_id=(\w+) ', a.log(since)), [*"bcd"])
