@@ -60,13 +60,19 @@ struct reader_cache {
 	struct cached_entry *entries[ENTRY_SLOTS];
 };
 
+static void forget_parents(struct cached_parents *parents)
+{
+	free(parents->all.items);
+	free(parents->all.order);
+	free(parents->all.topics);
+}
+
 void agent_cache_free(struct agent_cache *cache)
 {
 	if (cache == NULL)
 		return;
 	free(cache->record);
-	free(cache->parents.all.items);
-	free(cache->parents.all.topics);
+	forget_parents(&cache->parents);
 	free(cache);
 }
 
@@ -188,10 +194,10 @@ enum code cache_agent_parents(struct view *view, struct agent_cache **cache, con
 		return CODE_OK;
 	if (!has_all_parents(view->reader, kept)) {
 		TRY(view_agent_parents(view, agent_id, 0, &all, err));
-		free(kept->all.items);
-		free(kept->all.topics);
+		forget_parents(kept);
 		*kept = (struct cached_parents){ view->moment, view->period, *all };
 		kept->all.items = xmemdup(all->items, all->n * sizeof *all->items);
+		kept->all.order = xmemdup(all->order, all->n * sizeof *all->order);
 		kept->all.topics = xmemdup(all->topics, all->n_topics * sizeof *all->topics);
 	}
 	view->period = period_overlap(view->period, kept->period);

@@ -35,8 +35,9 @@ struct reader {
 	struct view view;
 	bool open;
 	struct reader_cache *cache; /* read_cache.c; NULL until its first use */
-	void *verdicts;             /* served_bundle.c */
-	int64_t (*now_ms)(void *ctx); /* see reader_set_clock */
+	struct revision_cache *revisions; /* revision_cache.c; likewise */
+	void *verdicts;                   /* served_bundle.c */
+	int64_t (*now_ms)(void *ctx);     /* see reader_set_clock */
 	void *clock_ctx;
 
 	/* One that follows the seat of the state (current_file.c); else seat is NULL. */
@@ -55,6 +56,7 @@ void reader_unfollow(struct reader *reader); /* no view is open, none will be */
 struct arena *view_arena(struct view *view);
 
 void reader_cache_free(struct reader_cache *cache); /* NULL is fine */
+void revision_cache_free(struct revision_cache *cache); /* NULL is fine */
 void reader_cache_entry(struct view *view, int64_t key, struct span blob);
 
 /* The parents whose entries an agent receives. A parent stays among them, within the view's period, until a topic is
@@ -63,12 +65,17 @@ struct agent_parents {
 	struct agent_parent {
 		uint32_t number, above; /* the parent through which the walk has reached it; 0: none */
 	} *items;                       /* sorted */
+	uint32_t *order;                /* the same numbers, as the walk has reached them */
 	uint64_t *topics;
 	size_t n, n_topics;
 };
 enum code view_agent_parents(struct view *view, const char *agent_id, int64_t now_s, const struct agent_parents **out,
 			     struct err *err); /* *out lives as long as the view */
 const struct agent_parent *agent_parents_find(const struct agent_parents *parents, uint32_t number); /* NULL: none */
+
+/* The unexpired entries of a parent, but no aliases. With a hint, it omits almost all entries that have another. */
+enum code view_children(struct view *view, uint32_t parent, const char *hint, blob_fn *each, void *ctx,
+			struct err *err);
 
 /* The steps of view_authorized_entry after entry_by_id. *out is NULL where that returns entry_not_authorized. */
 struct entry_at;

@@ -39,6 +39,7 @@ void reader_close(struct reader *reader)
 		return;
 	reader_unfollow(reader);
 	reader_cache_free(reader->cache);
+	revision_cache_free(reader->revisions);
 	served_bundles_free(reader->verdicts);
 	db_close(reader->db);
 	free(reader);

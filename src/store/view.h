@@ -82,10 +82,10 @@ typedef enum code blob_fn(struct span blob, uint32_t number, void *ctx, struct e
 enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx, struct err *err);
 /* Adds the topics (store/topics.h) of all changes after which that walk, the agent's record or a bundle may be another. */
 enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out, struct err *err);
-/* The IDs of the parents of those entries. */
+/* The IDs of up to `max` parents of those entries. */
 struct strings;
-enum code view_authorized_parents(struct view *view, const char *agent_id, int64_t now_s, struct arena *arena,
-				  struct strings *out, struct err *err);
+enum code view_authorized_parents(struct view *view, const char *agent_id, int64_t now_s, size_t max,
+				  struct arena *arena, struct strings *out, struct err *err);
 /* Whether the agent would receive an entry of this parent, which need not have any yet. */
 enum code view_agent_reaches(struct view *view, const char *agent_id, const char *parent_id, int64_t now_s, bool *out,
 			     struct err *err);

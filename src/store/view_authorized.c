@@ -174,6 +174,9 @@ static enum code walk_down(struct view *view, const char *agent_id, int64_t now_
 	TRY(add_aliases(view, walk, err));
 	for (size_t i = 0; i < walk->reached.n; i++) /* the set grows meanwhile */
 		TRY(follow_edges(view, walk->reached.items[i], walk, err));
+	walk->result.order = arena_alloc(arena, walk->result.n * sizeof *walk->result.order);
+	for (size_t i = 0; i < walk->result.n; i++)
+		walk->result.order[i] = walk->result.items[i].number;
 	if (walk->result.n > 1)
 		qsort(walk->result.items, walk->result.n, sizeof *walk->result.items, compare_parents);
 	*out = view->walk = walk;
@@ -201,7 +204,8 @@ const struct agent_parent *agent_parents_find(const struct agent_parents *parent
 		       compare_parents);
 }
 
-enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out, struct err *err)
+enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out,
+				 struct err *err)
 {
 	const struct agent_parents *parents;
 
@@ -214,14 +218,14 @@ enum code view_authorized_topics(struct view *view, const char *agent_id, int64_
 	return CODE_OK;
 }
 
-enum code view_authorized_parents(struct view *view, const char *agent_id, int64_t now_s, struct arena *arena,
-				  struct strings *out, struct err *err)
+enum code view_authorized_parents(struct view *view, const char *agent_id, int64_t now_s, size_t max,
+				  struct arena *arena, struct strings *out, struct err *err)
 {
 	const struct agent_parents *parents;
 
 	*out = (struct strings){ 0 };
 	TRY(view_agent_parents(view, agent_id, now_s, &parents, err));
-	for (size_t i = 0; i < parents->n; i++) {
+	for (size_t i = 0; i < parents->n && out->n < max; i++) {
 		OWN_QUERY q = { 0 };
 		bool row;
 
@@ -255,20 +259,26 @@ enum code view_agent_reaches(struct view *view, const char *agent_id, const char
 
 /* --- the entries of those parents --- */
 
-/* The query has the columns of SQL_ENTRY_CHILDREN, and is at its first row. All its rows have one parent. */
-static enum code list_children(struct view *view, struct query *q, blob_fn *each, void *ctx, struct err *err)
+enum code view_children(struct view *view, uint32_t parent, const char *hint, blob_fn *each, void *ctx, struct err *err)
 {
 	OWN_BUF texts = { 0 };
+	OWN_QUERY q = { 0 };
 	struct entry_row first;
+	bool row;
 
-	TRY(entry_row_fill(view, 0, column_blob(q, 2), &texts, &first, err));
-	for (bool row = !parent_is_server(first.parent_id); row;) {
-		if (!view_has_expired(view, column_int(q, 3))) {
+	TRY(query_first(view->db, hint != NULL ? SQL_ENTRY_CHILDREN_BY_TERM : SQL_ENTRY_CHILDREN,
+			CELLS(INT(parent), INT(term_of(TERM_HINT, hint ?: ""))), &q, &row, err));
+	if (row)
+		TRY(entry_row_fill(view, 0, column_blob(&q, 2), &texts, &first, err));
+	if (row && parent_is_server(first.parent_id))
+		return CODE_OK;
+	while (row) {
+		if (!view_has_expired(view, column_int(&q, 3))) {
 			if (view->entries_to_cache > 0)
-				reader_cache_entry(view, column_int(q, 1), column_blob(q, 2));
-			TRY(each(column_blob(q, 2), (uint32_t)column_int(q, 0), ctx, err));
+				reader_cache_entry(view, column_int(&q, 1), column_blob(&q, 2));
+			TRY(each(column_blob(&q, 2), (uint32_t)column_int(&q, 0), ctx, err));
 		}
-		TRY(query_step(q, &row, err));
+		TRY(query_step(&q, &row, err));
 	}
 	return CODE_OK;
 }
@@ -276,19 +286,11 @@ static enum code list_children(struct view *view, struct query *q, blob_fn *each
 static enum code list_entries(struct view *view, const char *agent_id, int64_t now_s, const char *hint, blob_fn *each,
 			      void *ctx, struct err *err)
 {
-	const struct walk *walk;
+	const struct agent_parents *parents;
 
-	TRY(walk_down(view, agent_id, now_s, &walk, err));
-	for (size_t i = 0; i < walk->reached.n; i++) {
-		OWN_QUERY q = { 0 };
-		bool row;
-
-		TRY(query_first(view->db, hint != NULL ? SQL_ENTRY_CHILDREN_BY_TERM : SQL_ENTRY_CHILDREN,
-				CELLS(INT(walk->reached.items[i]), INT(term_of(TERM_HINT, hint ?: ""))), &q, &row,
-				err));
-		if (row)
-			TRY(list_children(view, &q, each, ctx, err));
-	}
+	TRY(view_agent_parents(view, agent_id, now_s, &parents, err));
+	for (size_t i = 0; i < parents->n; i++)
+		TRY(view_children(view, parents->order[i], hint, each, ctx, err));
 	return CODE_OK;
 }
 

@@ -271,17 +271,27 @@ TEST(failed_write_is_no_outcome)
 
 TEST(statements_find_their_rows_by_an_index)
 {
-	static const enum sql whole[] = { SQL_META_GET,           SQL_EDGES_PUT_ALL,
-					  SQL_JOURNAL_ALL,        SQL_ALIAS_FILED,
-					  SQL_MEMBER_ALL,         SQL_ORIGIN_ALL,
-					  SQL_CONF_GET,           SQL_CLUSTER_GET,
-					  SQL_CONF_SET,           SQL_CLUSTER_SET,
+	static const enum sql whole[] = { SQL_META_GET,
+					  SQL_EDGES_PUT_ALL,
+					  SQL_JOURNAL_ALL,
+					  SQL_ALIAS_FILED,
+					  SQL_MEMBER_ALL,
+					  SQL_ORIGIN_ALL,
+					  SQL_CONF_GET,
+					  SQL_CLUSTER_GET,
+					  SQL_CONF_SET,
+					  SQL_CLUSTER_SET,
 					  SQL_TOKEN_COUNT,
-					  SQL_LOGIN_ALL,          SQL_TABLE_EXISTS,
-					  SQL_ROLE_ALL,           SQL_HISTORY_LARGEST_OWNER,
-					  SQL_ENTRY_TABLE,        SQL_ENTRY_DOWNSTREAM_KEYS,
-					  SQL_AGENT_REATTESTABLE, SQL_SELECTOR_BLOCK_LAST,
-					  SQL_TERM_COUNT,         SQL_AGENT_SELECTORS_ALL };
+					  SQL_LOGIN_ALL,
+					  SQL_TABLE_EXISTS,
+					  SQL_ROLE_ALL,
+					  SQL_HISTORY_LARGEST_OWNER,
+					  SQL_ENTRY_TABLE,
+					  SQL_ENTRY_DOWNSTREAM_KEYS,
+					  SQL_AGENT_REATTESTABLE,
+					  SQL_SELECTOR_BLOCK_LAST,
+					  SQL_TERM_COUNT,
+					  SQL_AGENT_SELECTORS_ALL };
 	struct state s;
 	struct err err = { 0 };
 	struct db *db;

@@ -9,6 +9,7 @@
 #include "store/read_cache.h"
 #include "store/reader.h"
 #include "store/recent_changes.h"
+#include "store/revision_cache.h"
 
 #include <stdlib.h>
 
@@ -199,6 +200,31 @@ static void sync_agent(struct graph *g, struct machine *agent, const char *id)
 	CHECK_CODE(sync_point_new(view, id, moment, &agent->point, &err), CODE_OK);
 }
 
+static enum code put_revision(struct span blob, uint32_t, void *out, struct err *)
+{
+	CHECK(revision_put(out, blob));
+	return CODE_OK;
+}
+
+static void append(struct span field, void *out)
+{
+	buf_append(out, field.data, field.len);
+}
+
+static void check_revisions(struct graph *g, int n)
+{
+	OWN_STRUCT(view) view = NULL;
+	OWN_BUF want = { 0 };
+	OWN_BUF got = { 0 };
+
+	CHECK_CODE(view_authorized_blobs(state_view(&g->s), id_of(g, n), 0, put_revision, &want, &err), CODE_OK);
+	CHECK_CODE(view_open(g->cached, &view, &err), CODE_OK);
+	CHECK_CODE(cache_agent_parents(view, &g->agents[n].cache, id_of(g, n), &err), CODE_OK);
+	CHECK_CODE(view_authorized_revisions(view, id_of(g, n), 0, append, &got, &err), CODE_OK);
+	CHECK_NUM(got.len, want.len);
+	CHECK_BYTES(buf_text(&got), buf_text(&want), want.len);
+}
+
 static void check_agent(struct graph *g, int n)
 {
 	int64_t want[SLOTS], listed[SLOTS] = { 0 }, hinted[SLOTS] = { 0 };
@@ -230,6 +256,7 @@ static void check_agent(struct graph *g, int n)
 		CHECK_CODE(view_agent_reaches(view, id, id_of(g, p), 0, &yes, &err), CODE_OK);
 		CHECK_NUM(yes, reached[p]);
 	}
+	check_revisions(g, n);
 	if (pick(3) == 0) { /* so that a delta spans several changes */
 		sync_agent(g, agent, id);
 		CHECK_BYTES(agent->held, want, sizeof want);
@@ -438,6 +465,25 @@ TEST(the_size_of_a_group_does_not_change_the_work_for_one_agent)
 
 	CHECK(small > 0);
 	CHECK_NUM(cost_with(200), small);
+}
+
+TEST(the_agents_of_one_parent_share_its_revisions)
+{
+	OWN_BUF first = { 0 };
+	OWN_BUF second = { 0 };
+	uint64_t steps;
+	struct state s;
+
+	begin(&s);
+	state_add_entries(&s, 300);
+	state_create(&s, state_entry(&s, "a", "/spire/agent/a", "/parent", "x:1"));
+	state_create(&s, state_entry(&s, "b", "/spire/agent/b", "/parent", "x:1"));
+	CHECK_CODE(view_authorized_revisions(state_view(&s), AGENT, 0, append, &first, &err), CODE_OK);
+	steps = s.reader->db->steps;
+	CHECK_CODE(view_authorized_revisions(state_view(&s), TD "/spire/agent/b", 0, append, &second, &err), CODE_OK);
+	CHECK_NUM(second.len, first.len);
+	CHECK(s.reader->db->steps - steps < steps / 5);
+	state_end(&s);
 }
 
 TEST(changes_that_are_no_longer_recent_need_a_full_sync)

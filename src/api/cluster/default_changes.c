@@ -161,7 +161,8 @@ static enum code add_to_scope(struct search *s, const char *parent_id)
 	if (agents.n > FEW_AGENTS || parent_is_server(parent_id))
 		return CODE_OUT_OF_RANGE;
 	for (size_t i = 0; i < agents.n; i++) {
-		TRY(view_authorized_parents(view, agents.items[i], call_now_s(call), call->arena, &parents, call->err));
+		TRY(view_authorized_parents(view, agents.items[i], call_now_s(call), FEW_PARENTS + 1, call->arena,
+					    &parents, call->err));
 		for (size_t k = 0; k < parents.n && s->scope.n <= FEW_PARENTS; k++)
 			if (!strings_have(&s->scope, parents.items[k]))
 				ARENA_PUSH(call->arena, s->scope.items, s->scope.n, parents.items[k]);

@@ -114,7 +114,8 @@ void holders_receive(struct call *call, struct span holdings)
 	struct own_keys own = { .longest_ttl_s = MAX(config->ca_ttl_s, config->default_x509_svid_ttl_s) };
 	OWN_STRUCT(view) view = NULL;
 
-	if (call_view(call, &view) == CODE_OK && call_authorized_blobs(call, view, add_own_key, &own) == CODE_OK) {
+	if (call_agent_view(call, &view) == CODE_OK &&
+	    call_authorized_blobs(call, view, add_own_key, &own) == CODE_OK) {
 		struct agent_rights rights = { (void *)own.keys.data, own.keys.len / sizeof(uint64_t),
 					       own.longest_ttl_s };
 

@@ -36,7 +36,7 @@ static enum code walk(struct call *call, blob_fn *each, void *ctx)
 {
 	OWN_STRUCT(view) view = NULL;
 
-	TRY(call_view(call, &view));
+	TRY(call_agent_view(call, &view));
 	return call_authorized_blobs(call, view, each, ctx) == CODE_OK ? CODE_OK : failed(call);
 }
 

@@ -7,7 +7,9 @@
 #include "base/memory.h"
 #include "proto/mask.h"
 #include "proto/pb_wire.h"
+#include "registrar/provisional.h"
 #include "server/server.h"
+#include "store/revision_cache.h"
 #include "store/topics.h"
 
 #include <pthread.h>
@@ -20,27 +22,8 @@ enum code sync_damaged(struct err *err)
 
 /* --- making one --- */
 
-static size_t number_len(uint64_t value)
-{
-	return value == 0 ? 0 : 1 + pb_wire_varint_size(value);
-}
-
-/* EntryRevision { id, revision_number, created_at } */
-static void add_revision(struct buf *out, const struct entry_version *version)
-{
-	size_t id_len = version->id.len;
-
-	pb_wire_put_varint(out, SYNC_FIELD_REVISIONS << 3 | 2);
-	pb_wire_put_varint(out, 1 + pb_wire_varint_size(id_len) + id_len + number_len(version->revision) +
-					number_len(version->created_at));
-	pb_wire_put_bytes(out, 1, version->id.data, id_len);
-	pb_wire_put_number(out, 2, version->revision);
-	pb_wire_put_number(out, 3, version->created_at);
-}
-
 struct making {
 	struct sync_answer *answer;
-	struct buf *entries; /* of the first page */
 	size_t n;
 };
 
@@ -52,40 +35,60 @@ static void add_page(struct sync_answer *answer)
 	answer->pages[answer->n_pages++] = (struct buf){ 0 };
 }
 
+/* OUT_OF_RANGE: the entries do not fit into one message. */
 static enum code add_entry(struct span blob, uint32_t, void *ctx, struct err *err)
 {
 	struct making *making = ctx;
 	struct sync_answer *answer = making->answer;
-	struct entry_version version;
 
-	if (!mask_entry_version(blob, &version))
+	if (!mask_embed(&answer->pages[0], SYNC_FIELD_ENTRIES, blob, answer->set))
 		return sync_damaged(err);
+	answer->has_revisions = ++making->n > SYNC_PAGE || answer->pages[0].len > PAGE_BYTES_MAX;
+	return answer->has_revisions ? CODE_OUT_OF_RANGE : CODE_OK;
+}
+
+static void add_revision(struct span field, void *ctx)
+{
+	struct making *making = ctx;
+	struct sync_answer *answer = making->answer;
+
 	if (making->n++ == answer->n_pages * SYNC_PAGE)
 		add_page(answer);
-	add_revision(&answer->pages[answer->n_pages - 1], &version);
-	if (!answer->has_revisions && !mask_embed(making->entries, SYNC_FIELD_ENTRIES, blob, answer->set))
+	buf_append(&answer->pages[answer->n_pages - 1], field.data, field.len);
+}
+
+static enum code add_provisional(struct span blob, uint32_t, void *ctx, struct err *err)
+{
+	OWN_BUF field = { 0 };
+
+	if (!revision_put(&field, blob))
 		return sync_damaged(err);
-	answer->has_revisions = answer->n_pages > 1 || making->entries->len > PAGE_BYTES_MAX;
+	add_revision(buf_span(&field), ctx);
 	return CODE_OK;
 }
 
 /* One that is to be kept gets its topics. */
 static enum code fill(struct call *call, struct view *view, bool may_keep, struct sync_answer *answer)
 {
-	OWN_BUF entries = { 0 };
-	struct making making = { answer, &entries };
+	const char *id = call->caller->id;
+	struct making making = { answer };
+	enum code rc = CODE_OK;
+	size_t n_known;
 
 	add_page(answer);
-	TRY(call_authorized_blobs(call, view, add_entry, &making));
-	answer->period = view_period(view);
-	if (!answer->has_revisions) {
-		buf_done(&answer->pages[0]);
-		answer->pages[0] = entries;
-		entries = (struct buf){ 0 };
+	TRY(view_count_cached_revisions(view, id, call_agent_now_s(call), &n_known, call->err));
+	answer->has_revisions = n_known > SYNC_PAGE;
+	if (!answer->has_revisions)
+		rc = call_authorized_blobs(call, view, add_entry, &making);
+	if (answer->has_revisions) {
+		answer->pages[0].len = making.n = 0;
+		rc = view_authorized_revisions(view, id, call_agent_now_s(call), add_revision, &making, call->err)
+			     ?: provisional_blobs(view, id, add_provisional, &making, call->err);
 	}
-	if (!may_keep)
-		return CODE_OK;
-	return view_authorized_topics(view, call->caller->id, call_agent_now_s(call), &answer->topics, call->err);
+	TRY(rc);
+	answer->period = view_period(view);
+	return may_keep ? view_authorized_topics(view, id, call_agent_now_s(call), &answer->topics, call->err)
+			: CODE_OK;
 }
 
 /* --- keeping it --- */
@@ -161,7 +164,7 @@ enum code sync_answer_of(struct call *call, uint32_t set, struct sync_answer **o
 		sync_answer_unref(TAKE(conn->synced));
 	}
 	answer = xmemdup(&(struct sync_answer){ .refs = 1, .set = set, .moment = topics_now() }, sizeof *answer);
-	TRY(call_view(call, &view));
+	TRY(call_agent_view(call, &view));
 	if (fill(call, view, conn != NULL && is_worth_keeping(conn), answer) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
 	if (conn != NULL && answer->topics.len > 0)

@@ -9,7 +9,7 @@
  * gets the same, so its connection keeps the answer until a change concerns it. On the connection's loop. */
 
 enum { SYNC_PAGE = 500 }; /* entries or revisions in one message: SPIRE's */
-enum { SYNC_FIELD_REVISIONS = 1, SYNC_FIELD_ENTRIES = 2, SYNC_FIELD_MORE = 3 };
+enum { SYNC_FIELD_ENTRIES = 2, SYNC_FIELD_MORE = 3 };
 
 struct sync_answer {
 	struct buf *pages; /* whole messages */
