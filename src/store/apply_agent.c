@@ -7,9 +7,9 @@
  *   active --replay--> active with what a node without a leader has given out    brought back from a copy --adopt--> active
  *
  * A ban outlives attestation; only delete lifts it. */
+#include "store/agent_terms.h"
 #include "store/history.h"
 #include "store/state.h"
-#include "store/terms.h"
 #include "store/view.h"
 
 #include <string.h>

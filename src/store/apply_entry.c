@@ -2,12 +2,12 @@
 /* Registration entries: the row, what is searched beside it (parent, alias, federates), and the commands that change
  * them. Texts are SPIRE's inner ones: the API puts "failed to create entry: " before what is not NOT_FOUND or the
  * similar entry. */
+#include "store/entry_terms.h"
 #include "store/history.h"
 #include "store/object.h"
 #include "store/recent_changes.h"
 #include "store/role_inside.h"
 #include "store/selector_index.h"
-#include "store/terms.h"
 
 #include "base/id.h"
 #include "base/string_list.h"
@@ -232,7 +232,6 @@ static enum code rows_put(struct store *store, const struct entry_keys *keys, ui
 
 	role_cache_note(store->role_cache, key, entry, true);
 	recent_changes_note(store->index, (uint32_t)keys->parent, entry->id);
-	TRY(terms_update_entry(store->db, key, entry, true, err));
 	TRY(row_put(store, TABLE_ENTRY,
 		    CELLS(INT(key), INT(seq), TEXT(entry->id), TEXT(keys->spiffe_id), INT(keys->similar),
 			  INT(entry->admin), INT(entry->downstream), INT(entry->expires_at), BLOB(blob)),
@@ -255,7 +254,6 @@ static enum code rows_drop(struct store *store, int64_t key, const Pb__Entry *en
 	TRY(alias_drop(store, key, &alias, err));
 	role_cache_note(store->role_cache, key, entry, false);
 	recent_changes_note(store->index, (uint32_t)(key >> 32), entry->id);
-	TRY(terms_update_entry(store->db, key, entry, false, err));
 	TRY(row_drop(store, TABLE_ENTRY, CELLS(INT(key)), NULL, err));
 	return alias ? CODE_OK : parent_name(store, spiffe_id_text(entry->spiffe_id, store->arena), key, 0, false, err);
 }
@@ -266,7 +264,8 @@ static enum code entry_put(struct store *store, struct entry_keys *keys, const P
 
 	TRY(history_record_encoded(store, PB__OBJECT_KIND__ENTRY, entry->id, (struct span){ 0 }, blob, err));
 	TRY(parent_take(store, keys, err));
-	return rows_put(store, keys, ++store->numbers[SEQ_ENTRY], entry, blob, err);
+	TRY(rows_put(store, keys, ++store->numbers[SEQ_ENTRY], entry, blob, err));
+	return entry_terms_update(store, (uint32_t)store->numbers[SEQ_ENTRY], NULL, entry, err);
 }
 
 enum code entry_bring(struct store *store, const Pb__Entry *entry, struct err *err)
@@ -282,6 +281,7 @@ enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, s
 	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, entry->id, entry, NULL, err));
 	TRY(entry_leave_tombstone(store, entry, err));
 	TRY(rows_drop(store, key, entry, err));
+	TRY(entry_terms_update(store, (uint32_t)key, entry, NULL, err));
 	TRY(selector_index_delete(store, (uint32_t)key, err));
 	return parent_release(store, key >> 32, err);
 }
@@ -314,6 +314,7 @@ enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, 
 	TRY(parent_take(store, &keys, err));
 	TRY(rows_drop(store, key, old, err));
 	TRY(rows_put(store, &keys, (uint32_t)key, new, blob, err));
+	TRY(entry_terms_update(store, (uint32_t)key, old, new, err));
 	if (!has_same_selectors(old, new))
 		TRY(selector_index_update(store, (uint32_t)key, blob, err));
 	return keys.parent == key >> 32 ? CODE_OK : parent_release(store, key >> 32, err);

@@ -1,29 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/derived.h"
 
+#include "store/agent_terms.h"
+#include "store/entry_terms.h"
 #include "store/history_index.h"
-#include "store/terms.h"
 
 enum code derived_confirm(struct store *store, struct err *err)
 {
 	return query_run(store->db, SQL_DERIVED_CONFIRM, NULL, NULL, err);
-}
-
-static enum code add_entry_terms(struct db *db, struct err *err)
-{
-	OWN_QUERY q = { 0 };
-	bool row;
-
-	TRY(query_first(db, SQL_ENTRY_TABLE, CELLS(INT(0)), &q, &row, err));
-	while (row) {
-		OWN_STRUCT(arena) arena = arena_new();
-		const Pb__Entry *entry = message_unpack(&pb__entry__descriptor, column_blob(&q, 2), arena);
-
-		if (entry != NULL) /* the reads that need a damaged entry report it */
-			TRY(terms_update_entry(db, column_int(&q, 1), entry, true, err));
-		TRY(query_step(&q, &row, err));
-	}
-	return CODE_OK;
 }
 
 static enum code add_agent_terms(struct db *db, struct err *err)
@@ -42,14 +26,15 @@ static enum code add_agent_terms(struct db *db, struct err *err)
 
 enum code derived_rebuild(struct store *store, struct err *err)
 {
-	static const char empty_tables[] = "DELETE FROM edge; DELETE FROM term; DELETE FROM history_block";
+	static const char empty_tables[] =
+		"DELETE FROM edge; DELETE FROM term; DELETE FROM entry_block; DELETE FROM history_block";
 	bool exists;
 
 	TRY(query_run(store->db, SQL_TABLE_EXISTS, CELLS(TEXT("edge")), &exists, err));
 	TRY(query_run(store->db, SQL_BEGIN, NULL, NULL, err));
 	TRY(db_exec(store->db, exists ? empty_tables : schema_derived, err));
 	TRY(query_run(store->db, SQL_EDGES_PUT_ALL, NULL, NULL, err));
-	TRY(add_entry_terms(store->db, err));
+	TRY(entry_terms_fill(store, err));
 	TRY(add_agent_terms(store->db, err));
 	TRY(history_index_fill(store->db, err));
 	TRY(derived_confirm(store, err));

@@ -4,9 +4,9 @@
 
 #include "store/state.h"
 
-/* The derived tables `edge` (schema.c), `term` (terms.h) and `history_block` (history_index.h). Their rows follow from
- * the replicated rows, and change in the same transaction. They are in no digest, and need no state format. Readers
- * rely on them being complete.
+/* The derived tables `edge` (schema.c), `term` (agent_terms.h), `entry_block` (entry_terms.h) and `history_block`
+ * (history_index.h). Their rows follow from the replicated rows, and change in the same transaction. They are in no
+ * digest, and need no state format. Readers rely on them being complete.
  *
  * Version 0.6.0 can get a file with these tables, by a rollback or a Raft snapshot, and does not maintain them. So the
  * file records the digest of the state that they describe. */

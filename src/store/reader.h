@@ -73,9 +73,8 @@ enum code view_agent_parents(struct view *view, const char *agent_id, int64_t no
 			     struct err *err); /* *out lives as long as the view */
 const struct agent_parent *agent_parents_find(const struct agent_parents *parents, uint32_t number); /* NULL: none */
 
-/* The unexpired entries of a parent, but no aliases. With a hint, it omits almost all entries that have another. */
-enum code view_children(struct view *view, uint32_t parent, const char *hint, blob_fn *each, void *ctx,
-			struct err *err);
+/* The unexpired entries of a parent, but no aliases. */
+enum code view_children(struct view *view, uint32_t parent, blob_fn *each, void *ctx, struct err *err);
 
 /* The steps of view_authorized_entry after entry_by_id. *out is NULL where that returns entry_not_authorized. */
 struct entry_at;

@@ -112,7 +112,7 @@ static enum code read_revisions(struct view *view, uint32_t parent, const struct
 	enum code rc;
 
 	view->period = (struct period){ 0 };
-	rc = view_children(view, parent, NULL, collect, &all, err);
+	rc = view_children(view, parent, collect, &all, err);
 	if (rc == CODE_OK)
 		*out = keep(view, parent, &all);
 	view->period = before;

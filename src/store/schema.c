@@ -55,6 +55,7 @@ const char schema_derived[] =
 	"ALTER TABLE meta ADD COLUMN derived_digest BLOB;"
 	"CREATE INDEX agent_banned ON agent(seq) WHERE serial = '';"
 	"CREATE TABLE edge(key INTEGER PRIMARY KEY, child INTEGER NOT NULL, expires_at INTEGER NOT NULL);"
+	"CREATE TABLE entry_block(block INTEGER PRIMARY KEY, terms BLOB NOT NULL);"
 	"CREATE TABLE history_block(block INTEGER PRIMARY KEY, terms BLOB NOT NULL);"
 	"CREATE TABLE term(term INTEGER NOT NULL, owner INTEGER NOT NULL, PRIMARY KEY(term, owner)) WITHOUT ROWID";
 
@@ -127,12 +128,9 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_ENTRY_RIGHTS_AT] = "SELECT max(admin), max(downstream) FROM entry INDEXED BY entry_rights"
 				" WHERE spiffe_id = ?1 AND admin + downstream AND (expires_at = 0 OR expires_at > ?2)",
 	[SQL_ENTRY_CHILDREN] = EXPIRING_COLUMNS "WHERE key" OF_PARENT,
-	[SQL_ENTRY_CHILDREN_BY_TERM] = "SELECT seq, key, blob, expires_at FROM term CROSS JOIN entry ON key = owner"
-				       " WHERE term = ?2 AND owner" OF_PARENT,
 	[SQL_ENTRY_CHILDREN_AFTER] =
 		ENTRY_COLUMNS "WHERE key > (?1 << 32) + ?2 AND key <= (?1 << 32) + 4294967295 ORDER BY key",
 	[SQL_ENTRY_ALL] = ENTRY_COLUMNS "WHERE seq > ? ORDER BY seq",
-	[SQL_ENTRY_TABLE] = ENTRY_COLUMNS "WHERE +seq > ?",
 	[SQL_ENTRY_DOWNSTREAM_KEYS] = "SELECT key FROM entry WHERE admin + downstream AND downstream",
 	[SQL_ENTRY_ROW] = ENTRY_COLUMNS "WHERE key = ?",
 	[SQL_ENTRY_KEYS_BY_SPIFFE_ID] = "SELECT key FROM entry WHERE spiffe_id = ?",
@@ -164,6 +162,9 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_TERM_DROP] = "DELETE FROM term WHERE term = ? AND owner = ?",
 	[SQL_TERM_OWNERS] = "SELECT owner FROM term WHERE term = ? AND owner > ? ORDER BY owner",
 	[SQL_TERM_COUNT] = "SELECT count(*) FROM (SELECT 1 FROM term WHERE term = ? LIMIT 100)",
+	[SQL_ENTRY_BLOCK_PUT] = "REPLACE INTO entry_block VALUES(?,?)",
+	[SQL_ENTRY_BLOCK_DROP] = "DELETE FROM entry_block WHERE block = ?",
+	[SQL_ENTRY_BLOCKS_FROM] = "SELECT block, terms FROM entry_block WHERE block >= ? ORDER BY block",
 	[SQL_HISTORY_BLOCK_PUT] = "REPLACE INTO history_block VALUES(?,?)",
 	[SQL_HISTORY_BLOCK_DROP] = "DELETE FROM history_block WHERE block = ?",
 	/* Whether the row has more than ?2 bytes for each record. 256 is HISTORY_BLOCK. */

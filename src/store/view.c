@@ -2,12 +2,12 @@
 /* Readers, views, and reading entries. */
 #include "base/string_list.h"
 #include "proto/entry_age.h"
+#include "store/entry_terms.h"
 #include "store/reader.h"
 #include "store/role.h"
 #include "store/selector_index.h"
 #include "store/served_bundle.h"
 #include "store/snapshot_token.h"
-#include "store/terms.h"
 #include "store/topics.h"
 
 #include "base/gotext.h"
@@ -198,22 +198,6 @@ enum code view_entry_ids(struct view *view, const char *prefix, void (*each)(voi
 	}
 }
 
-enum code view_next_with_dns_name(struct view *view, const char *name, int64_t *cursor, struct arena *arena,
-				  Pb__Entry **out, struct err *err)
-{
-	struct term_search search = { &(struct term_cursor){ term_of(TERM_DNS_NAME, name) }, 1 };
-
-	for (*out = NULL; *out == NULL;) {
-		TRY(term_search_next(view->db, &search, *cursor, cursor, err));
-		if (*cursor == 0)
-			break;
-		TRY(entry_by_key(view->db, *cursor, arena, out, err));
-		if (*out != NULL && ((*out)->n_dns_names == 0 || strcasecmp((*out)->dns_names[0], name) != 0))
-			*out = NULL;
-	}
-	return CODE_OK;
-}
-
 /* A number as Go prints a rune with %q. */
 static enum code unhandled(const char *what, int behaviour, struct err *err)
 {
@@ -316,7 +300,7 @@ struct source {
 	bool by_key;
 	struct buf keys;
 	size_t next;
-	bool has_yielded;               /* the keys may be outdated */
+	bool by_seq;                    /* only the keys' sequence numbers count, and entries may be gone */
 	struct selector_search *search; /* NULL: the selector index is not in use */
 	struct arena *search_arena;     /* NULL: the selector index has not been tried */
 	uint64_t seq, rows_in_block; /* of the previous row; the rows that were read in its block */
@@ -439,9 +423,11 @@ static enum code gather_few(struct view *view, const struct matcher *m, uint64_t
 		TRY(use_if_complete(view, after, out, err));
 	}
 	if (!out->by_key && is_set(filter->hint)) {
-		TRY(gather_some(view, SQL_TERM_OWNERS, CELLS(INT(term_of(TERM_HINT, filter->hint)), INT(0)), &out->keys,
-				err));
-		TRY(use_if_complete(view, after, out, err));
+		TRY(entry_terms_find(view->db, TEXT_HINT, &filter->hint, 1, after, GATHERED_MAX, &out->keys, err));
+		out->by_key = out->by_seq = out->keys.len / sizeof(int64_t) <= GATHERED_MAX;
+		if (out->by_key)
+			return query_open(view->db, SQL_ENTRY_ALL, &out->rows, err);
+		out->keys.len = 0;
 	}
 	if (!out->by_key && m->federates_with.n > 0) { /* each behavior asks for at least one of them */
 		for (size_t i = 0; i < m->federates_with.n; i++)
@@ -508,7 +494,7 @@ static enum code source_yield(struct view *view, const struct entry_filter *filt
 	query_done(&source->rows);
 	arena_free(TAKE(source->search_arena));
 	source->search = NULL;
-	source->has_yielded = true;
+	source->by_seq = true;
 	TRY(view_yield(view, err));
 	if (source->by_key)
 		return query_open(view->db, SQL_ENTRY_ALL, &source->rows, err);
@@ -556,11 +542,11 @@ static enum code source_next(struct source *source, bool *row, struct err *err)
 		memcpy(&key, source->keys.data + source->next, sizeof key);
 		source->next += sizeof key;
 		query_reset(&source->rows);
-		query_int(&source->rows, 1, source->has_yielded ? (uint32_t)key - INT64_C(1) : key);
+		query_int(&source->rows, 1, source->by_seq ? (uint32_t)key - INT64_C(1) : key);
 		TRY(query_step(&source->rows, row, err));
 		if (*row && column_int(&source->rows, 0) == (uint32_t)key)
 			return CODE_OK;
-		if (!source->has_yielded)
+		if (!source->by_seq)
 			return err_set(err, CODE_DATA_LOSS, "a database index refers to an entry that does not exist");
 	}
 	*row = false;
@@ -636,10 +622,34 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 		if (!matches(&m, blob))
 			continue;
 		TRY(entry_row_fill(view, (uint64_t)column_int(&source.rows, 0), blob, &texts, &out, err));
-		if (source.has_yielded && !has_filtered_ids(m.filter, &out))
+		if (source.by_seq && !has_filtered_ids(m.filter, &out))
 			continue;
 		TRY(each(&out, ctx, err));
 		n++;
+	}
+	return CODE_OK;
+}
+
+enum code view_entries_by_text(struct view *view, enum entry_text kind, const char *const *texts, size_t n, size_t max,
+			       entry_fn *each, void *ctx, struct err *err)
+{
+	__attribute__((cleanup(source_done))) struct source source = { .by_key = true, .by_seq = true };
+	OWN_BUF row_texts = { 0 };
+	struct entry_row out;
+	bool row = true;
+
+	TRY(entry_terms_find(view->db, kind, texts, n, 0, max, &source.keys, err));
+	if (source.keys.len / sizeof(int64_t) > max)
+		return CODE_OUT_OF_RANGE;
+	while (row) {
+		query_done(&source.rows);
+		TRY(view_yield(view, err));
+		TRY(query_open(view->db, SQL_ENTRY_ALL, &source.rows, err));
+		TRY(source_next(&source, &row, err));
+		if (row)
+			TRY(entry_row_fill(view, (uint64_t)column_int(&source.rows, 0), column_blob(&source.rows, 2),
+					   &row_texts, &out, err)
+				    ?: each(&out, ctx, err));
 	}
 	return CODE_OK;
 }

@@ -70,10 +70,11 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 		       entry_fn *each, void *ctx, struct err *err);
 /* The ids that begin so; `prefix` is not empty. */
 enum code view_entry_ids(struct view *view, const char *prefix, void (*each)(void *ctx, const char *id), void *ctx, struct err *err);
-/* The next entry whose first DNS name is `name`, in any case, or NULL. Set *cursor to 0 before the first call. Each
- * call may use another view. */
-enum code view_next_with_dns_name(struct view *view, const char *name, int64_t *cursor, struct arena *arena,
-				  Pb__Entry **out, struct err *err);
+/* The entries whose hint, or whose first DNS name in any case, is one of the texts, and a few others. If there are more
+ * than `max`, it lists none and returns OUT_OF_RANGE. It may yield, like a filter with `may_yield`. */
+enum entry_text { TEXT_DNS_NAME, TEXT_HINT };
+enum code view_entries_by_text(struct view *view, enum entry_text kind, const char *const *texts, size_t n, size_t max,
+			       entry_fn *each, void *ctx, struct err *err);
 enum code view_entry_count(struct view *view, const struct entry_filter *filter, uint64_t *out, struct err *err);
 
 /* What an agent may have (spire-api.md 4.2 "Authorized entries"): node aliases that apply, then down the tree, each
@@ -89,9 +90,6 @@ enum code view_authorized_parents(struct view *view, const char *agent_id, int64
 /* Whether the agent would receive an entry of this parent, which need not have any yet. */
 enum code view_agent_reaches(struct view *view, const char *agent_id, const char *parent_id, int64_t now_s, bool *out,
 			     struct err *err);
-/* Like view_authorized_blobs, but omits almost all entries that have another hint. */
-enum code view_authorized_by_hint(struct view *view, const char *agent_id, int64_t now_s, const char *hint,
-				  blob_fn *each, void *ctx, struct err *err);
 /* The same question for one entry, at a cost that does not depend on the agent's number of entries.
  * NOT_FOUND "entry not found or not authorized". */
 enum code view_authorized_entry(struct view *view, const char *agent_id, const char *entry_id, int64_t now_s,

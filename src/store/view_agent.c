@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reading agents and join tokens. */
 #include "store/agent_name.h"
+#include "store/agent_terms.h"
 #include "store/reader.h"
 #include "store/record.h"
 #include "store/role.h"
-#include "store/terms.h"
 
 #include <string.h>
 #include <sys/param.h>

@@ -4,7 +4,7 @@
  * It visits each parent once, so cycles end. An expired entry counts as deleted, and an alias is never given out. */
 #include "config/config.h"
 #include "store/reader.h"
-#include "store/terms.h"
+#include "store/state.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -259,15 +259,14 @@ enum code view_agent_reaches(struct view *view, const char *agent_id, const char
 
 /* --- the entries of those parents --- */
 
-enum code view_children(struct view *view, uint32_t parent, const char *hint, blob_fn *each, void *ctx, struct err *err)
+enum code view_children(struct view *view, uint32_t parent, blob_fn *each, void *ctx, struct err *err)
 {
 	OWN_BUF texts = { 0 };
 	OWN_QUERY q = { 0 };
 	struct entry_row first;
 	bool row;
 
-	TRY(query_first(view->db, hint != NULL ? SQL_ENTRY_CHILDREN_BY_TERM : SQL_ENTRY_CHILDREN,
-			CELLS(INT(parent), INT(term_of(TERM_HINT, hint ?: ""))), &q, &row, err));
+	TRY(query_first(view->db, SQL_ENTRY_CHILDREN, CELLS(INT(parent)), &q, &row, err));
 	if (row)
 		TRY(entry_row_fill(view, 0, column_blob(&q, 2), &texts, &first, err));
 	if (row && parent_is_server(first.parent_id))
@@ -283,27 +282,15 @@ enum code view_children(struct view *view, uint32_t parent, const char *hint, bl
 	return CODE_OK;
 }
 
-static enum code list_entries(struct view *view, const char *agent_id, int64_t now_s, const char *hint, blob_fn *each,
-			      void *ctx, struct err *err)
+enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx,
+				struct err *err)
 {
 	const struct agent_parents *parents;
 
 	TRY(view_agent_parents(view, agent_id, now_s, &parents, err));
 	for (size_t i = 0; i < parents->n; i++)
-		TRY(view_children(view, parents->order[i], hint, each, ctx, err));
+		TRY(view_children(view, parents->order[i], each, ctx, err));
 	return CODE_OK;
-}
-
-enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx,
-				struct err *err)
-{
-	return list_entries(view, agent_id, now_s, NULL, each, ctx, err);
-}
-
-enum code view_authorized_by_hint(struct view *view, const char *agent_id, int64_t now_s, const char *hint,
-				  blob_fn *each, void *ctx, struct err *err)
-{
-	return list_entries(view, agent_id, now_s, hint, each, ctx, err);
 }
 
 static enum code decode_entry(struct view *view, const char *id, const struct entry_at *at, struct arena *arena,

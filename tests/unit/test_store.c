@@ -286,7 +286,7 @@ TEST(statements_find_their_rows_by_an_index)
 					  SQL_TABLE_EXISTS,
 					  SQL_ROLE_ALL,
 					  SQL_HISTORY_LARGEST_OWNER,
-					  SQL_ENTRY_TABLE,
+
 					  SQL_ENTRY_DOWNSTREAM_KEYS,
 					  SQL_AGENT_REATTESTABLE,
 					  SQL_SELECTOR_BLOCK_LAST,

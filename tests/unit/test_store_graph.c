@@ -138,6 +138,13 @@ static void change(struct graph *g)
 {
 	int kind = pick(10);
 
+	for (int n = pick(5); n > 0; n--) { /* so that the entries spread over several blocks of the index */
+		Pb__EntryDelete delete = PB__ENTRY_DELETE__INIT;
+
+		delete.id = "99";
+		state_create(&g->s, state_entry(&g->s, delete.id, "/other", "/unused", "x:1"));
+		state_do(&g->s, PB__COMMAND__KIND_ENTRY_DELETE, &delete);
+	}
 	if (kind < 6)
 		write_entry(g, pick(SLOTS));
 	else if (kind < 8)
@@ -227,7 +234,7 @@ static void check_revisions(struct graph *g, int n)
 
 static void check_agent(struct graph *g, int n)
 {
-	int64_t want[SLOTS], listed[SLOTS] = { 0 }, hinted[SLOTS] = { 0 };
+	int64_t want[SLOTS], listed[SLOTS] = { 0 };
 	struct machine *agent = &g->agents[n];
 	OWN_STRUCT(arena) arena = arena_new();
 	struct view *view = state_view(&g->s);
@@ -236,7 +243,6 @@ static void check_agent(struct graph *g, int n)
 
 	find_reached(g, n, false, reached);
 	CHECK_CODE(view_authorized_blobs(view, id, 0, hold, listed, &err), CODE_OK);
-	CHECK_CODE(view_authorized_by_hint(view, id, 0, "a", hold, hinted, &err), CODE_OK);
 	for (int i = 0; i < SLOTS; i++) {
 		const struct slot *slot = &g->slots[i];
 		const char *entry_id = arena_printf(arena, "%d", i);
@@ -246,7 +252,6 @@ static void check_agent(struct graph *g, int n)
 
 		want[i] = may ? slot->revision + 1 : 0;
 		CHECK_NUM(listed[i], want[i]);
-		CHECK_NUM(hinted[i], slot->hint == 1 ? want[i] : 0);
 		CHECK_NUM(view_authorized_entry(view, id, entry_id, 0, arena, &entry, &err),
 			  may ? CODE_OK : CODE_NOT_FOUND);
 		CHECK_NUM(cached_authorized_entry(g->cached, &own, &agent->cache, id, entry_id, 0, arena, &entry, &err),
@@ -305,11 +310,15 @@ static void check_agent_search(struct graph *g)
 	CHECK_NUM(count, named);
 }
 
+static enum code count_row(const struct entry_row *, void *n, struct err *)
+{
+	++*(uint64_t *)n;
+	return CODE_OK;
+}
+
 static void check_entry_search(struct graph *g)
 {
 	uint64_t hinted = 0, prefixed = 0, count;
-	int64_t cursor = 0;
-	Pb__Entry *entry;
 
 	for (int i = 0; i < SLOTS; i++) {
 		hinted += g->slots[i].exists && g->slots[i].hint == 1;
@@ -321,11 +330,9 @@ static void check_entry_search(struct graph *g)
 		   CODE_OK);
 	CHECK_NUM(count, prefixed);
 	count = 0;
-	do {
-		CHECK_CODE(view_next_with_dns_name(state_view(&g->s), "oNE.example", &cursor, g->s.arena, &entry, &err),
-			   CODE_OK);
-		count += entry != NULL;
-	} while (entry != NULL);
+	CHECK_CODE(view_entries_by_text(state_view(&g->s), TEXT_DNS_NAME, (const char *[]){ "none", "oNE.example" }, 2,
+					SLOTS, count_row, &count, &err),
+		   CODE_OK);
 	CHECK_NUM(count, hinted);
 }
 
@@ -333,14 +340,16 @@ static const char *dump_derived(struct state *s)
 {
 	OWN_BUF text = { 0 };
 
-	for (int i = 0; i < 2; i++) {
+	for (int i = 0; i < 3; i++) {
 		OWN_QUERY q = { 0 };
 		bool row;
 
-		CHECK_CODE(query_open_table(s->store->db, i == 0 ? "edge" : "term", &q, &err), CODE_OK);
+		CHECK_CODE(
+			query_open_table(s->store->db, (const char *[]){ "edge", "term", "entry_block" }[i], &q, &err),
+			CODE_OK);
 		while (query_step(&q, &row, &err) == CODE_OK && row)
 			for (int k = 0; k < sqlite3_column_count(q.statement); k++)
-				buf_printf(&text, "%s ", column_text(&q, k));
+				buf_hex(&text, column_blob(&q, k).data, column_blob(&q, k).len);
 	}
 	return arena_strdup(s->arena, buf_text(&text));
 }

@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { AGENTS_MAX = 20 };
+enum { AGENTS_MAX = 20, HINTED_MAX = 200 };
 
 struct probe {
 	const char *dns_name; /* the first one, or "" */
@@ -29,16 +29,24 @@ struct search {
 	struct strings replaced; /* sorted */
 	struct probe *probes;
 	size_t n;
-	struct probe *at; /* the current probes, which have one DNS name or one parent */
+	struct probe *at; /* the probes with one parent */
 	size_t n_at;
 	bool has_one_agent; /* of that parent */
+	Pb__Entry **hinted; /* the stored entries with the hints of the probes, unless... */
+	size_t n_hinted;
+	bool has_common_hint; /* ...there are too many */
 	Pb__Clashes *out;
 };
 
 /* NULL: the request replaces or removes the entry. */
-static Pb__Entry *unless_replaced(const struct search *s, Pb__Entry *entry)
+static Pb__Entry *stored_entry(const struct search *s, struct span blob, struct arena *arena)
 {
-	return entry == NULL || strings_sorted_have(s->replaced.items, s->replaced.n, entry->id) ? NULL : entry;
+	Pb__Entry *entry = message_unpack(&pb__entry__descriptor, blob, arena);
+
+	if (entry == NULL || strings_sorted_have(s->replaced.items, s->replaced.n, entry->id))
+		return NULL;
+	selectors_sort(entry->selectors, entry->n_selectors);
+	return entry;
 }
 
 static void add_clash(struct search *s, struct probe *probe, Pb__Clash__Kind kind, const Pb__Entry *other)
@@ -80,47 +88,48 @@ static int by_name(const void *a, const void *b)
 	return strcasecmp(((const struct probe *)a)->dns_name, ((const struct probe *)b)->dns_name);
 }
 
-/* Returns whether one of the current probes still has no clash. */
-static bool compare_names(struct search *s, const Pb__Entry *other)
+/* Compares the entry with the probes that have its first DNS name. */
+static void compare_names(struct search *s, const Pb__Entry *other)
 {
-	bool is_open = false;
+	const struct probe key = { other->dns_names[0] };
+	struct probe *probe = bsearch(&key, s->probes, s->n, sizeof key, by_name);
 
-	for (struct probe *probe = s->at; probe < s->at + s->n_at; probe++) {
-		if (other != NULL && probe->dns_clash == NULL)
+	while (probe != NULL && probe > s->probes && by_name(probe - 1, &key) == 0)
+		probe--;
+	for (; probe != NULL && probe < s->probes + s->n && by_name(probe, &key) == 0; probe++)
+		if (probe->dns_clash == NULL)
 			add_clash(s, probe, PB__CLASH__KIND__DNS_NAME, other);
-		is_open |= probe->dns_clash == NULL;
-	}
-	return is_open;
 }
 
-static enum code compare_at_name(struct search *s)
+static enum code compare_stored_name(const struct entry_row *row, void *ctx, struct err *)
 {
-	bool is_open = true;
-	int64_t cursor = 0;
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__Entry *other = stored_entry(ctx, row->blob, arena);
 
-	do {
-		OWN_STRUCT(arena) arena = arena_new();
-		OWN_STRUCT(view) view = NULL;
-		Pb__Entry *other;
-
-		TRY(pause_if_due(s->call));
-		TRY(call_view(s->call, &view));
-		TRY(view_next_with_dns_name(view, s->at->dns_name, &cursor, arena, &other, s->call->err));
-		is_open = compare_names(s, unless_replaced(s, other));
-	} while (is_open && cursor != 0);
-	for (size_t i = 0; is_open && i < s->n_at; i++)
-		is_open = compare_names(s, s->at[i].entry);
+	if (other != NULL && other->n_dns_names > 0)
+		compare_names(ctx, other);
 	return CODE_OK;
 }
 
 static enum code find_name_clashes(struct search *s)
 {
+	struct call *call = s->call;
+	OWN_STRUCT(view) view = NULL;
+	struct strings names = { 0 };
+
 	qsort(s->probes, s->n, sizeof *s->probes, by_name);
-	for (s->at = s->probes; s->at < s->probes + s->n; s->at += s->n_at) {
-		for (s->n_at = 1; s->at + s->n_at < s->probes + s->n && by_name(s->at, s->at + s->n_at) == 0;)
-			s->n_at++;
-		if (s->at->dns_name[0] != '\0')
-			TRY(compare_at_name(s));
+	for (size_t i = 0; i < s->n; i++)
+		if (s->probes[i].dns_name[0] != '\0')
+			ARENA_PUSH(call->arena, names.items, names.n, s->probes[i].dns_name);
+	if (names.n == 0)
+		return CODE_OK;
+	TRY(call_view(call, &view));
+	TRY(view_entries_by_text(view, TEXT_DNS_NAME, names.items, names.n, SIZE_MAX, compare_stored_name, s,
+				 call->err));
+	view_close(TAKE(view));
+	for (size_t i = s->n - names.n; i < s->n; i++) {
+		TRY(pause_if_due(call));
+		compare_names(s, s->probes[i].entry);
 	}
 	return CODE_OK;
 }
@@ -159,15 +168,61 @@ static void compare_hints(struct search *s, const Pb__Entry *other)
 	}
 }
 
-static enum code compare_stored_hint(struct span blob, uint32_t, void *ctx, struct err *err __attribute__((unused)))
+static enum code compare_stored_hint(struct span blob, uint32_t, void *ctx, struct err *)
+{
+	struct entry_peek peek;
+
+	if (entry_peek(blob, &peek) && peek.hint.len > 0) {
+		OWN_STRUCT(arena) arena = arena_new();
+		const Pb__Entry *other = stored_entry(ctx, blob, arena);
+
+		if (other != NULL)
+			compare_hints(ctx, other);
+	}
+	return CODE_OK;
+}
+
+static enum code add_hinted(const struct entry_row *row, void *ctx, struct err *)
+{
+	struct search *s = ctx;
+	Pb__Entry *entry = stored_entry(s, row->blob, s->call->arena);
+
+	if (entry != NULL)
+		ARENA_PUSH(s->call->arena, s->hinted, s->n_hinted, entry);
+	return CODE_OK;
+}
+
+/* For rare hints, the index has fewer entries than an agent may have. For common hints, it has far more. */
+static enum code find_hinted(struct search *s)
+{
+	struct call *call = s->call;
+	OWN_STRUCT(view) view = NULL;
+	struct strings hints = { 0 };
+	enum code rc;
+
+	for (size_t i = 0; i < s->n; i++)
+		if (s->probes[i].entry->hint[0] != '\0')
+			ARENA_PUSH(call->arena, hints.items, hints.n, s->probes[i].entry->hint);
+	if (hints.n == 0)
+		return CODE_OK;
+	TRY(call_view(call, &view));
+	rc = view_entries_by_text(view, TEXT_HINT, hints.items, hints.n, HINTED_MAX, add_hinted, s, call->err);
+	s->has_common_hint = rc == CODE_OUT_OF_RANGE;
+	return s->has_common_hint ? CODE_OK : rc;
+}
+
+static enum code compare_at_agent(struct search *s, struct view *view, const char *agent_id, struct strings hints)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Entry *other = unless_replaced(ctx, message_unpack(&pb__entry__descriptor, blob, arena));
+	struct call *call = s->call;
 
-	if (other != NULL) {
-		selectors_sort(other->selectors, other->n_selectors);
-		compare_hints(ctx, other);
-	}
+	if (s->has_common_hint)
+		return view_authorized_blobs(view, agent_id, call_now_s(call), compare_stored_hint, s, call->err);
+	for (size_t i = 0; i < s->n_hinted; i++)
+		if (strings_sorted_have(hints.items, hints.n, s->hinted[i]->hint) &&
+		    view_authorized_entry(view, agent_id, s->hinted[i]->id, call_now_s(call), arena,
+					  &(Pb__Entry *){ 0 }, NULL) == CODE_OK)
+			compare_hints(s, s->hinted[i]);
 	return CODE_OK;
 }
 
@@ -184,12 +239,10 @@ static enum code compare_at_parent(struct search *s, struct strings hints)
 	s->has_one_agent = starts.n == 1;
 	if (starts.n == 0)
 		starts = (struct strings){ &s->at->parent_id, 1 };
-	for (size_t i = 0; i < starts.n && !task_cancelled(); i++)
-		for (size_t k = 0; k < hints.n; k++) {
-			TRY(view_yield(view, call->err));
-			TRY(view_authorized_by_hint(view, starts.items[i], call_now_s(call), hints.items[k],
-						    compare_stored_hint, s, call->err));
-		}
+	for (size_t i = 0; i < starts.n && !task_cancelled(); i++) {
+		TRY(view_yield(view, call->err));
+		TRY(compare_at_agent(s, view, starts.items[i], hints));
+	}
 	view_close(TAKE(view));
 	for (size_t i = 0; i < s->n_at; i++) {
 		TRY(pause_if_due(call));
@@ -205,6 +258,7 @@ static int by_parent(const void *a, const void *b)
 
 static enum code find_hint_clashes(struct search *s)
 {
+	TRY(find_hinted(s));
 	qsort(s->probes, s->n, sizeof *s->probes, by_parent);
 	for (s->at = s->probes; s->at < s->probes + s->n; s->at += s->n_at) {
 		struct strings hints = { 0 };

@@ -1,16 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef STORE_TERMS_H
-#define STORE_TERMS_H
+#ifndef STORE_AGENT_TERMS_H
+#define STORE_AGENT_TERMS_H
 
 #include "store/state.h"
 
-/* An inverted index, which is derived data (derived.h). A term is the hash of a text that only a blob contains. It
- * leads to its owners: the keys of entries, or the sequence numbers of agents. Two texts can have one term, so a search
- * must compare the text. Terms of different kinds never collide. */
+/* Finds agents by their selectors or names. The index is derived data (derived.h). A term is the hash of such a text,
+ * and leads to its owners: the sequence numbers of agents. Two texts can have one term, so a search must compare the
+ * text. */
 
 enum term_kind {
-	TERM_DNS_NAME, /* an entry's first one, in any case */
-	TERM_HINT,
 	TERM_AGENT_SELECTOR, /* as selector_text writes it */
 	TERM_AGENT_NAME,     /* agent_name_in_selectors */
 };
@@ -18,7 +16,6 @@ enum term_kind {
 int64_t term_of(enum term_kind kind, const char *text);
 
 /* For the writer, within a transaction. The spans are blobs of `agent_selectors`, or empty. */
-enum code terms_update_entry(struct db *db, int64_t key, const Pb__Entry *entry, bool is_added, struct err *err);
 enum code terms_update_agent(struct db *db, const char *id, int64_t seq, struct span before, struct span after,
 			     struct err *err);
 

@@ -1,36 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Terms are stored. A version that computes other terms must also rebuild the tables that this version has written. */
-#include "store/terms.h"
+#include "store/agent_terms.h"
 
 #include "base/sum.h"
 #include "store/agent_name.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 #include <sys/param.h>
 
 int64_t term_of(enum term_kind kind, const char *text)
 {
-	uint64_t sum = 0;
-
-	for (const uint8_t *at = (const uint8_t *)text; *at != '\0'; at++)
-		sum = sum_add(sum, &(uint8_t){ kind == TERM_DNS_NAME ? (uint8_t)tolower(*at) : *at }, 1);
-	return (int64_t)((uint64_t)kind << 60 | (sum & UINT64_MAX >> 4));
+	return (int64_t)sum_add(kind, text, strlen(text));
 }
 
 /* --- writing --- */
-
-static enum code write_term(struct db *db, int64_t term, int64_t owner, bool is_added, struct err *err)
-{
-	return query_run(db, is_added ? SQL_TERM_PUT : SQL_TERM_DROP, CELLS(INT(term), INT(owner)), NULL, err);
-}
-
-enum code terms_update_entry(struct db *db, int64_t key, const Pb__Entry *entry, bool is_added, struct err *err)
-{
-	if (entry->n_dns_names > 0)
-		TRY(write_term(db, term_of(TERM_DNS_NAME, entry->dns_names[0]), key, is_added, err));
-	return entry->hint[0] != '\0' ? write_term(db, term_of(TERM_HINT, entry->hint), key, is_added, err) : CODE_OK;
-}
 
 struct terms {
 	int64_t *items; /* sorted */
@@ -68,7 +51,8 @@ static enum code write_difference(struct db *db, struct terms terms, struct term
 {
 	for (const int64_t *term = terms.items; terms.n > 0; term++, terms.n--)
 		if (except.n == 0 || bsearch(term, except.items, except.n, sizeof *term, compare_terms) == NULL)
-			TRY(write_term(db, *term, owner, is_added, err));
+			TRY(query_run(db, is_added ? SQL_TERM_PUT : SQL_TERM_DROP, CELLS(INT(*term), INT(owner)), NULL,
+				      err));
 	return CODE_OK;
 }
 
