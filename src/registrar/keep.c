@@ -438,7 +438,7 @@ static enum code work(struct watch *w, int64_t *look_ms, struct err *err)
 		TRY(queue_pods(w, look_ms, err));
 	while (w->nodes_known && (!list_empty(&w->pods.waiting) || !list_empty(&w->pods.routine))) {
 		TRY(take_turn(w, err));
-		TRY(task_sleep(0));
+		TRY(task_sleep(list_empty(&w->pods.routine) ? 0 : 1)); /* only a real pause lets the loop read events */
 	}
 	if (w->registrar->leads)
 		show(w);

@@ -6,7 +6,7 @@
  * with its first entry and loses it with its last one. Entries under /spire/server (node aliases) have a row in `alias`
  * besides: under one of their selectors, so that an agent's selectors find those that may apply to it. A parent is
  * `named` while an entry that is no alias has its id. Each such entry has a row in `edge`, which leads from the entry's
- * parent to the parent that it names. What an entry says stands in its blob alone (the message as it goes on the wire);
+ * parent to the parent that it names. What an entry says stands in its blob alone (the message as it is sent);
  * the columns beside it are what is searched. */
 #include "store/db.h"
 

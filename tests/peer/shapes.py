@@ -14,10 +14,13 @@ import pathlib
 import resource
 import shutil
 import subprocess
+import sys
 import time
 from collections.abc import Callable
+from unittest import mock
 
 import lib
+import loopguard
 from crowd import NO_LIMITS, at, load, program
 from data_shapes import ENTRIES_OF_AGENT, SHAPES, Machine, Operation, Shape, workloads
 from measure import text
@@ -25,7 +28,7 @@ from named_figures import emit
 from sized_server import SizedServer, entry, spiffe_id
 
 OURS, BEFORE, SPIRE = "Trefoil", "before", "SPIRE"
-GROWTH_GOAL, SHARE_GOAL = 2, 0.5
+GROWTH_GOAL, SHARE_GOAL, TURN_GOAL_MS = 2, 0.5, 20
 SIZES = {"small": 1, "large": 10}
 PAUSE_S, TAIL_S = 0.02, 0.003  # before an operation, and for the work that follows its response
 LOADS = {"x509": ("X509-SVID", "svid"), "jwt": ("JWT-SVID", "jwt"), "sync": ("sync", "sync", "-mode", "steady")}
@@ -239,8 +242,24 @@ def ca_rotate(bench: Bench) -> None:
     bench.show_growth("agent", "a whole rotation, for each agent with ten entries", got, "ms")
 
 
+def turns(bench: Bench) -> None:
+    """Fills each shape at its larger size, and runs its operations under the loop guard."""
+    with mock.patch.object(lib, "GUARD_LOOPS", True), mock.patch.dict(os.environ, LOOP_GUARD_TURN_MS=str(TURN_GOAL_MS)):
+        for name, shape in SHAPES.items():
+            s = SizedServer(bench.world, name)
+            for operation in shape.fill(s, bench.sizes(shape.bench_size)["large"]).operations.values():
+                cost_ms(s.server, operation)
+            found = loopguard.long_turns(s.server.log())
+            s.server.kill()
+            bench.row("turns." + name, "%s: turns of an event loop above %d ms" % (name, TURN_GOAL_MS),
+                      {OURS: {"n": len(found)}}, "n", 0)
+            for turn in found:
+                print(turn.ms, "ms in", turn.thread, loopguard.backtrace(turn.program, turn.addresses), file=sys.stderr)
+
+
 PARTS: dict[str, Callable[[Bench], None]] = {
     **{name: functools.partial(measure_shape, shape) for name, shape in SHAPES.items()},
     "real-agents": real_agents,
     "ca-rotate": ca_rotate,
+    "turns": turns,
 }
