@@ -187,6 +187,17 @@ class Program:
         return documents[0] if documents else None
 
 
+def read_metrics(metrics, *ports):
+    """Adds the type and the labels of each series."""
+    for port in ports:
+        with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % port, timeout=10) as page:
+            text = page.read().decode()
+        kinds = dict(re.findall(r"^# TYPE (\S+) (\S+)$", text, re.M))
+        for series, labels in re.findall(r"^(\w+?)(?:_sum|_count|_bucket)?(?:\{(.*)\})? \S+$", text, re.M):
+            if series in kinds:
+                metrics.setdefault(series, {kinds[series]}).update(re.findall(r'(\w+)="', labels))
+
+
 @test("released-program", limit=240)
 def program(w):
     """Commands, flags, exit codes, JSON and metrics are what they were, and more. RECORD=1 writes the files anew."""
@@ -240,6 +251,8 @@ def program(w):
     p(n, "federation", "show", "-trustDomain", "c.org")
     p(n, "federation", "update", *how)
     p(n, "federation", "refresh", "-id", "c.org")
+    metrics = {}
+    read_metrics(metrics, *ports.values())  # a partner's series end with its relationship
     p(n, "federation", "delete", "-id", "c.org")
     p(n, "federation", "delete", "-id", "c.org")
 
@@ -276,12 +289,5 @@ def program(w):
     p.seen["snapshot inspect FILE"] = ["exit code %d" % inspected[0]] + sorted(shape(json.loads(inspected[1])))
     compare("output", p.seen)
 
-    metrics = {}
-    for name in "n1", "n2":
-        with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % ports[name], timeout=10) as page:
-            text = page.read().decode()
-        kinds = dict(re.findall(r"^# TYPE (\S+) (\S+)$", text, re.M))
-        for series, labels in re.findall(r"^(\w+?)(?:_sum|_count|_bucket)?(?:\{(.*)\})? \S+$", text, re.M):
-            if series in kinds:
-                metrics.setdefault(series, {kinds[series]}).update(re.findall(r'(\w+)="', labels))
+    read_metrics(metrics, ports["n1"], ports["n2"])
     compare("metrics", {series: sorted(parts) for series, parts in sorted(metrics.items())})
