@@ -16,7 +16,6 @@
 #include "base/reason.h"
 #include "base/task.h"
 #include "ca/name.h"
-#include "federation/federation.h"
 #include "peer.pb-c.h"
 #include "proto/pb.h"
 #include "raft/link/link.h"
@@ -361,19 +360,6 @@ static void deliver_authority(struct message *message)
 	spawn(LIST_ITEM(message, struct job, message), "authority operation", run_authority);
 }
 
-/* --- what this node has seen of another trust domain's bundle --- */
-
-static void deliver_federation(struct message *message)
-{
-	struct job *job = LIST_ITEM(message, struct job, message);
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN_BUF answer = { 0 };
-	struct err err = { 0 };
-	enum code rc = federation_tell(job->deputy->server, job->request->body, arena, &answer, &err);
-
-	finish(job, rc, (struct span){ answer.data, answer.len }, &err);
-}
-
 /* --- requests: on the raft loop --- */
 
 static void take(struct deputy *deputy, struct link_request *request, void (*deliver)(struct message *message))
@@ -408,11 +394,6 @@ static void take_authority(void *ctx, struct link_request *request)
 	take(ctx, request, deliver_authority);
 }
 
-static void take_federation(void *ctx, struct link_request *request)
-{
-	take(ctx, request, deliver_federation);
-}
-
 struct deputy *deputy_open(struct server *server)
 {
 	struct deputy *deputy = xcalloc(1, sizeof *deputy);
@@ -423,7 +404,6 @@ struct deputy *deputy_open(struct server *server)
 	loop_start(deputy->loop);
 	replica_serve(server->replica, REPLICA_SIGN, take_sign, deputy);
 	replica_serve(server->replica, REPLICA_AUTHORITY, take_authority, deputy);
-	replica_serve(server->replica, REPLICA_FEDERATION, take_federation, deputy);
 	return deputy;
 }
 

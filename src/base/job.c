@@ -94,7 +94,7 @@ void job_report(enum job_kind kind, const char *subject, enum code rc, const cha
 {
 	struct record *record;
 
-	if (rc == CODE_CANCELLED || (rc == CODE_OK && n_records[kind] == 0))
+	if ((rc == CODE_CANCELLED && task_cancelled()) || (rc == CODE_OK && n_records[kind] == 0))
 		return;
 	record = enter(kind, subject);
 	record->due_ms = 0;
@@ -291,7 +291,7 @@ static int64_t run_step(struct runner *runner)
 	rc = plan->step(plan->arg, &err);
 	if (task_cancelled())
 		return 0;
-	job_report(plan->kind, plan->subject, rc == CODE_CANCELLED ? CODE_UNAVAILABLE : rc, err.text);
+	job_report(plan->kind, plan->subject, rc, err.text);
 	log_result(runner, rc, &err, job_check(plan->kind, plan->subject, &problem) != CODE_OK ? problem.text : NULL);
 	if (plan->pause_ms != NULL)
 		return plan->pause_ms(plan->arg);

@@ -42,7 +42,8 @@ struct task *job_start(struct loop *loop, const struct job_plan *plan);
 /* The result of a step or a report whose failure is critical (base/severity.h), for kinds whose failures differ. */
 #define JOB_CRITICAL CODE_DATA_LOSS
 
-/* Records a result. CANCELLED is none. `cause` is read only after a failure. Does not log. */
+/* Records a result. CANCELLED is none if the calling task was canceled; otherwise it is a failure, such as a plugin's.
+ * `cause` is read only after a failure. Does not log. */
 void job_report(enum job_kind kind, const char *subject, enum code rc, const char *cause);
 /* The next result is due within this time; the runner calls this before each step. */
 void job_expect(enum job_kind kind, const char *subject, int64_t within_ms);

@@ -8,7 +8,8 @@
 #include "server/server.h"
 
 /* Keeps the bundles of federated trust domains current (spire-operation.md 4.2). The leader polls on a schedule, and
- * any member polls on request. The refresher has its own loop, on which the publishers (publish/publish.h) run too. */
+ * on request. Other members poll only if they cannot pass a request to the leader. The refresher has its own loop,
+ * on which the publishers (publish/publish.h) run too. */
 struct refresher;
 
 enum code refresher_new(struct server *server, struct refresher **out, struct err *err);

@@ -124,6 +124,7 @@ static const struct method {
 	[REPLICA_SETTINGS] = { .take = call_service },
 	[REPLICA_HOLDERS] = { .take = call_service },
 	[REPLICA_ISOLATE] = { .take = call_service },
+	[REPLICA_REFRESH] = { .take = call_service },
 	[REPLICA_ADMIT] = { .take = call_service },
 };
 

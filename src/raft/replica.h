@@ -262,6 +262,7 @@ enum replica_rpc {
 	REPLICA_SETTINGS = 23,    /* checks proposed shared settings: api/cluster/svc_settings.c */
 	REPLICA_HOLDERS = 24,     /* who holds which SVIDs: api/cluster/holder_query.c */
 	REPLICA_ISOLATE = 25,     /* checks or begins a drill: api/cluster/svc_isolate.c */
+	REPLICA_REFRESH = 26,     /* the leader polls a partner now: api/cluster/svc_federation.c */
 	REPLICA_RPC_END
 };
 

@@ -35,6 +35,26 @@ TEST(a_hung_step_is_a_problem_until_its_job_ends)
 	CHECK(!job_has_problem(JOB_PUBLISHER));
 }
 
+static void report_after_cancel(void *)
+{
+	task_cancel(task_self());
+	job_report(JOB_PLUGIN_CONFIG, "a", CODE_CANCELLED, "the caller has left");
+	loop_stop(loop_self());
+}
+
+TEST(only_the_cancellation_of_the_reporting_task_is_no_failure)
+{
+	struct loop *loop = loop_new("jobs");
+
+	task_spawn(loop, "report", report_after_cancel, NULL);
+	loop_run(loop);
+	loop_free(loop);
+	CHECK(!job_has_problem(JOB_PLUGIN_CONFIG));
+	job_report(JOB_PLUGIN_CONFIG, "a", CODE_CANCELLED, "the plugin has answered so");
+	CHECK(job_has_problem(JOB_PLUGIN_CONFIG));
+	job_forget(JOB_PLUGIN_CONFIG, "a");
+}
+
 TEST(a_short_outage_is_no_problem)
 {
 	for (int i = 0; i < 100; i++)

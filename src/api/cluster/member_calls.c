@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the other members' requests for this node's reports on an API loop. raft/peer_policy.c keeps signers out. */
+/* Runs the other members' requests on an API loop. raft/peer_policy.c decides who may send them. */
 #include "api/cluster/member_calls.h"
 
 #include "base/task.h"
+#include "cluster.pb-c.h"
 #include "diagnostics.pb-c.h"
 #include "drill.pb-c.h"
 #include "holders.pb-c.h"
@@ -10,33 +11,35 @@
 #include "raft/link/link.h"
 #include "server/server.h"
 #include "settings.pb-c.h"
+#include "trustdomain.pb-c.h"
 
 #include <pthread.h>
-
-enum { PEER_REQUESTS_MAX = 8 };
 
 static const struct method {
 	member_call *answer;
 	const ProtobufCMessageDescriptor *request;
+	unsigned max; /* in progress */
 } methods[] = {
-	[REPLICA_DIAGNOSTICS] = { diagnostics_answer, &pb__diagnostics_request__descriptor },
-	[REPLICA_HOLDERS] = { holders_answer, &pb__member_holders_request__descriptor },
-	[REPLICA_ISOLATE] = { isolation_answer, &pb__member_isolate_request__descriptor },
-	[REPLICA_SETTINGS] = { settings_answer, &pb__settings_check_request__descriptor },
+	[REPLICA_DIAGNOSTICS] = { diagnostics_answer, &pb__diagnostics_request__descriptor, 8 },
+	[REPLICA_FEDERATION] = { federation_answer, &pb__cluster_federation_request__descriptor, 256 },
+	[REPLICA_HOLDERS] = { holders_answer, &pb__member_holders_request__descriptor, 8 },
+	[REPLICA_ISOLATE] = { isolation_answer, &pb__member_isolate_request__descriptor, 8 },
+	[REPLICA_REFRESH] = { refresh_answer, &pb__refresh_bundle_request__descriptor, 256 },
+	[REPLICA_SETTINGS] = { settings_answer, &pb__settings_check_request__descriptor, 8 },
 };
 
 static struct {
 	pthread_mutex_t lock;
 	struct api_loop *api; /* NULL: requests are refused */
-	unsigned in_progress;
+	unsigned in_progress[REPLICA_RPC_END];
 } service = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
 static void finish(struct link_request *request, enum code rc, struct span body, const struct err *err)
 {
-	link_answer(request, rc, body, err);
 	pthread_mutex_lock(&service.lock);
-	service.in_progress--;
+	service.in_progress[request->method]--;
 	pthread_mutex_unlock(&service.lock);
+	link_answer(request, rc, body, err);
 }
 
 static enum code answer(struct call *call, const struct link_request *request, struct buf *out)
@@ -82,10 +85,10 @@ static void take_request(void *ctx __attribute__((unused)), struct link_request 
 	pthread_mutex_lock(&service.lock);
 	if (service.api == NULL) {
 		rc = err_set(&err, CODE_UNAVAILABLE, "the member is shutting down");
-	} else if (service.in_progress >= PEER_REQUESTS_MAX) {
+	} else if (service.in_progress[request->method] >= methods[request->method].max) {
 		rc = err_set(&err, CODE_RESOURCE_EXHAUSTED, "the member is busy with earlier requests");
 	} else {
-		service.in_progress++;
+		service.in_progress[request->method]++;
 		request->owner = service.api;
 		request->message.deliver = deliver;
 		loop_post(service.api->loop, &request->message); /* under the lock, so before the loop stops */

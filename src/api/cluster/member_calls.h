@@ -7,7 +7,7 @@
 /* Answers requests that another member has sent with ask_members.h. Each runs as a call in a task of an API loop. */
 
 typedef enum code member_call(struct call *call, const void *request, struct buf *out);
-member_call diagnostics_answer, holders_answer, isolation_answer, settings_answer;
+member_call diagnostics_answer, federation_answer, holders_answer, isolation_answer, refresh_answer, settings_answer;
 
 /* From now on, `api` answers. Call member_calls_unserve before that loop stops. */
 void member_calls_serve(struct api_loop *api);

@@ -146,9 +146,17 @@ enum code cluster_remove(struct call *call, const void *request, void *reply)
 	return remove_member(call, in->name, in->id, reply);
 }
 
-enum code cluster_leave(struct call *call, const void *request __attribute__((unused)), void *reply)
+/* A balancer can send each call of one command to another member. */
+enum code cluster_leave(struct call *call, const void *request, void *reply)
 {
-	return remove_member(call, call->server->config->cluster.name, 0, reply);
+	const char *own = call->server->config->cluster.name, *name = ((const Pb__ClusterLeaveRequest *)request)->name;
+
+	if (name[0] != '\0' && call->server->config->cluster.enabled && strcmp(name, own) != 0)
+		return err_set(call->err, CODE_FAILED_PRECONDITION,
+			       "the call has reached '%s' instead of the named member; nothing was changed. Use `" NAME
+			       " cluster remove`",
+			       own);
+	return remove_member(call, own, 0, reply);
 }
 
 static enum code change_role(struct call *call, struct cluster_request *request, const char *command,

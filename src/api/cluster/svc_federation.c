@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster.Federation: any member reports the fetches of all members. Cluster.CheckEndpoint: a trial fetch. */
-#include "federation/federation.h"
-
+/* Cluster.Federation: any member reports the leader's fetches, and the endpoints of all members. The leader's fetches
+ * also decide about the problems and the metrics, so all views agree. Cluster.CheckEndpoint: a trial fetch. */
 #include "api/attest/attest.h"
 #include "api/auth/auth_role.h"
 #include "api/cluster/ask_members.h"
+#include "api/cluster/member_calls.h"
 #include "api/handlers/relationship_check.h"
 #include "api/handlers/svc.h"
 #include "authority/slots.h"
@@ -13,6 +13,7 @@
 #include "federation/health.h"
 #include "federation/refresh.h"
 #include "proto/pb.h"
+#include "trustdomain.pb-c.h"
 
 enum { ASK_MS = 1000 };
 
@@ -47,88 +48,69 @@ static void list_fetches(const struct server *server, struct arena *arena, Pb__C
 	}
 }
 
-enum code federation_tell(const struct server *server, struct span request, struct arena *arena, struct buf *answer,
-			  struct err *err)
+enum code federation_answer(struct call *call, const void *request, struct buf *answer)
 {
 	Pb__ClusterFederation out = PB__CLUSTER_FEDERATION__INIT;
-	Pb__ClusterFederationRequest *in;
+	const Pb__ClusterFederationRequest *in = request;
 
-	TRY(pb_parse(&pb__cluster_federation_request__descriptor, request, arena, (void **)&in, err));
 	out.trust_domain = in->trust_domain;
 	if (in->all)
-		list_fetches(server, arena, &out);
+		list_fetches(call->server, call->arena, &out);
 	else
-		federation_read_fetches(server, arena, &out);
+		federation_read_fetches(call->server, call->arena, &out);
 	pb_encode(&out, answer);
 	return CODE_OK;
 }
 
-void federation_add(Pb__ClusterFederation *all, const Pb__ClusterFederation *one)
+/* The leader can still report on a relationship that was just deleted or changed. Only its configuration is certain. */
+static void take_fetches(Pb__ClusterFederation *all, const Pb__ClusterFederation *leaders)
 {
-	all->related = all->related || one->related;
-	if (one->next_at != 0) {
-		all->looks = one->looks;
-		all->next_at = one->next_at;
-	}
-	if (one->current_at > all->current_at) {
-		all->current_at = one->current_at;
-		all->skipped = one->skipped;
-	}
-	if (one->failing_since != 0 && (all->failing_since == 0 || one->failing_since < all->failing_since))
-		all->failing_since = one->failing_since;
-	if (one->failed_at > all->failed_at) {
-		all->failed_at = one->failed_at;
-		all->error = one->error;
-		all->untrusted = one->untrusted;
-		all->other_server = one->other_server;
-		all->other_bundle = one->other_bundle;
-	}
-}
+	Pb__ClusterFederation *domain = federation_find(all, leaders->trust_domain);
 
-/* A success anywhere ends the failures before it everywhere. */
-void federation_settle(Pb__ClusterFederation *all)
-{
-	if (all->failed_at <= all->current_at) {
-		all->failing_since = all->failed_at = 0;
-		all->error = "";
-	} else if (all->failing_since < all->current_at) {
-		all->failing_since = all->current_at;
-	}
-}
-
-/* A member can still report on a relationship that was just deleted or changed. Only its configuration is certain. */
-static void add_fetches(Pb__ClusterFederation *domain, const Pb__ClusterFederation *fetches)
-{
-	if (domain == NULL ||
-	    (!fetches->configured && (!domain->related || !federation_is_same_source(domain, fetches->source))))
+	if (domain == NULL || !leaders->related ||
+	    (!leaders->configured && (!domain->related || !federation_is_same_source(domain, leaders->source))))
 		return;
-	domain->configured |= fetches->configured;
-	federation_add(domain, fetches);
+	domain->related = true;
+	domain->configured |= leaders->configured;
+	domain->looks = leaders->looks;
+	domain->next_at = leaders->next_at;
+	domain->current_at = leaders->current_at;
+	domain->skipped = leaders->skipped;
+	domain->failing_since = leaders->failing_since;
+	domain->failed_at = leaders->failed_at;
+	domain->error = leaders->error;
+	domain->untrusted = leaders->untrusted;
+	domain->other_server = leaders->other_server;
+	domain->other_bundle = leaders->other_bundle;
 }
 
-static enum code add_members(struct call *call, const Pb__ClusterFederationRequest *in, Pb__ClusterFederation *all)
+static enum code add_members(struct call *call, const Pb__ClusterFederationRequest *in, bool only_leader,
+			     Pb__ClusterFederation *all)
 {
 	const struct member_request question = { REPLICA_FEDERATION, in, &pb__cluster_federation__descriptor,
 						 .deadline_ms = clock_mono_ms() + ASK_MS };
 	struct replica_member *members;
 	size_t n = replica_members(call->server->replica, call->arena, &members);
 	struct member_answer *answers = arena_zalloc(call->arena, n * sizeof *answers);
+	struct replica_view now;
 
+	replica_view(call->server->replica, &now);
 	for (size_t i = 0; i < n; i++)
-		answers[i].member = members[i].up && !members[i].self ? members[i].id : 0;
+		if (members[i].up && !members[i].self && (!only_leader || members[i].id == now.leader))
+			answers[i].member = members[i].id;
 	TRY(ask_members(call, &question, answers, n, call->arena));
 	for (size_t i = 0; i < n; i++) {
 		const Pb__ClusterFederation *one = answers[i].reply;
 
-		if (!members[i].self && (one == NULL || one->is_list != in->all))
+		if (!only_leader && !members[i].self && (one == NULL || one->is_list != in->all))
 			ARENA_PUSH(call->arena, all->silent, all->n_silent, members[i].name);
-		if (one == NULL)
-			continue;
-		add_fetches(federation_find(all, in->trust_domain), one);
-		for (size_t k = 0; k < one->n_domains; k++)
-			add_fetches(federation_find(all, one->domains[k]->trust_domain), one->domains[k]);
-		if (one->n_endpoints > 0)
+		if (one != NULL && one->n_endpoints > 0)
 			ARENA_PUSH(call->arena, all->endpoints, all->n_endpoints, one->endpoints[0]);
+		if (one == NULL || members[i].id != now.leader)
+			continue;
+		take_fetches(all, one);
+		for (size_t k = 0; k < one->n_domains; k++)
+			take_fetches(all, one->domains[k]);
 	}
 	return CODE_OK;
 }
@@ -168,10 +150,8 @@ enum code cluster_federation(struct call *call, const void *request, void *reply
 		TRY(auth_role_require(call, &(struct role_request){ PERMIT_FEDERATION_READ, .name = "" }));
 	/* A restricted role gets no count: the total would reveal hidden entries, and a partial count would mislead. */
 	TRY(read_own(call, in.all ? NULL : in.trust_domain, asked->count_entries && roles_see_all(roles), &all));
-	if (!asked->local)
-		TRY(add_members(call, &in, &all));
+	TRY(add_members(call, &in, asked->local, &all));
 	for (size_t i = 0; i < all.n_domains; i++) {
-		federation_settle(all.domains[i]);
 		federation_assess(all.domains[i], clock_wall_s(), call->arena);
 		if (!in.all || roles_see(roles, PERMIT_FEDERATION_READ, all.domains[i]->trust_domain))
 			all.domains[n++] = all.domains[i];
@@ -181,6 +161,13 @@ enum code cluster_federation(struct call *call, const void *request, void *reply
 	out->silent = all.silent;
 	out->n_silent = all.n_silent;
 	return CODE_OK;
+}
+
+enum code refresh_answer(struct call *call, const void *request, struct buf *)
+{
+	const Pb__RefreshBundleRequest *in = request;
+
+	return refresher_refresh(call->server->refresher, in->trust_domain, call->deadline_ms, call->err);
 }
 
 enum code cluster_check_endpoint(struct call *call, const void *request, void *reply)

@@ -10,6 +10,7 @@
 #include "authority/sign.h"
 #include "availability/availability.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/cond.h"
 #include "base/string_list.h"
 #include "drill.pb-c.h"
@@ -136,6 +137,8 @@ static enum code begin(struct call *call, Pb__MemberIsolateRequest *message, Pb_
 		isolation_end(call->server->replica, "a member has not begun it");
 		return rc;
 	}
+	if (fault_at("isolate.respond"))
+		return err_set(call->err, CODE_DEADLINE_EXCEEDED, "fault injected");
 	out->begins_in_ms = (uint32_t)MAX(asked_ms + ISOLATION_DELAY_MS - clock_mono_ms(), 0);
 	CALL_AUDIT_ADD(call, KV_TIME("ends_at", (clock_wall_ms() + out->begins_in_ms) / 1000 + message->seconds));
 	return CODE_OK;

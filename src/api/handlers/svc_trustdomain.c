@@ -7,6 +7,7 @@
 #include "api/handlers/page.h"
 #include "api/handlers/relationship_check.h"
 #include "api/handlers/svc.h"
+#include "base/cond.h"
 #include "base/id.h"
 #include "federation/refresh.h"
 #include "proto/mask.h"
@@ -264,6 +265,30 @@ enum code td_delete(struct call *call, const void *request, void *reply)
 
 /* --- RefreshBundle --- */
 
+/* The leader's fetches decide about a partner's state, so the leader makes this one too. UNIMPLEMENTED: this node
+ * must, because it leads, has no leader, is a signer, or has a leader that lacks the request or the partner. */
+static enum code refresh_at_leader(struct call *call, const char *td)
+{
+	enum { REFRESH_MS = 2 * 60 * 1000 }; /* above the time for all addresses of an endpoint */
+	Pb__RefreshBundleRequest request = PB__REFRESH_BUNDLE_REQUEST__INIT;
+	struct replica_view now;
+	OWN_BUF body = { 0 };
+	enum code rc;
+
+	replica_view(call->server->replica, &now);
+	if (now.alone || now.is_leader || now.leader == 0)
+		return CODE_UNIMPLEMENTED;
+	request.trust_domain = td;
+	pb_encode(&request, &body);
+	rc = replica_ask(call->server->replica, now.leader, REPLICA_REFRESH, buf_span(&body),
+			 clock_sooner(call->deadline_ms, REFRESH_MS), call->arena, &(struct span){ 0 }, call->err);
+	if (rc == CODE_NOT_FOUND || rc == CODE_PERMISSION_DENIED)
+		return CODE_UNIMPLEMENTED;
+	TRY(rc);
+	call->confirmed = false; /* this node must have the new bundle before it waits for the others */
+	return call_confirm(call, NULL);
+}
+
 enum code td_refresh(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__RefreshBundleRequest *req = request;
@@ -275,7 +300,11 @@ enum code td_refresh(struct call *call, const void *request, void *reply __attri
 	call->fields = CALL_PAIRS(call, KV("trust_domain_id", td));
 	CALL_AUDIT_ADD(call, KV("trust_domain_id", td));
 	TRY(auth_role_require(call, &(struct role_request){ PERMIT_FEDERATION_WRITE, .name = td }));
-	rc = refresher_refresh(call->server->refresher, td, call->deadline_ms, call->err);
+	rc = refresh_at_leader(call, td);
+	if (rc == CODE_UNIMPLEMENTED) {
+		*call->err = (struct err){ 0 };
+		rc = refresher_refresh(call->server->refresher, td, call->deadline_ms, call->err);
+	}
 	if (rc == CODE_OK) {
 		CALL_LOG(call, LOG_DEBUG, "Bundle refreshed");
 		return call_await_members(call);

@@ -265,7 +265,7 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	return check_keys_deleted(cli, removed, err);
 }
 
-/* The node that receives the call leaves, whatever name the user has typed. */
+/* Fails before the question about agents. The server checks the name again, unless it runs version 0.6.0. */
 static enum code check_own_name(struct cli *cli, const char *name, struct err *err)
 {
 	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
@@ -286,8 +286,10 @@ static enum code run_leave(struct cli *cli, const void *options, struct err *err
 	struct removal removal = { .yes = ((const struct remove_options *)options)->yes };
 	Pb__ClusterRemoved *removed;
 
-	if (cli->rest.argc > 0)
-		TRY(check_own_name(cli, cli->rest.argv[0], err));
+	if (cli->rest.argc > 0) {
+		request.name = cli->rest.argv[0];
+		TRY(check_own_name(cli, request.name, err));
+	}
 	TRY(stranded_agents_warn(cli, &removal, err));
 	TRY(change(cli, RPC(Leave, &request, &removed), err));
 	print_removed(cli, removed);

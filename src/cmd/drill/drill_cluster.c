@@ -32,6 +32,7 @@ enum code drill_call(struct drill *drill, size_t at, struct rpc rpc, struct aren
 	rc = client_rpc(drill->clients[at], rpc, arena, err);
 	if (rc != CODE_OK && client_trailer(drill->clients[at], "grpc-status") == NULL)
 		client_close(TAKE(drill->clients[at]));
+	drill->n_unanswered += drill->clients[at] == NULL || rc == CODE_DEADLINE_EXCEEDED;
 	return rc;
 }
 

@@ -20,6 +20,7 @@ struct drill {
 	struct client *clients[DRILL_TARGETS_MAX];
 	size_t n;
 	size_t preferred;                 /* the target that answered last; a hung target then delays only one call */
+	size_t n_unanswered;              /* calls whose outcome is unknown */
 	const Pb__ClusterStatus *cluster; /* under test, as it was at the start */
 	const char *cluster_address;      /* of the node that reported `cluster` */
 	const char *socket;               /* of the local server */

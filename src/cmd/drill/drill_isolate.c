@@ -232,17 +232,40 @@ static void mark_isolated(struct drill *drill, const char *isolated, int64_t beg
 			drill_period_begin(report, node->name, DRILL_ISOLATED, begin_ms);
 }
 
+static void end_early(struct drill *drill)
+{
+	const Pb__Isolation *ended;
+	struct err err = { 0 };
+
+	if (call_isolate(drill, PB__ISOLATE_REQUEST__ACTION__END, &ended, &err) != CODE_OK)
+		terminal_say("Warning: the isolation lasts until its time is over, because no member has answered: %s",
+			     printable(err.text));
+}
+
+/* A request without a response may have begun the isolation. After a plain refusal, it may be another drill's. */
+static enum code begin(struct drill *drill, const Pb__Isolation **plan, struct err *err)
+{
+	size_t n_unanswered = drill->n_unanswered;
+	enum code rc = call_isolate(drill, PB__ISOLATE_REQUEST__ACTION__BEGIN, plan, err);
+
+	if (rc != CODE_OK && drill->n_unanswered != n_unanswered) {
+		end_early(drill);
+		await_recovery(drill, &(struct err){ 0 }); /* so that the test entries can be deleted */
+	}
+	return rc;
+}
+
 enum code drill_isolate(struct drill *drill, struct drill_round *round, struct err *err)
 {
 	struct drill_report *report = &drill->report;
-	const Pb__Isolation *plan, *ended;
+	const Pb__Isolation *plan;
 	OWN_STRUCT(arena) arena = arena_new();
 	struct rotation_agents agents;
 	struct err later = { 0 };
 	enum code rc;
 
 	TRY(check_round(drill, arena, &plan, &agents, err));
-	TRY(call_isolate(drill, PB__ISOLATE_REQUEST__ACTION__BEGIN, &plan, err));
+	TRY(begin(drill, &plan, err));
 	drill_sleep_ms(plan->begins_in_ms);
 	drill_begin_round(drill, round);
 	round->from = plan->member[0] != '\0' ? plan->member : round->from;
@@ -253,10 +276,7 @@ enum code drill_isolate(struct drill *drill, struct drill_round *round, struct e
 		drill_sleep_ms(MAX(round->healed_ms - drill_now_ms(drill), 0));
 	} else {
 		round->healed_ms = drill_now_ms(drill);
-		if (call_isolate(drill, PB__ISOLATE_REQUEST__ACTION__END, &ended, &later) != CODE_OK)
-			terminal_say("Warning: the isolation lasts until its time is over, because no member has "
-				     "answered: %s",
-				     printable(later.text));
+		end_early(drill);
 	}
 	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++)
 		drill_period_end(report, node->name, DRILL_ISOLATED, round->healed_ms);

@@ -239,7 +239,7 @@ static enum code store(struct addition *a, struct err *err)
 
 /* --- the first fetch --- */
 
-/* The state according to this node, which has made the fetch. NULL if the server does not answer. */
+/* The state after the fetch. NULL if the server does not answer. */
 static const Pb__ClusterFederation *read_state(const struct addition *a)
 {
 	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;

@@ -255,6 +255,7 @@ def cluster_leave(w):
     n1, n2, n3 = c.nodes
     error = refusal(n1, "cluster", "leave", "n3")
     has("the refusal", error, "would remove n1", "cluster remove n3")
+    has("a call that reaches another member", n1.link().call("Cluster.Leave", [{"name": "n3"}])[2], "has reached 'n1'")
     same("the members", [m["name"] for m in n2.status()["members"] if m["role"] != "removed"], ["n1", "n2", "n3"])
     has("its own name", n3.cli("cluster", "leave", "n3"), "n3")
 

@@ -113,6 +113,16 @@ def ends(w):
     await_healed(c.nodes)
 
 
+@test("drill-isolation-lost-response", limit=240, slow=True)
+def lost_response(w):
+    """The members have begun a long isolation, but the command does not learn that."""
+    c = await_ready(Cluster(w, log="INFO", env={"TREFOIL_FAULT": "isolate.respond:1"}))
+    has("the drill", "".join(failover(c.nodes[:1], "no-quorum", *LONG, code=1)), "fault injected")
+    c.nodes[0].wait_log("an administrator has canceled it", 5)
+    await_healed(c.nodes)
+    check_clean(c.nodes[0])
+
+
 @test("drill-isolation-refused", limit=240, slow=True)
 def refused(w):
     c = Cluster(w, log="INFO", cluster='max_staleness = "30m"')

@@ -250,6 +250,25 @@ def failover(w):
     has("the note", said(node, "federation", "status"), leader.name)
 
 
+@test("partners-refresh-at-follower", slow=True)
+def refresh_at_follower(w):
+    """After a refresh at any member, all views agree, although the leader's next poll is far away."""
+    env = {"TREFOIL_SET": FAST["TREFOIL_SET"] + ",federation.poll_ms=3600000"}
+    c, b = Cluster(w, env=env, metrics=True, steady=True), Site(w, "b").start()
+    leader, follower = c.leader_and_follower()
+    add(follower, b)
+    b.kill()
+    has("a failed refresh", said(follower, "federation", "refresh", "-id", b.td), "connection refused")
+    same("the states", [states(node) for node in c.nodes], [{b.td: "failing"}] * 3)
+    shows(leader, "federation", "connection refused")
+    b.start()
+    follower.cli("federation", "refresh", "-id", b.td)
+    same("the states", [states(node) for node in c.nodes], [{b.td: "ok"}] * 3)
+    has("the gauge", str(leader.gauges("trefoil_federation_state")), "ok")
+    clears(follower, "federation")
+    check("Polling for bundle update" not in follower.log(), "the follower has fetched the bundle itself")
+
+
 @test("partners-many", slow=True)
 def many(w):
     """One reply of the leader has the errors of 200 trust domains."""

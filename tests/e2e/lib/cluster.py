@@ -13,6 +13,7 @@ STEADY_ELECTION_S = 3
 ALONE_TTL = 60
 
 wire.MESSAGES.update({"RemoveRequest": [(1, "name", "string")], "Removed": []})
+wire.METHODS["Cluster.Leave"] = "trefoil.cluster.v1.Cluster/Leave", "RemoveRequest", "Removed"
 wire.METHODS["Cluster.Remove"] = "trefoil.cluster.v1.Cluster/Remove", "RemoveRequest", "Removed"
 
 CONFIG = """server {
