@@ -11,9 +11,9 @@
  * for a sync or long poll. */
 #include "api/contact.h"
 
+#include "api/agents/contact_table.h"
+#include "api/agents/holder_query.h"
 #include "api/call/cached.h"
-#include "api/cluster/contact_table.h"
-#include "api/cluster/holder_query.h"
 #include "api/handlers/svc.h"
 #include "api/svc_sync.h"
 #include "base/clock.h"

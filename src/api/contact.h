@@ -4,7 +4,7 @@
 
 #include "api/call/call.h"
 
-/* Records an agent's calls on one connection in api/cluster/contact_table.h. Use it on the connection's loop. */
+/* Records an agent's calls on one connection in api/agents/contact_table.h. Use it on the connection's loop. */
 struct conn_contact {            /* starts as zeros */
 	struct contact *contact; /* NULL: the connection is not known to be an agent's */
 	uint64_t unconfirmed;    /* the sequence number of a bundle that the agent may not have received yet, or 0 */

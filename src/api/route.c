@@ -5,7 +5,7 @@
 
 #include "access.pb-c.h"
 #include "agent.pb-c.h"
-#include "api/cluster/svc_caller.h"
+#include "api/access/svc_caller.h"
 #include "api/exchange/exchange.h"
 #include "api/handlers/svc.h"
 #include "api/svc_sync.h"

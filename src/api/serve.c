@@ -9,14 +9,14 @@
  * api/handshake_queue.c decides the order, and api/call/first_writes.h when to pause. */
 #include "api/serve.h"
 
+#include "api/agents/contact_table.h"
 #include "api/auth/auth.h"
 #include "api/call/first_writes.h"
-#include "api/cluster/agent_census.h"
-#include "api/cluster/contact_table.h"
-#include "api/cluster/member_calls.h"
+#include "api/call/member_calls.h"
 #include "api/conn.h"
 #include "api/handlers/news.h"
 #include "api/handshake_queue.h"
+#include "api/status/agent_census.h"
 #include "base/cgroup.h"
 #include "base/clock.h"
 #include "base/fault.h"

@@ -7,8 +7,8 @@
 
 #include "authority/compose.h"
 #include "authority/node_report.h"
-#include "authority/rotate.h"
 #include "authority/sign_stall.h"
+#include "authority/signer_trust.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/cond.h"
@@ -66,7 +66,7 @@ struct keyring *sign_own(const struct server *server, enum authority_kind kind)
 
 	if (keyring == NULL || has_no_cluster(server->availability))
 		return TAKE(keyring);
-	if (sign_may_use(server, keyring, kind) && rotation_still_trusts(server->rotation, keyring, kind))
+	if (sign_may_use(server, keyring, kind) && signer_is_trusted(server->signer_trust, keyring, kind))
 		return TAKE(keyring);
 	return NULL;
 }

@@ -252,15 +252,15 @@ enum code replica_await_ports(struct replica *replica, uint64_t index, int64_t d
 /* The values are method numbers of the peer protocol. */
 enum replica_rpc {
 	REPLICA_SIGN = 9,         /* signs for another member: peer.proto SignRequest */
-	REPLICA_AUTHORITY = 10,   /* an operator's command about the member's authorities: authority/answer_members.c */
+	REPLICA_AUTHORITY = 10,   /* an operator's command about the member's authorities: authority/members/answer_members.c */
 	REPLICA_FEDERATION = 16,  /* the member's fetches of a federated bundle: api/cluster/svc_federation.c */
 	REPLICA_ADMIT = 18,       /* exchanges a pod's token for a cluster token: kube_bootstrap/admit.c */
 	REPLICA_PODS = 19,        /* the pods that request a SPIFFE ID and do not get it: registrar/tell.c */
-	REPLICA_CONTACTS = 20,    /* the agents that have called the member: api/cluster/svc_contacts.c */
-	REPLICA_DIAGNOSTICS = 21, /* the facts and files for `doctor`: api/cluster/svc_diagnostics.c */
+	REPLICA_CONTACTS = 20,    /* the agents that have called the member: api/agents/svc_contacts.c */
+	REPLICA_DIAGNOSTICS = 21, /* the facts and files for `doctor`: api/status/svc_diagnostics.c */
 	REPLICA_RESTART = 22,     /* whether the member is about to restart: daemon/restart_lock.c */
 	REPLICA_SETTINGS = 23,    /* checks proposed shared settings: api/cluster/svc_settings.c */
-	REPLICA_HOLDERS = 24,     /* who holds which SVIDs: api/cluster/holder_query.c */
+	REPLICA_HOLDERS = 24,     /* who holds which SVIDs: api/agents/holder_query.c */
 	REPLICA_ISOLATE = 25,     /* checks or begins a drill: api/cluster/svc_isolate.c */
 	REPLICA_REFRESH = 26,     /* the leader polls a partner now: api/cluster/svc_federation.c */
 	REPLICA_RPC_END

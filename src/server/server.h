@@ -23,6 +23,7 @@ struct renewals;
 struct registrar;
 struct rotation;
 struct settings_checker;
+struct signer_trust;
 struct availability;
 
 struct server {
@@ -33,7 +34,8 @@ struct server {
 	const char *node;       /* this node's id: whose CA journal is ours */
 	struct replica *replica;
 	struct keyring_slot *keyring; /* what signs now */
-	struct rotation *rotation;    /* authority/rotate.h: prepares, activates, prunes */
+	struct rotation *rotation;    /* authority/rotation/rotate.h: prepares, activates, prunes */
+	struct signer_trust *signer_trust; /* authority/signer_trust.h; the rotation owns it */
 	struct availability *availability; /* availability/availability.h: may it answer; NULL: no cluster {} block */
 	struct renewals *renewals;    /* availability/renewals.h: SVIDs renewed without a leader; NULL: no cluster {} */
 	struct refresher *refresher;  /* federation/refresh.h: fetches other trust domains' bundles; NULL in tests */

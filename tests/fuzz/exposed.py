@@ -15,7 +15,7 @@ TARGETS = {
     "ca_handover": "bundle/ca_handover",
     "api": "api/dispatch api/handlers/svc_attest api/attest/attest_token api/attest/attest_x509pop "
            "api/attest/attest_k8s_psat api/attest/psat_keys api/attest/istio api/handlers/svc_istio "
-           "api/attest/attest_oidc api/attest/return api/cluster/svc_login",
+           "api/attest/attest_oidc api/attest/return api/access/svc_login",
     "handshake": "net/tls api/auth/auth_tls api/auth/auth_login ca/login_keys ca/svid raft/link/peer_key",
     "agent_api": "agent/serve/rpc agent/serve/workload_api agent/serve/sds agent/serve/validate_jwt",
     "web": "federation/endpoint cmd/console/routes base/host_name",

@@ -3,7 +3,7 @@
  * the type. The server decodes a request before it authorizes the caller, so the types include those of all RPCs. */
 #include "access.pb-c.h"
 #include "agent.pb-c.h"
-#include "api/cluster/agent_problems.h"
+#include "api/agents/agent_problems.h"
 #include "api/route.h"
 #include "bundle.pb-c.h"
 #include "entry.pb-c.h"

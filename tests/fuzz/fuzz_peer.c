@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Messages of peers. An accepted Raft message encodes to the same bytes. A backup report yields only printable text. */
-#include "api/cluster/cluster_backups.h"
+#include "api/status/cluster_backups.h"
 #include "backup/report.h"
 #include "raft/consensus/codec.h"
 

@@ -2,7 +2,7 @@
 #ifndef TESTS_LIB_NODE_H
 #define TESTS_LIB_NODE_H
 
-#include "authority/rotate.h"
+#include "authority/rotation/rotate.h"
 #include "bundle.pb-c.h"
 #include "ca/key_manager.h"
 #include "lib/harness.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Signing for another member (availability.md V8): what is decided there is kept, what is wrong is refused, and nothing
  * lives longer than the authority that has signed it. */
-#include "authority/answer_members.c" /* for signer_lacks */
+#include "authority/members/answer_members.c" /* for signer_lacks */
 #include "base/clock.h"
 #include "ca/x509.h"
 #include "lib/harness.h"

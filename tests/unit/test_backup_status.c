@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Backups in `status`: the reports of members, the warnings, and the output. */
-#include "api/cluster/cluster_backups.h"
-#include "api/cluster/cluster_problems.h"
+#include "api/status/cluster_backups.h"
+#include "api/status/cluster_problems.h"
 #include "backup/report.h"
 #include "backup/summary.h"
 #include "base/duration_text.h"

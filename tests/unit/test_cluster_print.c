@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What `cluster status` prints: the JSON is a contract (peers.md "Status as JSON"). */
-#include "api/cluster/cluster_problems.h"
+#include "api/status/cluster_problems.h"
 #include "cmd/cluster/cluster_print.h"
 #include "lib/test.h"
 

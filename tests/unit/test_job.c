@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rules that turn a job's record into a problem, and the reports of agents. */
-#include "api/cluster/agent_problems.h"
+#include "api/agents/agent_problems.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/metric.h"

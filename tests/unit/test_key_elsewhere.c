@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* CA keys that are not in this process: signatures come later, from another thread, or never. */
-#include "authority/answer_members.h"
+#include "authority/members/answer_members.h"
 #include "base/clock.h"
 #include "bundle.pb-c.h"
 #include "ca/x509.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* When missing agents are a problem, and which agents the removal of a member cuts off. */
-#include "api/cluster/agent_census.h"
-#include "api/cluster/cluster_decode.h"
+#include "api/status/agent_census.h"
+#include "api/status/cluster_decode.h"
 #include "cmd/cluster/cluster_stranded.h"
 #include "lib/test.h"
 #include "proto/pb.h"

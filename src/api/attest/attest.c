@@ -2,6 +2,7 @@
 /* What all NodeAttestors share: they are opened once, before anything is written, and serve until the end. */
 #include "api/attest/attest.h"
 
+#include "agent.pb-c.h"
 #include "base/job.h"
 #include "base/offload.h"
 #include "net/fetch.h"
@@ -100,4 +101,23 @@ struct fetcher *attest_fetcher(struct call *call)
 	if (api->fetcher == NULL)
 		api->fetcher = fetcher_new(api->loop);
 	return api->fetcher;
+}
+
+enum code attest_ask(struct call *call, struct span challenge, struct span *response)
+{
+	Pb__AttestAgentResponse out = PB__ATTEST_AGENT_RESPONSE__INIT;
+	Pb__AttestAgentRequest *in;
+
+	out.step_case = PB__ATTEST_AGENT_RESPONSE__STEP_CHALLENGE;
+	out.challenge = (ProtobufCBinaryData){ challenge.len, (uint8_t *)challenge.data };
+	if (call_send(call, &out) != CODE_OK)
+		return err_wrap(call->err, CODE_INTERNAL, "failed to send challenge to agent");
+	if (call_recv(call, &pb__attest_agent_request__descriptor, (void **)&in) != CODE_OK)
+		return err_wrap(call->err, CODE_INTERNAL, "failed to receive challenge from agent");
+	if (in == NULL)
+		return err_set(call->err, CODE_INTERNAL, "failed to receive challenge from agent: EOF");
+	*response = (struct span){ 0 };
+	if (in->step_case == PB__ATTEST_AGENT_REQUEST__STEP_CHALLENGE_RESPONSE)
+		*response = (struct span){ in->challenge_response.data, in->challenge_response.len };
+	return CODE_OK;
 }

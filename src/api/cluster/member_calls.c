@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs the other members' requests on an API loop. raft/peer_policy.c decides who may send them. */
-#include "api/cluster/member_calls.h"
+#include "api/call/member_calls.h"
 
 #include "base/task.h"
 #include "cluster.pb-c.h"

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.ListAuthorities, Cluster.BeginRotation and Cluster.RetireAuthorities. The CLI drives a rotation
  * (cmd/ca/rotate.c), and these calls keep no state but the rotation's record. */
-#include "api/cluster/ask_members.h"
+#include "api/call/ask_members.h"
 #include "api/handlers/svc.h"
-#include "authority/answer_members.h"
 #include "authority/inventory.h"
+#include "authority/members/answer_members.h"
 #include "authority/node_report.h"
 #include "authority/rotation_record.h"
 #include "base/clock.h"

@@ -3,10 +3,10 @@
  * member answers for the whole cluster. */
 #include "api/auth/auth.h"
 #include "api/call/author.h"
-#include "api/cluster/cluster_status.h"
-#include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
-#include "authority/rotate.h"
+#include "api/status/cluster_status.h"
+#include "api/status/strays.h"
+#include "authority/rotation/rotate.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/cond.h"

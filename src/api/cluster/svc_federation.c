@@ -3,8 +3,8 @@
  * also decide about the problems and the metrics, so all views agree. Cluster.CheckEndpoint: a trial fetch. */
 #include "api/attest/attest.h"
 #include "api/auth/auth_role.h"
-#include "api/cluster/ask_members.h"
-#include "api/cluster/member_calls.h"
+#include "api/call/ask_members.h"
+#include "api/call/member_calls.h"
 #include "api/handlers/relationship_check.h"
 #include "api/handlers/svc.h"
 #include "authority/slots.h"

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.Settings and Cluster.SettingsChange. Nothing is proposed until the running members have checked the new
  * settings. Each member then applies them automatically (daemon/settings_task.h). */
-#include "api/cluster/ask_members.h"
-#include "api/cluster/cluster_status.h"
-#include "api/cluster/member_calls.h"
+#include "api/call/ask_members.h"
+#include "api/call/member_calls.h"
 #include "api/handlers/svc.h"
+#include "api/status/cluster_status.h"
 #include "base/cond.h"
 #include "base/string_list.h"
 #include "config/oidc.h"

@@ -2,8 +2,8 @@
 /* LocalAuthority: the authorities of the node that is asked, or of the member that the caller names, by hand
  * (spire-api.md 4.6). What happens is rotation/requests.c's. */
 #include "api/handlers/svc.h"
-#include "authority/answer_members.h"
 #include "authority/inventory.h"
+#include "authority/members/answer_members.h"
 #include "authority/sign.h"
 #include "authority/upstream.h"
 #include "grpc/metadata.h"

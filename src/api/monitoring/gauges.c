@@ -3,10 +3,10 @@
  * Events are counted where they happen. */
 #include "api/monitoring/gauges.h"
 
-#include "api/cluster/cluster_decode.h"
-#include "api/cluster/cluster_status.h"
-#include "api/cluster/strays.h"
 #include "api/conn.h"
+#include "api/status/cluster_decode.h"
+#include "api/status/cluster_status.h"
+#include "api/status/strays.h"
 #include "authority/upstream_chain.h"
 #include "availability/availability.h"
 #include "backup/overview.h"

@@ -2,10 +2,10 @@
 /* Health and metrics. Health is asked for, not polled: the checks are a few reads, made when somebody wants to know. */
 #include "api/monitoring/pages.h"
 
-#include "api/cluster/diagnostics.h"
 #include "api/monitoring/gauges.h"
 #include "api/monitoring/pages_tls.h"
-#include "authority/rotate.h"
+#include "api/status/diagnostics.h"
+#include "authority/rotation/rotate.h"
 #include "authority/sign.h"
 #include "availability/availability.h"
 #include "base/host_name.h"

@@ -2,19 +2,12 @@
 #ifndef AUTHORITY_ROTATION_DECIDE_H
 #define AUTHORITY_ROTATION_DECIDE_H
 
-#include "authority/rotate.h"
+#include "authority/anchors.h"
+#include "authority/rotation/rotate.h"
 #include "authority/slots.h"
 
 /* The rules of rotation (README.md). Pure: they see only the current facts, and remember no event. So a restart, a
  * missed message and a late commit are all the same case. */
-
-/* What the trust bundle says of a JWT key, or of the root of a chain. */
-enum trust {
-	TRUST_GOOD,
-	TRUST_LEAVING, /* only the upstream server has tainted or removed it so far */
-	TRUST_TAINTED,
-	TRUST_ABSENT,
-};
 
 /* --- one kind of authority on this node --- */
 

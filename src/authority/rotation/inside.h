@@ -2,9 +2,9 @@
 #ifndef AUTHORITY_ROTATION_INSIDE_H
 #define AUTHORITY_ROTATION_INSIDE_H
 
-#include "authority/rotate.h"
 #include "authority/rotation/decide.h"
 #include "authority/rotation/propagation.h"
+#include "authority/rotation/rotate.h"
 #include "authority/upstream.h"
 #include "base/list.h"
 #include "base/log.h"
@@ -16,19 +16,6 @@
 #define CA_MANAGER KV("subsystem_name", "ca_manager")
 
 enum { QUICK_CONFIRM_MS = 3000 }; /* the wait for a leader, if the step is repeated anyway */
-
-/* A bundle, with the authorities of each kind sorted by ID. */
-struct anchor {
-	const char *id;
-	Pb__X509Certificate *cert; /* one of the two */
-	Pb__JWTKey *key;
-	int64_t expires_at_s;
-	enum trust trust;
-};
-struct anchors {
-	struct anchor *items[2];
-	size_t n[2];
-};
 
 /* Only the rotation's task changes it. */
 struct rotation {
@@ -86,10 +73,6 @@ struct rotation {
 
 	struct buf links; /* concatenated DER, the newest first */
 	bool links_are_unsaved;
-
-	/* For rotation_still_trusts, which runs on every loop. A loop must not open a reader, because that blocks. */
-	struct reader *signers_reader;
-	pthread_mutex_t signers_lock;
 };
 
 /* --- reconcile.c --- */
@@ -122,9 +105,6 @@ void rotate_report(struct rotation *r);
 /* --- trust.c --- */
 
 enum code rotate_read_bundle(struct rotation *r, struct arena *arena, Pb__Bundle **out, struct err *err); /* or empty */
-struct anchors anchors_of(const Pb__Bundle *bundle, struct arena *arena);
-const struct anchor *anchors_find(const struct anchors *anchors, enum authority_kind kind, const char *id);
-const struct anchor *anchors_of_chain(const struct anchors *anchors, const struct span *chain, size_t n); /* or NULL */
 enum code rotate_refresh_trust(struct rotation *r, struct err *err); /* for r->anchors and the next two functions */
 enum trust rotate_slot_trust(struct rotation *r, const struct slots *slots, const struct slot *slot);
 enum trust rotate_svid_trust(struct rotation *r);

@@ -3,6 +3,7 @@
 #include "authority/rotation/inside.h"
 
 #include "authority/sign.h"
+#include "authority/signer_trust.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -33,11 +34,11 @@ enum code rotation_new(struct server *server, struct loop *loop, struct key_mana
 		       struct err *err)
 {
 	struct rotation *r;
-	struct reader *reader, *signers_reader;
+	struct reader *reader;
 	enum code rc;
 
 	TRY(replica_reader(server->replica, &reader, err));
-	rc = replica_reader(server->replica, &signers_reader, err);
+	rc = signer_trust_new(server, &server->signer_trust, err);
 	if (rc != CODE_OK) {
 		reader_close(reader);
 		return rc;
@@ -46,8 +47,6 @@ enum code rotation_new(struct server *server, struct loop *loop, struct key_mana
 	r->server = server;
 	r->loop = loop;
 	r->reader = reader;
-	r->signers_reader = signers_reader;
-	pthread_mutex_init(&r->signers_lock, NULL);
 	r->keys = keys;
 	r->journal = journal_new();
 	slots_init(&r->x509, AUTHORITY_X509);
@@ -68,8 +67,7 @@ void rotation_free(struct rotation *r)
 	slots_done(&r->jwt);
 	journal_free(r->journal);
 	reader_close(r->reader);
-	reader_close(r->signers_reader);
-	pthread_mutex_destroy(&r->signers_lock);
+	signer_trust_free(TAKE(r->server->signer_trust));
 	EVP_PKEY_free(r->server_key);
 	arena_free(r->server_arena);
 	arena_free(r->bundle_arena);

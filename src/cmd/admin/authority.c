@@ -2,7 +2,7 @@
 /* localauthority x509|jwt and upstreamauthority: a row a command. The replies of one kind differ in the name of their
  * one field alone, so they are read by their descriptors. With -cluster each member is named in turn, by metadata of
  * the call: the one that is asked has it done there. */
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "base/gotime.h"
 #include "cli/cli.h"
 #include "cli/interrupt.h"

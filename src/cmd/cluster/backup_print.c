@@ -3,7 +3,7 @@
  * The rows begin with the block's name, so a script that looks for a member's row still finds only one. */
 #include "cmd/cluster/backup_print.h"
 
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "backup/summary.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `cluster ...`: what an operator asks of the cluster and orders it (peers.md "Commands"). The exit code
  * tells a refusal (1: nothing changed) from what may have happened (2). */
-#include "api/cluster/strays.h"
+#include "api/status/strays.h"
 #include "base/clock.h"
 #include "base/reason.h"
 #include "base/string_list.h"

@@ -2,9 +2,9 @@
 /* The status as text. A terminal gets colors and wrapped lines. Scripts should read the JSON instead. */
 #include "cmd/cluster/cluster_print.h"
 
-#include "api/cluster/cluster_decode.h"
-#include "api/cluster/cluster_problems.h"
-#include "api/cluster/strays.h"
+#include "api/status/cluster_decode.h"
+#include "api/status/cluster_problems.h"
+#include "api/status/strays.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
 #include "base/severity.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The members know an agent's addresses only from its calls, and only in memory (api/cluster/contact_table.h). An
+/* The members know an agent's addresses only from its calls, and only in memory (api/agents/contact_table.h). An
  * address that no member has ever had is taken for a DNS name or a load balancer, which outlasts the removal. */
 #include "cmd/cluster/cluster_stranded.h"
 
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "base/clock.h"
 #include "base/host_name.h"
 #include "cli/terminal.h"

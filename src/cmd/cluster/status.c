@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` needs no cluster. */
-#include "api/cluster/cluster_problems.h"
-#include "api/cluster/strays.h"
+#include "api/status/cluster_problems.h"
+#include "api/status/strays.h"
 #include "base/string_list.h"
 #include "cmd/cluster/status_watch.h"
 #include "cmd/commands.h"

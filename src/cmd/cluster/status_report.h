@@ -2,7 +2,7 @@
 #ifndef CMD_CLUSTER_STATUS_REPORT_H
 #define CMD_CLUSTER_STATUS_REPORT_H
 
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "cli/cli.h"
 #include "cmd/explain/entry_survey.h"
 #include "contacts.pb-c.h"

@@ -2,7 +2,7 @@
 /* Runs the checks of checklist.c, groups equal findings of several members, and applies -skip. */
 #include "cmd/doctor/checklist.h"
 
-#include "api/cluster/strays.h"
+#include "api/status/strays.h"
 #include "base/string_list.h"
 
 #include <string.h>

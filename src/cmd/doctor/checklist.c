@@ -4,7 +4,7 @@
  * A failure endangers identities or keys now. A warning is a risk that an operator may accept. */
 #include "cmd/doctor/checklist.h"
 
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/limits.h"

@@ -4,7 +4,7 @@
 
 /* Shared by the files that run `drill failover`. */
 
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "cli/cli.h"
 #include "cmd/drill/drill.h"
 

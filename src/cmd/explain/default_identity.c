@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The server finds the changes (api/cluster/default_changes.c). SPIRE and version 0.6.0 report none. */
+/* The server finds the changes (api/agents/default_changes.c). SPIRE and version 0.6.0 report none. */
 #include "cmd/explain/default_identity.h"
 
 #include "base/clock.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/setup/node_start.h"
 
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "base/file.h"
 #include "base/foreign_text.h"
 #include "base/string_list.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `reset`: sets a node's data aside, so that the machine can run `init` or `join` again. The configuration is removed
  * last, because it leads a second run to the data of an interrupted one. */
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "base/file.h"
 #include "base/path.h"
 #include "ca/key_manager.h"

@@ -2,7 +2,7 @@
 /* Nodes take turns through the restart lock (daemon/restart_lock.h). */
 #include "cmd/setup/restart_turn.h"
 
-#include "api/cluster/cluster_decode.h"
+#include "api/status/cluster_decode.h"
 #include "base/clock.h"
 #include "base/rand.h"
 #include "cli/cli.h"
