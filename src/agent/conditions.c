@@ -51,7 +51,7 @@ static enum code check_certificate(void *path, struct err *err)
 	OWN_CERTS certs = { 0 };
 
 	TRY(certs_load(path, &certs, err));
-	certs_report(&certs, CERTS_CHAIN, JOB_CERTIFICATE, path);
+	certs_report(&certs, CERTS_CHAIN, PROBLEM_CERTIFICATE, path);
 	return CODE_OK;
 }
 
@@ -90,7 +90,7 @@ static void restore_unless(struct agent *agent, enum code (*check)(void *, struc
 	    agent->is_denied || agent->persist.since_ms != 0 || task_cancelled())
 		return;
 	log_warn("A file with the agent's identity was deleted or damaged; writing it again", KV("path", path));
-	job_report(JOB_FILE_RESTORED, path, CODE_NOT_FOUND, "it has the agent's identity");
+	job_report(PROBLEM_FILE_RESTORED, path, CODE_NOT_FOUND, "it has the agent's identity");
 	persist_later(agent, "Could not store SVID");
 }
 
@@ -124,7 +124,7 @@ static enum code check_health(void *arg, struct err *err)
 	return sockets_check_live(agent, err);
 }
 
-static void start(enum job_kind kind, const char *subject, enum code (*step)(void *, struct err *), void *arg)
+static void start(enum problem_kind kind, const char *subject, enum code (*step)(void *, struct err *), void *arg)
 {
 	job_start(loop_self(),
 		  &(struct job_plan){ kind, subject, step, arg, job_time_ms(EVERY_MS), .waits_first = true });
@@ -134,13 +134,13 @@ void agent_conditions_start(struct agent *agent)
 {
 	const char *certificate = node_attestor_of(agent->config).certificate_file;
 
-	start(JOB_CLOCK, NULL, check_clock, agent);
+	start(PROBLEM_CLOCK_OFFSET, NULL, check_clock, agent);
 	if (certificate != NULL)
-		start(JOB_CERTIFICATE, certificate, check_certificate, (void *)certificate);
+		start(PROBLEM_CERTIFICATE, certificate, check_certificate, (void *)certificate);
 	/* Only an agent that bootstraps again reads the file while it has its data. For the others, see `validate`. */
 	if (agent->config->agent->trust_bundle_path != NULL && agent->config->agent->rebootstrap != REBOOTSTRAP_NEVER)
-		start(JOB_BOOTSTRAP, NULL, bootstrap_check_file, agent);
-	start(JOB_SVID, NULL, check_svids, agent);
-	start(JOB_AGENT, NULL, check_health, agent);
+		start(PROBLEM_BOOTSTRAP_BUNDLE, NULL, bootstrap_check_file, agent);
+	start(PROBLEM_SVID_REFUSED, NULL, check_svids, agent);
+	start(PROBLEM_AGENT_UNHEALTHY, NULL, check_health, agent);
 	usage_start(agent);
 }

@@ -38,7 +38,8 @@ static enum code ask(const struct composer *from, enum method method, const void
 		return CODE_OK;
 	rc = external_call(composer->plugin, methods[method], request, type, arena, out, clock_mono_ms() + ANSWER_MS, err);
 	if (rc != CODE_UNIMPLEMENTED) {
-		job_report(JOB_COMPOSER, composer->declared->name, rc, err != NULL ? err->text : code_name(rc));
+		job_report(PROBLEM_COMPOSER_FAILING, composer->declared->name, rc,
+			   err != NULL ? err->text : code_name(rc));
 		return rc;
 	}
 	atomic_fetch_or(&composer->lacks, 1U << method);

@@ -155,7 +155,7 @@ static enum code follow_bundle(struct above *above, struct err *err)
 		if (news == NULL)
 			return CODE_OK;
 		above->whole = true;
-		job_report(JOB_UPSTREAM, "plugin", CODE_OK, NULL);
+		job_report(PROBLEM_UPSTREAM_UNREACHABLE, "plugin", CODE_OK, NULL);
 		if (news->n_upstream_x509_roots > 0)
 			tell(above, news->upstream_x509_roots, news->n_upstream_x509_roots, news->upstream_jwt_keys, news->n_upstream_jwt_keys);
 	}
@@ -168,7 +168,7 @@ static void keep_following(void *arg)
 
 	do {
 		rc = follow_bundle(arg, &err);
-		job_report(JOB_UPSTREAM, "plugin", rc == CODE_UNIMPLEMENTED ? CODE_OK : rc, err.text);
+		job_report(PROBLEM_UPSTREAM_UNREACHABLE, "plugin", rc == CODE_UNIMPLEMENTED ? CODE_OK : rc, err.text);
 		if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED && rc != CODE_CANCELLED)
 			log_warn("The upstream authority plugin stopped streaming bundle updates; retrying",
 				 KV("error", err.text), KV("subsystem_name", "ca_manager"));

@@ -129,7 +129,7 @@ static enum code receive_svids(struct spire_upstream *self, int *failures, struc
 		rc = store_svid(self, response, err);
 		workload_wipe(response);
 		TRY(rc);
-		job_report(JOB_UPSTREAM, "through its agent", CODE_OK, NULL);
+		job_report(PROBLEM_UPSTREAM_UNREACHABLE, "through its agent", CODE_OK, NULL);
 	}
 }
 
@@ -144,7 +144,7 @@ static void watch_workload_api(void *arg)
 		receive_svids(self, &failures, &err);
 		if (task_cancelled())
 			return;
-		job_report(JOB_UPSTREAM, "through its agent", CODE_UNAVAILABLE, err.text);
+		job_report(PROBLEM_UPSTREAM_UNREACHABLE, "through its agent", CODE_UNAVAILABLE, err.text);
 		failures += failures < MAX_BACKOFF_STEPS;
 		log_warn("Failed to watch the Workload API", KV("subsystem_name", "upstream_authority"),
 			 KV("error", err.text), KV("workload_api_socket", self->keys->workload_api_socket),
@@ -322,10 +322,10 @@ static void watch(void *self)
 {
 	struct session *session = xmemdup(&(struct session){ self }, sizeof *session);
 
-	job_start(loop_self(),
-		  &(struct job_plan){ JOB_UPSTREAM, session->self->address, poll_bundle, session, poll_every_ms,
-				      .done = session_free, .message = "Failed to fetch bundle while polling",
-				      .fields = { KV("subsystem_name", "upstream_authority") } });
+	job_start(loop_self(), &(struct job_plan){ PROBLEM_UPSTREAM_UNREACHABLE, session->self->address, poll_bundle,
+						   session, poll_every_ms, .done = session_free,
+						   .message = "Failed to fetch bundle while polling",
+						   .fields = { KV("subsystem_name", "upstream_authority") } });
 }
 
 static enum code open_plugin(struct upstream *upstream, const struct config *config, struct err *err)

@@ -8,8 +8,8 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/log.h"
+#include "base/pod_remedy.h"
 #include "base/task.h"
-#include "kube/pod_remedy.h"
 
 #include <pthread.h>
 #include <stdio.h>

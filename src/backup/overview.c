@@ -66,8 +66,8 @@ void backup_overview_publish(struct server *server, struct loop *loop)
 {
 	update_report(server, NULL);
 	if (server->backups != NULL)
-		job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "report backups", update_report, server,
-						    HEALTH_REPORT_MS });
+		job_start(loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "report backups", update_report,
+						    server, HEALTH_REPORT_MS });
 }
 
 static void add_member_blocks(struct server *server, const struct replica_member *member, struct arena *arena,

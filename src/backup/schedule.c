@@ -251,7 +251,7 @@ static void confirm_record(struct worker *w)
 			    : "The newest backup of this node is damaged; taking a new one",
 		 ABOUT(w), KV("location", location), KV("error", damage));
 	if (!is_starting || damage != NULL) {
-		job_report(JOB_BACKUP_FILE, w->block->name, CODE_NOT_FOUND,
+		job_report(PROBLEM_BACKUP_MISSING, w->block->name, CODE_NOT_FOUND,
 			   is_missing ? location : arena_printf(arena, "%s %s", location, damage));
 		w->confirm_ms += w->block->interval_s * 1000; /* a program may be moving each file away */
 	}
@@ -402,7 +402,7 @@ static void attempt(struct worker *w, const char *reason, uint64_t authorities)
 			  KV_NUM("retry_in_seconds", timing_retry_ms(&w->timing) / 1000));
 	}
 	if (waiting > 0 && err.code == CODE_OK) {
-		job_forget(JOB_BACKUP_FILE, w->block->name);
+		job_forget(PROBLEM_BACKUP_MISSING, w->block->name);
 		w->confirm_ms = clock_mono_ms() + job_time_ms(CONFIRM_MS);
 	}
 	answer_requests(w, waiting, &err);

@@ -30,7 +30,7 @@ enum {
 
 struct record {
 	struct link link;
-	enum job_kind kind;
+	enum problem_kind kind;
 	uint64_t failures;           /* in a row */
 	int64_t first_ms, last_ms;   /* of those */
 	int64_t expected_ms, due_ms; /* of job_expect; 0: no result is due */
@@ -42,7 +42,7 @@ struct record {
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct link records = { &records, &records };
-static atomic_uint n_records[JOB_KINDS];
+static atomic_uint n_records[PROBLEM_KINDS];
 
 int64_t job_time_ms(int64_t ms)
 {
@@ -52,7 +52,7 @@ int64_t job_time_ms(int64_t ms)
 /* --- records --- */
 
 /* Takes the lock, and finds or adds the record. */
-static struct record *enter(enum job_kind kind, const char *subject)
+static struct record *enter(enum problem_kind kind, const char *subject)
 {
 	struct record *record;
 
@@ -84,13 +84,13 @@ static void leave(struct record *record)
 /* Nothing repeats a request or an event, so no success may ever clear its record. */
 static bool is_forgotten(const struct record *record)
 {
-	enum job_rule rule = job_kinds[record->kind].rule;
+	enum job_rule rule = problem_kinds[record->kind].job;
 
 	return (rule == JOB_REQUESTS || rule == JOB_EVENT) &&
 	       clock_mono_ms() - record->last_ms > job_time_ms(REMEMBER_MS);
 }
 
-void job_report(enum job_kind kind, const char *subject, enum code rc, const char *cause)
+void job_report(enum problem_kind kind, const char *subject, enum code rc, const char *cause)
 {
 	struct record *record;
 
@@ -110,7 +110,7 @@ void job_report(enum job_kind kind, const char *subject, enum code rc, const cha
 	leave(record);
 }
 
-void job_expect(enum job_kind kind, const char *subject, int64_t within_ms)
+void job_expect(enum problem_kind kind, const char *subject, int64_t within_ms)
 {
 	struct record *record = enter(kind, subject);
 
@@ -122,12 +122,13 @@ void job_expect(enum job_kind kind, const char *subject, int64_t within_ms)
 /* The caller holds the lock, because job_forget may free the gauge on another thread. */
 static void export_validity(const struct record *record)
 {
-	metric_set(metric_get(METRIC_GAUGE, VALIDITY_GAUGE,
-			      METRIC_LABELS({ "code", job_kinds[record->kind].code }, { "subject", record->subject })),
-		   (double)record->until_s);
+	metric_set(
+		metric_get(METRIC_GAUGE, VALIDITY_GAUGE,
+			   METRIC_LABELS({ "code", problem_kinds[record->kind].code }, { "subject", record->subject })),
+		(double)record->until_s);
 }
 
-void job_valid(enum job_kind kind, const char *subject, int64_t from_s, int64_t until_s)
+void job_valid(enum problem_kind kind, const char *subject, int64_t from_s, int64_t until_s)
 {
 	struct record *record = enter(kind, subject);
 
@@ -137,7 +138,7 @@ void job_valid(enum job_kind kind, const char *subject, int64_t from_s, int64_t 
 	leave(record);
 }
 
-void job_forget(enum job_kind kind, const char *subject)
+void job_forget(enum problem_kind kind, const char *subject)
 {
 	struct record *record = enter(kind, subject);
 	bool has_gauge = record->until_s != 0;
@@ -157,7 +158,7 @@ void job_forget(enum job_kind kind, const char *subject)
 
 static bool keeps_failing(const struct record *record)
 {
-	enum job_rule rule = job_kinds[record->kind].rule;
+	enum job_rule rule = problem_kinds[record->kind].job;
 
 	if (record->failures < (rule == JOB_REQUESTS ? FAILED_REQUESTS : 1) || is_forgotten(record))
 		return false;
@@ -198,8 +199,8 @@ static const char *describe(const struct record *record, struct arena *arena)
 	cause = cause ?: describe_validity(record, arena);
 	if (cause == NULL)
 		return NULL;
-	return arena_printf(arena, "%s%s%s: %s", job_kinds[record->kind].summary, record->subject[0] != '\0' ? " " : "",
-			    record->subject, cause);
+	return arena_printf(arena, "%s%s%s: %s", problem_kinds[record->kind].summary,
+			    record->subject[0] != '\0' ? " " : "", record->subject, cause);
 }
 
 size_t job_problems(struct arena *arena, struct job_problem **out)
@@ -221,7 +222,7 @@ size_t job_problems(struct arena *arena, struct job_problem **out)
 	return n;
 }
 
-bool job_has_problem(enum job_kind kind)
+bool job_has_problem(enum problem_kind kind)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct job_problem *problems;
@@ -232,7 +233,7 @@ bool job_has_problem(enum job_kind kind)
 	return false;
 }
 
-enum code job_check(enum job_kind kind, const char *subject, struct err *err)
+enum code job_check(enum problem_kind kind, const char *subject, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct record *record = enter(kind, subject);
@@ -264,7 +265,7 @@ struct runner {
 static void log_result(struct runner *runner, enum code rc, const struct err *err, const char *problem)
 {
 	const struct job_plan *plan = &runner->plan;
-	const struct job_kind_info *kind = &job_kinds[plan->kind];
+	const struct problem_info *kind = &problem_kinds[plan->kind];
 	bool has_message = rc != CODE_OK && plan->message != NULL;
 
 	if (rc == CODE_OK && problem == NULL && runner->logged_ms != 0)
@@ -325,8 +326,9 @@ struct task *job_start(struct loop *loop, const struct job_plan *plan)
 	if (plan->subject != NULL)
 		runner->plan.subject = memcpy(runner->subject, plan->subject, size);
 	job_expect(plan->kind, plan->subject, STEP_MS);
-	task = task_spawn(loop, plan->kind == JOB_MAINTENANCE ? plan->subject : job_kinds[plan->kind].code, run,
-			  runner);
+	task = task_spawn(loop,
+			  plan->kind == PROBLEM_MAINTENANCE_FAILING ? plan->subject : problem_kinds[plan->kind].code,
+			  run, runner);
 	if (task == NULL)
 		free(runner);
 	return task;

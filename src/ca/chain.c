@@ -387,7 +387,7 @@ struct certs_validity certs_validity(const struct certs *certs, enum certs_use u
 	return out;
 }
 
-void certs_report(const struct certs *certs, enum certs_use use, enum job_kind kind, const char *subject)
+void certs_report(const struct certs *certs, enum certs_use use, enum problem_kind kind, const char *subject)
 {
 	const struct certs_validity validity = certs_validity(certs, use);
 

@@ -5,7 +5,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
-#include "base/job_kinds.h"
+#include "base/problem.h"
 #include "ca/cert_decode.h"
 
 #include <openssl/x509.h>
@@ -52,6 +52,6 @@ struct certs_validity {
 };
 struct certs_validity certs_validity(const struct certs *certs, enum certs_use use);
 /* Passes that result to job_valid. */
-void certs_report(const struct certs *certs, enum certs_use use, enum job_kind kind, const char *subject);
+void certs_report(const struct certs *certs, enum certs_use use, enum problem_kind kind, const char *subject);
 
 #endif

@@ -196,7 +196,7 @@ static enum code load_roots(struct x509pop *pop, const struct x509pop_options *o
 			err->reason = REASON_FILE_ACCESS;
 			return err->code;
 		}
-	certs_report(&pop->roots, CERTS_ROOTS, JOB_ATTESTOR_CA, "x509pop");
+	certs_report(&pop->roots, CERTS_ROOTS, PROBLEM_ATTESTOR_CA, "x509pop");
 	return CODE_OK;
 }
 

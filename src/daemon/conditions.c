@@ -52,10 +52,10 @@ static enum code check_keys(void *arg, struct err *err)
 	bool restored = false;
 
 	if (conditions->keys->ops->check_stored(conditions->keys, &restored, err) == CODE_DATA_LOSS)
-		return CODE_DATA_LOSS; /* JOB_SIGNING reports a key process that is down */
+		return CODE_DATA_LOSS; /* PROBLEM_SIGNING_FAILING reports a key process that is down */
 	if (restored) {
 		log_warn("The file with this node's CA keys was deleted, and has been written again", KV("path", path));
-		job_report(JOB_FILE_RESTORED, path, CODE_NOT_FOUND, "it has this node's CA keys");
+		job_report(PROBLEM_FILE_RESTORED, path, CODE_NOT_FOUND, "it has this node's CA keys");
 	}
 	return CODE_OK;
 }
@@ -72,7 +72,7 @@ static enum code check_data(void *arg, struct err *err)
 
 	replica_refuse_writes(server->replica, rc != CODE_OK && replica_members(server->replica, arena, &members) <= 1);
 	if (rc != CODE_OK && has_key_file(conditions))
-		job_report(JOB_KEY_FILE, NULL, check_keys(conditions, &why), why.text);
+		job_report(PROBLEM_KEY_FILE, NULL, check_keys(conditions, &why), why.text);
 	return rc;
 }
 
@@ -124,7 +124,8 @@ static enum code check_node_files(void *server, struct err *err)
 {
 	enum code rc = offload_call(read_node_files, server, err);
 
-	job_report(JOB_NEXT_START, "because of its peer key", rc == CODE_FAILED_PRECONDITION ? rc : CODE_OK, err->text);
+	job_report(PROBLEM_NEXT_START, "because of its peer key", rc == CODE_FAILED_PRECONDITION ? rc : CODE_OK,
+		   err->text);
 	return rc == CODE_FAILED_PRECONDITION ? CODE_OK : rc;
 }
 
@@ -154,9 +155,9 @@ static enum code check_start(void *arg, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct handover handover = reloader_texts(conditions->reloader, arena);
 
-	if (job_has_problem(JOB_RELOAD))
+	if (job_has_problem(PROBLEM_RELOAD_FAILED))
 		return CODE_OK; /* one problem is enough */
-	if (job_has_problem(JOB_DATA_FILES) || job_has_problem(JOB_KEY_FILE)) {
+	if (job_has_problem(PROBLEM_DATA_LOST) || job_has_problem(PROBLEM_KEY_FILE)) {
 		next_start_repeat(); /* after the repair */
 		return CODE_OK;
 	}
@@ -171,16 +172,16 @@ void conditions_start(struct conditions *conditions)
 	struct server *server = conditions->server;
 
 	job_start(loop_self(),
-		  &(struct job_plan){ JOB_DATA_FILES, NULL, check_data, conditions, DATA_MS, .waits_first = true });
-	job_start(loop_self(), &(struct job_plan){ JOB_DATA_FILES, STATE_IS_DAMAGED, check_state, server,
+		  &(struct job_plan){ PROBLEM_DATA_LOST, NULL, check_data, conditions, DATA_MS, .waits_first = true });
+	job_start(loop_self(), &(struct job_plan){ PROBLEM_DATA_LOST, STATE_IS_DAMAGED, check_state, server,
 						   job_time_ms(CONTENTS_MS), .waits_first = true });
-	job_start(loop_self(), &(struct job_plan){ JOB_DATA_FILES, "in the node's records", check_node_files, server,
+	job_start(loop_self(), &(struct job_plan){ PROBLEM_DATA_LOST, "in the node's records", check_node_files, server,
 						   job_time_ms(CONTENTS_MS), .waits_first = true });
 	if (has_key_file(conditions))
-		job_start(loop_self(), &(struct job_plan){ JOB_KEY_FILE, NULL, check_keys, conditions,
+		job_start(loop_self(), &(struct job_plan){ PROBLEM_KEY_FILE, NULL, check_keys, conditions,
 							   job_time_ms(KEYS_MS), .waits_first = true });
 	if (key_process_has_upstream(server->config))
-		job_start(loop_self(), &(struct job_plan){ JOB_APPROVAL, NULL, check_approval, NULL,
+		job_start(loop_self(), &(struct job_plan){ PROBLEM_APPROVAL_MISSING, NULL, check_approval, NULL,
 							   job_time_ms(KEYS_MS), .waits_first = true });
 	next_start_watch(server->config, check_start, conditions);
 }

@@ -369,7 +369,7 @@ static enum code perform(struct reloader *reloader, struct reload *reload, struc
 		config_reload_log_failure(err);
 	}
 	if (reloader->is_credential && reload->settings == NULL) {
-		job_report(JOB_RELOAD, NULL, rc, err->text);
+		job_report(PROBLEM_RELOAD_FAILED, NULL, rc, err->text);
 		next_start_repeat();
 	}
 	reloader->busy = false;
@@ -554,7 +554,7 @@ void reloader_start(struct reloader *reloader)
 {
 	task_spawn(loop_self(), "reload on SIGHUP", serve_hangups, reloader);
 	if (reloader->is_credential && reloader->original_path != NULL && reloader->check_path != NULL)
-		job_start(loop_self(), &(struct job_plan){ JOB_MAINTENANCE, "watch the configuration file",
+		job_start(loop_self(), &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "watch the configuration file",
 							   watch_original, reloader, job_time_ms(ORIGINAL_MS) });
 }
 

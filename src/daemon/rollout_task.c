@@ -303,6 +303,6 @@ static int64_t pause_ms(void *arg)
 
 void rollout_start(struct settings_task *task)
 {
-	job_start(loop_self(), &(struct job_plan){ JOB_MAINTENANCE, "restart for the shared settings", run, task,
-						   .pause_ms = pause_ms });
+	job_start(loop_self(), &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "restart for the shared settings", run,
+						   task, .pause_ms = pause_ms });
 }

@@ -159,8 +159,8 @@ enum code settings_task_prepare(struct settings_task *task, struct err *err)
 
 void settings_task_start(struct settings_task *task)
 {
-	job_start(loop_self(),
-		  &(struct job_plan){ JOB_MAINTENANCE, "apply the shared settings", follow, task, POLL_MS });
+	job_start(loop_self(), &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "apply the shared settings", follow,
+						   task, POLL_MS });
 	rollout_start(task);
 }
 

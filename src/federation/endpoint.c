@@ -441,7 +441,7 @@ static enum code sync_webcert(void *arg, struct err *err)
 	struct endpoint *e = arg;
 	const struct config_bundle_endpoint *config = &e->server->config->bundle_endpoint;
 
-	if (e->lacks_webcert || (clock_mono_ms() < e->webcert_due_ms && !job_has_problem(JOB_CERTIFICATE)))
+	if (e->lacks_webcert || (clock_mono_ms() < e->webcert_due_ms && !job_has_problem(PROBLEM_CERTIFICATE)))
 		return CODE_OK;
 	e->webcert_due_ms = 0;
 	TRY(webcert_sync(e->webcert, err));
@@ -454,7 +454,7 @@ static void watch_webcert(struct endpoint *e)
 	const char *path = e->server->config->bundle_endpoint.cert_file_path;
 
 	job_start(e->loop,
-		  &(struct job_plan){ JOB_CERTIFICATE, path, sync_webcert, e, WEBCERT_MS, .message = WEBCERT_FAILED,
+		  &(struct job_plan){ PROBLEM_CERTIFICATE, path, sync_webcert, e, WEBCERT_MS, .message = WEBCERT_FAILED,
 				      .is_error = true,
 				      .fields = { KV("of", "bundle endpoint"), KV("subsystem_name", "endpoints") } });
 }
@@ -577,7 +577,7 @@ enum code endpoint_start(struct endpoint *e, struct key_manager *keys, const str
 	uv_timer_start(&e->sweep, sweep, SWEEP_MS, SWEEP_MS);
 	if (e->webacme != NULL)
 		TRY(webacme_start(e->webacme, e->loop, keys, is_open, e, err));
-	job_start(e->loop, &(struct job_plan){ JOB_FEATURE, "the bundle endpoint", keep_open, e, WEBCERT_MS });
+	job_start(e->loop, &(struct job_plan){ PROBLEM_FEATURE_OFF, "the bundle endpoint", keep_open, e, WEBCERT_MS });
 	if (e->webcert != NULL)
 		watch_webcert(e);
 	e->started = true;

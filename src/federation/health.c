@@ -296,16 +296,16 @@ static enum code report(void *arg, struct err *err)
 		TRY(federation_list(r->server, view, NULL, arena, &all, err));
 		view_unusable_authority(view, r->server->td, arena, &unusable, &(struct err){ 0 });
 	}
-	job_report(JOB_UNUSABLE_CA, NULL, unusable[0] != '\0' ? CODE_FAILED_PRECONDITION : CODE_OK, unusable);
+	job_report(PROBLEM_UNUSABLE_CA, NULL, unusable[0] != '\0' ? CODE_FAILED_PRECONDITION : CODE_OK, unusable);
 	for (size_t i = 0; i < r->last.n_domains; i++)
 		if (federation_find(&all, r->last.domains[i]->trust_domain) == NULL)
-			job_forget(JOB_FEDERATION, r->last.domains[i]->trust_domain);
+			job_forget(PROBLEM_FEDERATION, r->last.domains[i]->trust_domain);
 	for (size_t i = 0; i < all.n_domains; i++) {
 		const Pb__ClusterFederation *d = all.domains[i];
 		bool is_broken = names_have("expired foreign missing untrusted", d->state);
 		enum code failure = is_broken ? JOB_CRITICAL : CODE_UNAVAILABLE;
 
-		job_report(JOB_FEDERATION, d->trust_domain, d->problem[0] != '\0' ? failure : CODE_OK,
+		job_report(PROBLEM_FEDERATION, d->trust_domain, d->problem[0] != '\0' ? failure : CODE_OK,
 			   arena_printf(arena, "%s: %s", d->state, d->problem));
 	}
 	arena_free(r->arena);
@@ -324,7 +324,7 @@ void federation_report_problems(const struct server *server, struct loop *loop, 
 {
 	struct reporter *r = xmemdup(&(struct reporter){ server, reader }, sizeof *r);
 
-	if (job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "check the federated bundles", report, r,
+	if (job_start(loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "check the federated bundles", report, r,
 						job_time_ms(CHECK_MS), .done = free_reporter }) == NULL)
 		free_reporter(r);
 }

@@ -590,7 +590,7 @@ enum code refresher_new(struct server *server, struct refresher **out, struct er
 
 void refresher_start(struct refresher *r)
 {
-	job_start(r->loop, &(struct job_plan){ .kind = JOB_MAINTENANCE,
+	job_start(r->loop, &(struct job_plan){ .kind = PROBLEM_MAINTENANCE_FAILING,
 					       .subject = "refresh the federated bundles",
 					       .step = reconcile,
 					       .arg = r,

@@ -175,7 +175,7 @@ static enum code use(struct webacme *w, const struct certs *certs, const char *n
 	w->to_s = cert_time(X509_get0_notAfter(leaf));
 	before_s = (w->to_s - w->from_s) / 3 < BEFORE_END_S ? (w->to_s - w->from_s) / 3 : BEFORE_END_S;
 	w->renew_at_s = w->to_s - before_s;
-	job_valid(JOB_ACME, w->domain, w->from_s, w->to_s);
+	job_valid(PROBLEM_ACME_FAILING, w->domain, w->from_s, w->to_s);
 	identity_unref(w->identity);
 	w->identity = TAKE(identity);
 	return CODE_OK;
@@ -382,6 +382,7 @@ enum code webacme_start(struct webacme *w, struct loop *loop, struct key_manager
 		TRY(own_certificate(w, NULL, &w->identity, err));
 	w->fetcher = fetcher_new(loop);
 	w->pause_ms = RETRY_MS;
-	job_start(loop, &(struct job_plan){ JOB_ACME, w->domain, renew_if_due, w, LOOK_MS, .waits_first = true });
+	job_start(loop,
+		  &(struct job_plan){ PROBLEM_ACME_FAILING, w->domain, renew_if_due, w, LOOK_MS, .waits_first = true });
 	return CODE_OK;
 }

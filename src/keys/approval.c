@@ -5,11 +5,11 @@
 #include "base/gotext.h"
 #include "base/log.h"
 #include "base/path.h"
+#include "base/pod_remedy.h"
 #include "base/string_list.h"
 #include "base/text_file.h"
 #include "config/hcl_flatten.h"
 #include "config/settings.h"
-#include "kube/pod_remedy.h"
 #include "setup/setup.h"
 
 #include <errno.h>

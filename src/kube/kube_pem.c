@@ -148,7 +148,7 @@ static enum code read_cached(const struct kube_pem *certs, const struct kube_pem
 		store(&result);
 	}
 	if (certs->subject != NULL && result.validity.until_s != 0)
-		job_valid(JOB_CERTIFICATE, certs->subject, result.validity.from_s, result.validity.until_s);
+		job_valid(PROBLEM_CERTIFICATE, certs->subject, result.validity.from_s, result.validity.until_s);
 	return CODE_OK;
 }
 

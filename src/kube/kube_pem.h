@@ -10,7 +10,7 @@
 struct kube_pem {
 	const char *name; /* for errors */
 	struct span text;
-	const char *subject; /* of the JOB_CERTIFICATE that gets the validity; NULL: none */
+	const char *subject; /* of the PROBLEM_CERTIFICATE that gets the validity; NULL: none */
 };
 
 /* Sets out->roots. */

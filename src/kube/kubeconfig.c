@@ -222,7 +222,7 @@ static void watch_expiry(const struct section *s, const struct kube *kube, const
 {
 	pem->subject = kube->kubeconfig ? arena_printf(s->arena, "of the %s in %s", owner, kube->kubeconfig) : NULL;
 	if (pem->subject != NULL && pem->name == NULL)
-		job_forget(JOB_CERTIFICATE, pem->subject);
+		job_forget(PROBLEM_CERTIFICATE, pem->subject);
 }
 
 static enum code read_cluster(const struct section *s, struct kube *out)

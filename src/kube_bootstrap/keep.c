@@ -251,8 +251,8 @@ static enum code sync_config_map(void *pod, struct err *err)
 
 void pod_keep(struct pod *pod)
 {
-	job_start(pod->loop, &(struct job_plan){ JOB_KUBERNETES, "the cluster's ConfigMap", sync_config_map, pod,
-						 fault_number("pod.every_ms", EVERY_MS), .waits_first = true,
+	job_start(pod->loop, &(struct job_plan){ PROBLEM_KUBERNETES_FAILING, "the cluster's ConfigMap", sync_config_map,
+						 pod, fault_number("pod.every_ms", EVERY_MS), .waits_first = true,
 						 .message = "Failed to sync the cluster's ConfigMap",
 						 .fields = { KV("subsystem_name", "raft") } });
 }

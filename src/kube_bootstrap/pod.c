@@ -2,9 +2,9 @@
 #include "kube_bootstrap/pod_inside.h"
 
 #include "availability/availability.h"
+#include "base/pod_remedy.h"
 #include "base/reason.h"
 #include "base/task.h"
-#include "kube/pod_remedy.h"
 
 #include <stdlib.h>
 #include <unistd.h>

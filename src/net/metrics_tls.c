@@ -50,8 +50,8 @@ static void reload_cas(struct metrics_tls *tls)
 	offload_wait(read_cas, &cas);
 	certs_done(&tls->cas.roots);
 	tls->cas = cas;
-	job_report(JOB_CERTIFICATE, "in client_ca_file", cas.err.code, cas.err.text);
-	certs_report(&cas.roots, CERTS_ROOTS, JOB_CERTIFICATE, "in client_ca_file");
+	job_report(PROBLEM_CERTIFICATE, "in client_ca_file", cas.err.code, cas.err.text);
+	certs_report(&cas.roots, CERTS_ROOTS, PROBLEM_CERTIFICATE, "in client_ca_file");
 }
 
 static enum code reload_files(void *arg, struct err *err)
@@ -118,7 +118,7 @@ enum code metrics_tls_new(const struct config *config, const struct metrics_tls_
 	reload_cas(tls);
 	if (tls->webcert != NULL || keys->client_ca_file != NULL)
 		tls->reloader = job_start(loop_self(),
-					  &(struct job_plan){ JOB_CERTIFICATE, keys->cert_file, reload_files, tls,
+					  &(struct job_plan){ PROBLEM_CERTIFICATE, keys->cert_file, reload_files, tls,
 							      RELOAD_MS, .waits_first = true, .done = end_reloading,
 							      .message = WEBCERT_FAILED, .is_error = true,
 							      .fields = { KV("of", "metrics exporter"),

@@ -53,7 +53,7 @@ struct statsd {
 static void warn(struct sink *sink, const char *why)
 {
 	sink->failed_ms = clock_mono_ms();
-	job_report(JOB_METRICS, sink->config->address, CODE_UNAVAILABLE, why);
+	job_report(PROBLEM_METRICS_FAILING, sink->config->address, CODE_UNAVAILABLE, why);
 	if (log_is_due(&sink->warned_ms, WARN_MS))
 		log_warn("Failed to send metrics to a collector; dropping them", KV("subsystem_name", "telemetry"),
 			 KV("address", sink->config->address), KV("error", why));
@@ -218,7 +218,7 @@ static void send_round(struct statsd *statsd, bool all_gauges)
 		sink->has_overflowed = false;
 		send_backlog(sink);
 		if (sink->fd >= 0 && clock_mono_ms() - sink->failed_ms > job_time_ms(QUIET_MS))
-			job_report(JOB_METRICS, sink->config->address, CODE_OK, NULL);
+			job_report(PROBLEM_METRICS_FAILING, sink->config->address, CODE_OK, NULL);
 	}
 }
 
@@ -285,8 +285,9 @@ struct statsd *statsd_start(const struct config *config, void (*refresh)(void *c
 	for (size_t i = 0; i < config->n_statsd; i++)
 		statsd->sinks[i] = (struct sink){ .config = &config->statsd[i], .fd = -1 };
 	statsd_prepare(config);
-	statsd->task = job_start(loop_self(), &(struct job_plan){ JOB_MAINTENANCE, "send metrics", send_due, statsd,
-								  ROUND_MS, .waits_first = true, .done = end_sending });
+	statsd->task = job_start(loop_self(),
+				 &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "send metrics", send_due, statsd,
+						     ROUND_MS, .waits_first = true, .done = end_sending });
 	return statsd;
 }
 

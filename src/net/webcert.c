@@ -101,9 +101,10 @@ static enum code read_pair(struct reading *r, struct err *err)
 	TRY(webcert_identity_of(&certs, r->cert_path, key, r->key_path, &r->identity, err));
 	if (r->known == NULL)
 		return CODE_OK;
-	certs_report(&certs, CERTS_CHAIN, JOB_CERTIFICATE, r->cert_path);
+	certs_report(&certs, CERTS_CHAIN, PROBLEM_CERTIFICATE, r->cert_path);
 	buf_printf(&subject, "of the %s", r->known->of);
-	job_report(JOB_CERTIFICATE, buf_text(&subject), check_fitness(certs.list[0], r->known->host, &why), why.text);
+	job_report(PROBLEM_CERTIFICATE, buf_text(&subject), check_fitness(certs.list[0], r->known->host, &why),
+		   why.text);
 	return CODE_OK;
 }
 

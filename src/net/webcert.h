@@ -17,7 +17,7 @@ enum code webcert_open(const char *of, const char *host, const char *cert_path, 
 void webcert_free(struct webcert *webcert); /* NULL is fine */
 
 /* Reads the files again if one of them is another than before, by its time, size or inode. A pair that cannot be used
- * leaves the old one. The validity goes to the JOB_CERTIFICATE of `cert_path`. */
+ * leaves the old one. The validity goes to the PROBLEM_CERTIFICATE of `cert_path`. */
 enum code webcert_sync(struct webcert *webcert, struct err *err);
 #define WEBCERT_FAILED "Failed to reload a serving certificate; keeping the previous one"
 

@@ -243,7 +243,7 @@ static void report(const struct external *plugin, const struct err *result)
 	OWN_BUF subject = { 0 };
 
 	buf_printf(&subject, "%s \"%s\"", plugin->type, plugin->name);
-	job_report(JOB_PLUGIN, buf_text(&subject), result->code, result->text);
+	job_report(PROBLEM_PLUGIN_DOWN, buf_text(&subject), result->code, result->text);
 }
 
 void host_show(struct external *plugin, enum phase phase, const struct err *why)

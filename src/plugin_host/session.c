@@ -319,7 +319,7 @@ void session_reload(struct external *plugin)
 	enum code rc = read_text(plugin, arena, &text, &err);
 	const char *subject = arena_printf(arena, "%s \"%s\"", plugin->type, plugin->name);
 
-	job_forget(JOB_PLUGIN_CONFIG, subject);
+	job_forget(PROBLEM_PLUGIN_CONFIG, subject);
 	if (rc == CODE_OK) {
 		sum_up(text, sum);
 		if (strcmp(sum, plugin->sum) == 0) {
@@ -329,7 +329,7 @@ void session_reload(struct external *plugin)
 		rc = ask_config(plugin, "Configure", text, &pb__empty__descriptor, arena, &ignored, &err);
 	}
 	if (rc != CODE_OK) {
-		job_report(JOB_PLUGIN_CONFIG, subject, rc, err.text);
+		job_report(PROBLEM_PLUGIN_CONFIG, subject, rc, err.text);
 		log_error("Failed to reconfigure plugin", ABOUT(plugin), KV("error", err.text));
 		return;
 	}

@@ -103,10 +103,10 @@ void pod_certificates_start(struct pod_certificates *self)
 		OWN_BUF subject = { 0 };
 
 		buf_printf(&subject, "the trust bundles of cluster %s", cluster->config->name);
-		job_start(self->api.loop, &(struct job_plan){ JOB_KUBERNETES, buf_text(&subject),
+		job_start(self->api.loop, &(struct job_plan){ PROBLEM_KUBERNETES_FAILING, buf_text(&subject),
 							      trust_bundles_reconcile, cluster, BUNDLES_MS });
-		job_start(self->api.loop, &(struct job_plan){ JOB_POD_CERTIFICATES, cluster->config->name, signer_check,
-							      cluster, CHECK_MS });
+		job_start(self->api.loop, &(struct job_plan){ PROBLEM_POD_CERTIFICATES, cluster->config->name,
+							      signer_check, cluster, CHECK_MS });
 		task_spawn(self->api.loop, "watch certificate requests", pod_requests_watch, cluster);
 		for (int k = 0; k < WORKERS; k++)
 			task_spawn(self->api.loop, "sign pod certificates", pod_requests_work, cluster);

@@ -106,7 +106,7 @@ static enum code look(void *arg, struct err *err)
 			 (watch->seen != watch->checked ||
 			  (watch->seen != watch->at_start && watch->looks % LOOKS_UNTIL_REPEAT_MAX == 0));
 	if (is_due && !watch->has_pipe) {
-		job_expect(JOB_NEXT_START, NULL, 3L * LOOK_MS);
+		job_expect(PROBLEM_NEXT_START, NULL, 3L * LOOK_MS);
 		watch->checked = watch->seen;
 		watch->result.code = watch->check(watch->arg, &watch->result);
 		if (!is_failing && watch->result.code != CODE_OK)
@@ -161,6 +161,6 @@ void next_start_watch(const struct config *config, enum code (*check)(void *arg,
 	watch->checked = watch->at_start = watch->seen;
 	if (!watch->has_pipe)
 		offload_call(compare_text, (void *)config, &(struct err){ 0 });
-	job_start(loop_self(), &(struct job_plan){ JOB_NEXT_START, NULL, look, watch, job_time_ms(LOOK_MS),
+	job_start(loop_self(), &(struct job_plan){ PROBLEM_NEXT_START, NULL, look, watch, job_time_ms(LOOK_MS),
 						   .waits_first = true, .done = watch_free });
 }

@@ -27,7 +27,7 @@ Pb__JobProblems *job_problems_own(struct arena *arena)
 	for (size_t i = 0, n = job_problems(arena, &own); i < n; i++) {
 		Pb__JobProblem *problem = pb_new(&pb__job_problem__descriptor, arena);
 
-		problem->code = job_kinds[own[i].kind].code;
+		problem->code = problem_kinds[own[i].kind].code;
 		problem->subject = clean(own[i].subject, arena);
 		problem->text = clean(own[i].text, arena);
 		problem->deadline = own[i].deadline_s;
@@ -43,7 +43,7 @@ struct span job_problems_encode(const Pb__JobProblems *list, size_t max, struct 
 	OWN_BUF bytes = { 0 };
 
 	for (int round = 0; round < 2; round++) {
-		bool seen[JOB_KINDS + 1] = { false };
+		bool seen[PROBLEM_KINDS] = { false };
 
 		for (size_t i = 0; i < list->n_problems; i++) {
 			size_t size = protobuf_c_message_get_packed_size(&list->problems[i]->base) + FIELD_BYTES;

@@ -327,7 +327,7 @@ void publish_run(struct server *server, struct loop *loop, struct reader *reader
 	for (const struct publish_place *place = server->config->places; place != NULL; place = place->next) {
 		const struct publisher publisher = { server, reader, fetcher, place };
 		const struct job_plan plan = {
-			.kind = JOB_PUBLISHER,
+			.kind = PROBLEM_PUBLISHER_FAILING,
 			.subject = subject_of(server->config, place, arena),
 			.step = step,
 			.arg = xmemdup(&publisher, sizeof publisher),

@@ -1,59 +1,44 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "raft/health_text.h"
 
-#include "kube/pod_remedy.h"
+#include "base/pod_remedy.h"
 #include "raft/membership/membership.h"
 
 #include <inttypes.h>
 
 static const struct {
-	const char *code;
+	enum problem_kind kind;
 	const char *text;   /* follows the member's name */
 	bool has_duration;  /* the measured duration follows the text */
-	const char *remedy; /* for a member */
 } problems[HEALTH_PROBLEMS] = {
-	[HEALTH_OK] = { "ok", "is healthy", false, "" },
-	[HEALTH_UNREACHABLE] = { "unreachable", "has not answered for", true,
-				 "Check that its process runs and that its peer port can be reached." },
-	[HEALTH_DISK_STALLED] = { "disk_stalled", "has a stalled disk: a write has been waiting for", true,
-				  "Check the volume of its data_dir and its kernel log." },
-	[HEALTH_APPLY_STALLED] = { "apply_stalled", "has not been able to write its state database for", true,
-				   "Check the volume of its data_dir. A large restore also causes this for a while." },
-	[HEALTH_SIGNING_STALLED] = { "signing_stalled", "has had no signature from a signing plugin for", true,
-				     "Check its log, its KeyManager and CredentialComposer plugins, and their "
-				     "services." },
-	[HEALTH_RECOVERING] = { "rolled_back", "has lost log entries, and does not vote until it has caught up", false,
-				"It catches up automatically. Do not restore a data_dir from a volume snapshot." },
-	[HEALTH_SLOW_DISK] = { "slow_disk", "has a much slower disk than the other members: a sync takes", true,
-			       "Check the load and the I/O limits of the volume of its data_dir." },
-	[HEALTH_SLOW_CPU] = { "slow_cpu", "gets too little CPU time: its timers are late by", true,
-			      "Raise its CPU limit, or check its machine for overload and swapping." },
-	[HEALTH_SLOW_NETWORK] = { "slow_network", "has a slow or lossy network: a round trip may take", true,
-				  "Check its network for loss and delay. "
-				  "If the distance is intended, raise election_timeout on all members." },
-	[HEALTH_NOT_FOLLOWING] = { "not_following", "has not followed the leader for", true,
-				   "Check the network between it and the leader, including the MTU." },
-	[HEALTH_LAGGING] = { "lagging", "lags behind the leader by", true,
-			     "Wait for it to catch up. If the lag grows, check its disk and its network." },
-	[HEALTH_OUT_OF_SERVICE] = { "out_of_service", "does not serve agents", false,
-				    "If it has just started, wait. Otherwise see docs/incidents/troubleshooting.md." },
-	[HEALTH_LOG_STALLED] = { "log_stalled", "cannot write its log output, and may drop log lines", false,
-				 "Check the program that reads its output, or the volume of its log_file." },
-	[HEALTH_LOG_FAILING] = { "log_failing", "cannot write its log", false,
-				 "Check the free space and permissions of its log_file, or its output pipe." },
-	[HEALTH_PACKET_LOSS] = { "packet_loss", "has a lossy network", false,
-				 "Check its network interface, its switch port and its traffic limits." },
-	[HEALTH_LINK_DOWN] = { "link_down", "", false,
-			       "Check the routes, the firewalls and the MTU between their peer ports." },
-	[HEALTH_LINK_SLOW] = { "link_slow", "", false,
-			       "Check the network between them for loss and delay. "
-			       "If the distance is intended, raise election_timeout on all members." },
-	[HEALTH_LINK_LOSSY] = { "link_lossy", "", false, "Check the network between them for errors and congestion." },
+	[HEALTH_OK] = { PROBLEM_UNKNOWN, "is healthy" },
+	[HEALTH_UNREACHABLE] = { PROBLEM_UNREACHABLE, "has not answered for", true },
+	[HEALTH_DISK_STALLED] = { PROBLEM_DISK_STALLED, "has a stalled disk: a write has been waiting for", true },
+	[HEALTH_APPLY_STALLED] = { PROBLEM_APPLY_STALLED, "has not been able to write its state database for", true },
+	[HEALTH_SIGNING_STALLED] = { PROBLEM_SIGNING_STALLED, "has had no signature from a signing plugin for", true },
+	[HEALTH_RECOVERING] = { PROBLEM_ROLLED_BACK, "has lost log entries, and does not vote until it has caught up" },
+	[HEALTH_SLOW_DISK] = { PROBLEM_SLOW_DISK, "has a much slower disk than the other members: a sync takes", true },
+	[HEALTH_SLOW_CPU] = { PROBLEM_SLOW_CPU, "gets too little CPU time: its timers are late by", true },
+	[HEALTH_SLOW_NETWORK] = { PROBLEM_SLOW_NETWORK, "has a slow or lossy network: a round trip may take", true },
+	[HEALTH_NOT_FOLLOWING] = { PROBLEM_NOT_FOLLOWING, "has not followed the leader for", true },
+	[HEALTH_LAGGING] = { PROBLEM_LAGGING, "lags behind the leader by", true },
+	[HEALTH_OUT_OF_SERVICE] = { PROBLEM_OUT_OF_SERVICE, "does not serve agents" },
+	[HEALTH_LOG_STALLED] = { PROBLEM_LOG_STALLED, "cannot write its log output, and may drop log lines" },
+	[HEALTH_LOG_FAILING] = { PROBLEM_LOG_FAILING, "cannot write its log" },
+	[HEALTH_PACKET_LOSS] = { PROBLEM_PACKET_LOSS, "has a lossy network" },
+	[HEALTH_LINK_DOWN] = { PROBLEM_LINK_DOWN, "" },
+	[HEALTH_LINK_SLOW] = { PROBLEM_LINK_SLOW, "" },
+	[HEALTH_LINK_LOSSY] = { PROBLEM_LINK_LOSSY, "" },
 };
+
+enum problem_kind health_kind(enum health_problem problem)
+{
+	return problems[problem].kind;
+}
 
 const char *health_code(enum health_problem problem)
 {
-	return problems[problem].code;
+	return problem == HEALTH_OK ? "ok" : problem_kinds[health_kind(problem)].code;
 }
 
 static const char *duration_text(int64_t ms, struct arena *arena)
@@ -105,17 +90,6 @@ const char *health_link_text(const struct link_health *link, const char *name, c
 			    other_name, duration_text(link->rtt_ms, arena));
 }
 
-const char *health_remedy(enum health_problem problem)
-{
-	const char *usual = problems[problem].remedy;
-
-	if (problem == HEALTH_UNREACHABLE)
-		return pod_remedy(REMEDY_UNREACHABLE, usual);
-	if (problem == HEALTH_NOT_FOLLOWING || problem == HEALTH_LINK_DOWN)
-		return pod_remedy(REMEDY_NETWORK, usual);
-	return problem == HEALTH_LAGGING ? pod_remedy(REMEDY_LAGGING, usual) : usual;
-}
-
 const char *health_advise_removal(const struct membership_state *state, uint64_t member, uint64_t reader,
 				  const char *remedy, struct arena *arena)
 {
@@ -129,8 +103,9 @@ const char *health_member_remedy(const struct replica_cluster *cluster, const st
 				 struct arena *arena)
 {
 	enum health_problem problem = cluster->health->verdicts[member->health_index].problem;
+	const char *remedy = problem_remedy(health_kind(problem));
 
 	if (problem != HEALTH_UNREACHABLE && problem != HEALTH_DISK_STALLED)
-		return health_remedy(problem);
-	return health_advise_removal(cluster->membership, member->id, cluster->self->id, health_remedy(problem), arena);
+		return remedy;
+	return health_advise_removal(cluster->membership, member->id, cluster->self->id, remedy, arena);
 }

@@ -2,7 +2,7 @@
 #include "raft/member_actions.h"
 
 #include "base/fault.h"
-#include "kube/pod_remedy.h"
+#include "base/pod_remedy.h"
 #include "raft/autopilot.h"
 #include "raft/health_text.h"
 #include "raft/introduction.h"

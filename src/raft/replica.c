@@ -4,8 +4,8 @@
 #include "raft/replica_inside.h"
 
 #include "base/cond.h"
+#include "base/pod_remedy.h"
 #include "base/reason.h"
-#include "kube/pod_remedy.h"
 #include "raft/batches.h"
 #include "raft/capacity.h"
 #include "raft/checkpoints.h"

@@ -251,8 +251,9 @@ enum code replica_await_ports(struct replica *replica, uint64_t index, int64_t d
 
 /* The values are method numbers of the peer protocol. */
 enum replica_rpc {
-	REPLICA_SIGN = 9,         /* signs for another member: peer.proto SignRequest */
-	REPLICA_AUTHORITY = 10,   /* an operator's command about the member's authorities: authority/members/answer_members.c */
+	REPLICA_SIGN = 9, /* signs for another member: peer.proto SignRequest */
+	REPLICA_AUTHORITY =
+		10, /* an operator's command about the member's authorities: authority/members/answer_members.c */
 	REPLICA_FEDERATION = 16,  /* the member's fetches of a federated bundle: api/cluster/svc_federation.c */
 	REPLICA_ADMIT = 18,       /* exchanges a pod's token for a cluster token: kube_bootstrap/admit.c */
 	REPLICA_PODS = 19,        /* the pods that request a SPIFFE ID and do not get it: registrar/tell.c */

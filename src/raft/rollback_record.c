@@ -7,7 +7,7 @@
 #include "raft/rollback_record.h"
 
 #include "base/file_later.h"
-#include "kube/pod_remedy.h"
+#include "base/pod_remedy.h"
 #include "raft/replica_inside.h"
 
 #include <errno.h>

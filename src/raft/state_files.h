@@ -14,7 +14,7 @@
 
 struct generations;
 
-#define STATE_IS_DAMAGED "in the state database" /* the subject of JOB_DATA_FILES if that file cannot be read */
+#define STATE_IS_DAMAGED "in the state database" /* the subject of PROBLEM_DATA_LOST if that file cannot be read */
 
 /* Reads the pointer, or makes it (generation 0) in a directory without any; removes what no longer counts: files of
  * other generations, copies that were not finished. Before the state is opened; the data directory's lock is held.

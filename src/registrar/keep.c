@@ -456,7 +456,7 @@ void keep_entries(struct watch *w)
 	do {
 		w->news = (struct wait){ 0 };
 		rc = work(w, &look_ms, &err);
-		job_report(JOB_MAINTENANCE, subject, rc, err.text);
+		job_report(PROBLEM_MAINTENANCE_FAILING, subject, rc, err.text);
 		if (rc == CODE_OK) {
 			rc = task_wait(&w->news, w->pods_known && w->nodes_known ? look_ms : INT64_MAX);
 			continue;
@@ -467,5 +467,5 @@ void keep_entries(struct watch *w)
 		if (rc != CODE_CANCELLED)
 			rc = task_sleep(AGAIN_MS);
 	} while (rc != CODE_CANCELLED);
-	job_forget(JOB_MAINTENANCE, subject);
+	job_forget(PROBLEM_MAINTENANCE_FAILING, subject);
 }

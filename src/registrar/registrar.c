@@ -114,7 +114,7 @@ static void on_success(void *ctx)
 	const char *cluster = f->watch->cluster->name;
 
 	set_seen(f);
-	job_report(JOB_KUBERNETES, f->subject, CODE_OK, NULL);
+	job_report(PROBLEM_KUBERNETES_FAILING, f->subject, CODE_OK, NULL);
 	if (f->said_ms != 0)
 		log_info("Registrar reconnected to a Kubernetes cluster", KV("cluster", cluster),
 			 KV("kind", f->kind->name));
@@ -125,7 +125,7 @@ static void on_failure(void *ctx, const struct err *err)
 {
 	struct following *f = ctx;
 
-	job_report(JOB_KUBERNETES, f->subject, JOB_CRITICAL, err->text); /* new pods get no identity */
+	job_report(PROBLEM_KUBERNETES_FAILING, f->subject, JOB_CRITICAL, err->text); /* new pods get no identity */
 	if (log_is_due(&f->said_ms, SAY_MS))
 		log_warn("Registrar cannot list or watch a Kubernetes cluster; keeping its entries unchanged",
 			 KV("cluster", f->watch->cluster->name), KV("kind", f->kind->name), KV("error", err->text),
@@ -149,7 +149,7 @@ static void follow(struct watch *w, const struct kind *kind)
 	f.subject = arena_printf(arena, "the %s of cluster %s", kind->name, w->cluster->name);
 	set_seen(&f); /* so that the alert also fires if no request ever succeeds */
 	kube_reflect(&objects, &reflector);
-	job_forget(JOB_KUBERNETES, f.subject);
+	job_forget(PROBLEM_KUBERNETES_FAILING, f.subject);
 }
 
 /* --- life --- */
@@ -275,8 +275,8 @@ void registrar_start(struct registrar *r)
 {
 	if (r == NULL)
 		return;
-	job_start(r->loop,
-		  &(struct job_plan){ JOB_MAINTENANCE, "run the registrar", follow_leadership, r, WHO_LEADS_MS });
+	job_start(r->loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "run the registrar", follow_leadership, r,
+					       WHO_LEADS_MS });
 	r->started = true;
 	loop_start(r->loop);
 	replica_serve(r->server->replica, REPLICA_PODS, registrar_take_question, r);

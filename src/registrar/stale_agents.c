@@ -191,7 +191,7 @@ void stale_agents_evict(struct watch *w, const struct strings *nodes)
 
 	buf_printf(&subject, "the eviction of a replaced node's agent in cluster %s", w->cluster->name);
 	if (rc != CODE_OK || nodes == NULL) /* success with some nodes does not clear a failure with another */
-		job_report(JOB_KUBERNETES, buf_text(&subject), rc, err.text);
+		job_report(PROBLEM_KUBERNETES_FAILING, buf_text(&subject), rc, err.text);
 	if (rc != CODE_OK && rc != CODE_CANCELLED && log_is_due(&w->eviction_warned_ms, WARN_EVERY_MS))
 		log_warn("Registrar cannot evict the agent of a Kubernetes node that was registered again; the node's "
 			 "pods get no SVIDs until the agent attests again",

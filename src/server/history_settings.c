@@ -160,7 +160,8 @@ static enum code maintain(void *arg, struct err *err)
 	struct upkeep *u = arg;
 	int64_t before_ms;
 
-	job_report(JOB_HISTORY, NULL, replica_leads(u->server->replica) ? check_reach(u, err) : CODE_OK, err->text);
+	job_report(PROBLEM_HISTORY_SHORT, NULL, replica_leads(u->server->replica) ? check_reach(u, err) : CODE_OK,
+		   err->text);
 	if (!replica_leads(u->server->replica))
 		return CODE_OK;
 	TRY(store_settings(u, err));
@@ -184,8 +185,8 @@ enum code history_settings_start(struct server *server, struct err *err)
 	TRY(replica_reader(server->replica, &u.reader, err));
 	if (replica_leads(server->replica) || is_only_voter(server))
 		store_settings(&u, &(struct err){ 0 }); /* the job retries */
-	job_start(loop_self(),
-		  &(struct job_plan){ JOB_MAINTENANCE, "maintain the history", maintain, xmemdup(&u, sizeof u),
-				      CHECK_EVERY_MS, .waits_first = true, .done = upkeep_free });
+	job_start(loop_self(), &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "maintain the history", maintain,
+						   xmemdup(&u, sizeof u), CHECK_EVERY_MS, .waits_first = true,
+						   .done = upkeep_free });
 	return CODE_OK;
 }

@@ -140,15 +140,15 @@ void prune_run(struct server *server, struct loop *loop)
 	int64_t entries_ms = fault_number("prune.entries_ms", ENTRIES_EVERY_MS), retry_ms = job_time_ms(RETRY_MS);
 	int64_t agents_ms = AGENTS_EVERY_MS + (int64_t)((2 * rand_unit() - 1) * AGENTS_JITTER_MS);
 
+	job_start(loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "watch the clock", watch_clock,
+					    server->replica, WATCH_MS });
 	job_start(loop,
-		  &(struct job_plan){ JOB_MAINTENANCE, "watch the clock", watch_clock, server->replica, WATCH_MS });
-	job_start(loop,
-		  &(struct job_plan){ JOB_MAINTENANCE, "prune entries", prune_entries, server, entries_ms, retry_ms,
-				      .waits_first = true, .message = "Failed pruning registration entries",
+		  &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "prune entries", prune_entries, server, entries_ms,
+				      retry_ms, .waits_first = true, .message = "Failed pruning registration entries",
 				      .is_error = true, .fields = { KV("subsystem_name", "registration_manager") } });
 	if (server->config->prune_attested_nodes_expired_for_s > 0)
-		job_start(loop,
-			  &(struct job_plan){ JOB_MAINTENANCE, "prune agents", prune_agents, server, agents_ms,
-					      retry_ms, .waits_first = true, .message = "Failed pruning expired agents",
-					      .is_error = true, .fields = { KV("subsystem_name", "node_manager") } });
+		job_start(loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "prune agents", prune_agents, server,
+						    agents_ms, retry_ms, .waits_first = true,
+						    .message = "Failed pruning expired agents", .is_error = true,
+						    .fields = { KV("subsystem_name", "node_manager") } });
 }

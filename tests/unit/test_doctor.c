@@ -3,6 +3,7 @@
 #include "base/limits.h"
 #include "base/log_inside.h"
 #include "base/log_recent.h"
+#include "base/problem.h"
 #include "cmd/doctor/checklist.h"
 #include "config/data_history.h"
 #include "lib/test.h"
@@ -32,6 +33,17 @@ static const char *finding(struct arena *arena, Pb__NodeFacts *facts, const char
 		return all[i].n_findings == 1 ? all[i].findings[0].text : "";
 	}
 	return "there is no such item";
+}
+
+TEST(each_problem_belongs_to_an_item)
+{
+	for (enum problem_kind kind = 0; kind < PROBLEM_KINDS; kind++) {
+		size_t n = 0;
+
+		for (size_t i = 0; i < n_checklist; i++)
+			n += strcmp(checklist[i].name, problem_kinds[kind].doctor_item) == 0;
+		CHECK_NUM(n, kind != PROBLEM_SETTINGS_DIFFER);
+	}
 }
 
 TEST(resources_follow_the_number_of_agents)

@@ -178,7 +178,7 @@ TEST(the_cause_is_named_rather_than_its_symptoms)
 	CHECK_STR(health_member_text(&health, 1, "n2", arena),
 		  "n2 has a stalled disk: a write has been waiting for 4.2 s, and it does not serve agents");
 	for (int problem = HEALTH_OK + 1; problem < HEALTH_PROBLEMS; problem++)
-		CHECK(health_remedy(problem)[0] != '\0');
+		CHECK(problem_remedy(health_kind(problem))[0] != '\0');
 }
 
 TEST(a_longer_election_timeout_raises_the_limits)

@@ -15,7 +15,7 @@ static enum code hang(void *arg __attribute__((unused)), struct err *err __attri
 
 static void await_problem(void *err)
 {
-	while (job_check(JOB_PUBLISHER, "hung", err) == CODE_OK)
+	while (job_check(PROBLEM_PUBLISHER_FAILING, "hung", err) == CODE_OK)
 		task_sleep(1);
 	loop_stop(loop_self());
 }
@@ -26,19 +26,19 @@ TEST(a_hung_step_is_a_problem_until_its_job_ends)
 	struct err err = { 0 };
 
 	fault_number_set("job.speed", 10000);
-	job_start(loop, &(struct job_plan){ JOB_PUBLISHER, "hung", hang, NULL, 1 });
+	job_start(loop, &(struct job_plan){ PROBLEM_PUBLISHER_FAILING, "hung", hang, NULL, 1 });
 	task_spawn(loop, "await", await_problem, &err);
 	loop_run(loop);
 	loop_free(loop);
 	fault_number_set("job.speed", 1);
 	CHECK(strstr(err.text, "has not finished") != NULL);
-	CHECK(!job_has_problem(JOB_PUBLISHER));
+	CHECK(!job_has_problem(PROBLEM_PUBLISHER_FAILING));
 }
 
 static void report_after_cancel(void *)
 {
 	task_cancel(task_self());
-	job_report(JOB_PLUGIN_CONFIG, "a", CODE_CANCELLED, "the caller has left");
+	job_report(PROBLEM_PLUGIN_CONFIG, "a", CODE_CANCELLED, "the caller has left");
 	loop_stop(loop_self());
 }
 
@@ -49,18 +49,18 @@ TEST(only_the_cancellation_of_the_reporting_task_is_no_failure)
 	task_spawn(loop, "report", report_after_cancel, NULL);
 	loop_run(loop);
 	loop_free(loop);
-	CHECK(!job_has_problem(JOB_PLUGIN_CONFIG));
-	job_report(JOB_PLUGIN_CONFIG, "a", CODE_CANCELLED, "the plugin has answered so");
-	CHECK(job_has_problem(JOB_PLUGIN_CONFIG));
-	job_forget(JOB_PLUGIN_CONFIG, "a");
+	CHECK(!job_has_problem(PROBLEM_PLUGIN_CONFIG));
+	job_report(PROBLEM_PLUGIN_CONFIG, "a", CODE_CANCELLED, "the plugin has answered so");
+	CHECK(job_has_problem(PROBLEM_PLUGIN_CONFIG));
+	job_forget(PROBLEM_PLUGIN_CONFIG, "a");
 }
 
 TEST(a_short_outage_is_no_problem)
 {
 	for (int i = 0; i < 100; i++)
-		job_report(JOB_UPSTREAM, NULL, CODE_UNAVAILABLE, "restarting");
-	CHECK(!job_has_problem(JOB_UPSTREAM));
-	job_forget(JOB_UPSTREAM, NULL);
+		job_report(PROBLEM_UPSTREAM_UNREACHABLE, NULL, CODE_UNAVAILABLE, "restarting");
+	CHECK(!job_has_problem(PROBLEM_UPSTREAM_UNREACHABLE));
+	job_forget(PROBLEM_UPSTREAM_UNREACHABLE, NULL);
 }
 
 TEST(a_certificate_is_a_problem_after_automatic_renewals_are_due)
@@ -72,22 +72,22 @@ TEST(a_certificate_is_a_problem_after_automatic_renewals_are_due)
 		      { -3000, 29, true }, { -9, -1, true },  { 1, 90, true } };
 
 	for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-		job_valid(JOB_CERTIFICATE, "a", clock_wall_s() + cases[i].from_days * 86400,
+		job_valid(PROBLEM_CERTIFICATE, "a", clock_wall_s() + cases[i].from_days * 86400,
 			  clock_wall_s() + cases[i].until_days * 86400);
-		CHECK_NUM(job_has_problem(JOB_CERTIFICATE), cases[i].is_problem);
+		CHECK_NUM(job_has_problem(PROBLEM_CERTIFICATE), cases[i].is_problem);
 	}
-	job_forget(JOB_CERTIFICATE, "a");
+	job_forget(PROBLEM_CERTIFICATE, "a");
 }
 
 TEST(a_forgotten_certificate_leaves_the_metrics)
 {
 	OWN_BUF page = { 0 };
 
-	job_valid(JOB_CERTIFICATE, "removed", 1, 1000);
-	job_valid(JOB_CERTIFICATE, "kept", 1, 2000);
-	job_forget(JOB_CERTIFICATE, "removed");
+	job_valid(PROBLEM_CERTIFICATE, "removed", 1, 1000);
+	job_valid(PROBLEM_CERTIFICATE, "kept", 1, 2000);
+	job_forget(PROBLEM_CERTIFICATE, "removed");
 	metric_page(&(struct metric_page_options){ .prefix = "spire_server" }, &page);
-	job_forget(JOB_CERTIFICATE, "kept");
+	job_forget(PROBLEM_CERTIFICATE, "kept");
 	CHECK(strstr(buf_text(&page), "subject=\"removed\"") == NULL);
 	CHECK(strstr(buf_text(&page), "subject=\"kept\"} 2000\n") != NULL);
 }

@@ -29,7 +29,7 @@ static enum code probe(void *arg, struct err *err)
 		return CODE_UNAVAILABLE;
 	}
 	if (result->code != CODE_OK)
-		job_forget(JOB_WORKLOAD_ATTESTOR, attestor->name);
+		job_forget(PROBLEM_ATTESTOR_FAILING, attestor->name);
 	return result->code = CODE_OK;
 }
 
@@ -45,10 +45,11 @@ void attestor_probes_start(const struct config *config, struct conn_pool *pool, 
 		err_set(&at->probing.result, CODE_UNAVAILABLE, "workload attestor \"%s\" has not responded yet",
 			at->name);
 		job_start(loop_self(),
-			  &(struct job_plan){ JOB_ATTESTOR_SERVICE, at->name, probe, at, every_ms,
-					      are_required ? RETRY_MS : every_ms / 2, .waits_first = !are_required,
-					      .message = are_required ? "Agent is not ready" : NULL, .is_error = true,
-					      .fields = { KV("remedy", job_kinds[JOB_ATTESTOR_SERVICE].remedy) } });
+			  &(struct job_plan){
+				  PROBLEM_ATTESTOR_UNAVAILABLE, at->name, probe, at, every_ms,
+				  are_required ? RETRY_MS : every_ms / 2, .waits_first = !are_required,
+				  .message = are_required ? "Agent is not ready" : NULL, .is_error = true,
+				  .fields = { KV("remedy", problem_kinds[PROBLEM_ATTESTOR_UNAVAILABLE].remedy) } });
 	}
 }
 
@@ -61,9 +62,10 @@ enum code attestor_probes_check(const struct config *config, struct err *err)
 			return err_set(err, CODE_UNAVAILABLE, "%s", at->probing.result.text);
 	/* Both must fail: a caller can cause its own failures, and a plugin may fail only for the agent's process. */
 	for (const struct workload_attestor *at = first; at != NULL; at = at->next)
-		if (at->probing.result.code == CODE_OK || job_check(JOB_WORKLOAD_ATTESTOR, at->name, NULL) == CODE_OK)
+		if (at->probing.result.code == CODE_OK ||
+		    job_check(PROBLEM_ATTESTOR_FAILING, at->name, NULL) == CODE_OK)
 			return CODE_OK;
-	return first != NULL ? job_check(JOB_WORKLOAD_ATTESTOR, first->name, err) : CODE_OK;
+	return first != NULL ? job_check(PROBLEM_ATTESTOR_FAILING, first->name, err) : CODE_OK;
 }
 
 /* --- failures of calls --- */
@@ -91,5 +93,5 @@ void attestor_note_call(struct workload_attestor *attestor, enum code rc, const 
 	attestor->probing.failed_user = rc != CODE_OK ? user : 0;
 	if (rc == CODE_OK || attestor->probing.has_failed || (previous != 0 && previous != user) ||
 	    !can_inspect_processes(attestor))
-		job_report(JOB_WORKLOAD_ATTESTOR, attestor->name, rc, err->text);
+		job_report(PROBLEM_ATTESTOR_FAILING, attestor->name, rc, err->text);
 }

@@ -239,7 +239,7 @@ static void flush(struct cache *cache, bool in_steps)
 	result.code = CODE_OK;
 	if (folder < 0 || !write_anew(cache, folder, in_steps)) {
 		err_errno(&result, CODE_UNAVAILABLE, errno, "write in", buf_text(&kept->folder));
-		if (!job_has_problem(JOB_CACHE))
+		if (!job_has_problem(PROBLEM_CACHE_NOT_SAVED))
 			log_warn("Failed to save the SVID cache; after a restart, the agent has no SVIDs until it "
 				 "reaches a server. Set RUNTIME_DIRECTORY to a writable directory on a memory file "
 				 "system",
@@ -247,7 +247,7 @@ static void flush(struct cache *cache, bool in_steps)
 		remove_files(kept);
 		kept->again_ms = clock_mono_ms() + job_time_ms(AGAIN_MS);
 	}
-	job_report(JOB_CACHE, NULL, result.code, result.text);
+	job_report(PROBLEM_CACHE_NOT_SAVED, NULL, result.code, result.text);
 	if (folder >= 0)
 		close(folder);
 	kept->is_rewriting = false;

@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
-#include "base/job_kinds.h"
+#include "base/problem.h"
 #include "base/string_list.h"
 #include "cli/terminal.h"
 
@@ -57,9 +57,9 @@ static const char *bundle_text(const Pb__AgentReportDetails *d, struct arena *ar
 
 static const char *remedy_of(const Pb__JobProblem *problem)
 {
-	enum job_kind kind = job_kind_of(problem->code);
+	enum problem_kind kind = job_kind_of(problem->code);
 
-	return kind < JOB_KINDS ? job_kinds[kind].remedy : "See the agent's log.";
+	return kind != PROBLEM_UNKNOWN ? problem_kinds[kind].remedy : "See the agent's log.";
 }
 
 static void print_details(const Pb__AgentReportDetails *d, struct arena *arena)

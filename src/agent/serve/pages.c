@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/job.h"
 #include "base/json_writer.h"
-#include "base/severity.h"
+#include "base/problem.h"
 #include "base/task.h"
 #include "net/statsd.h"
 #include "plugin_host/external.h"
@@ -60,8 +60,8 @@ static void export_problems(void)
 
 	metric_forget(NAME "_problem");
 	for (size_t i = 0, n = job_problems(arena, &problems); i < n; i++) {
-		const struct job_kind_info *kind = &job_kinds[problems[i].kind];
-		const char *severity = severity_name(severity_of(kind->code, kind->degrades, false));
+		const struct problem_info *kind = &problem_kinds[problems[i].kind];
+		const char *severity = severity_name(problem_severity(problems[i].kind, kind->degrades, false));
 
 		job_export_problem(&(struct exported_problem){ kind->code, problems[i].subject, "", severity, "" });
 	}
@@ -166,7 +166,7 @@ enum code pages_open(struct agent *agent, struct err *err)
 		return CODE_OK;
 	}
 	if (open_metrics(agent, err) != CODE_OK) {
-		job_report(JOB_METRICS, "Prometheus", CODE_UNAVAILABLE, err->text);
+		job_report(PROBLEM_METRICS_FAILING, "Prometheus", CODE_UNAVAILABLE, err->text);
 		log_warn("Failed to open the metrics port; continuing without metrics",
 			 KV("subsystem_name", "telemetry"), KV("error", err->text));
 	}

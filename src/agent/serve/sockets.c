@@ -152,8 +152,8 @@ static void close_listeners(void *arg)
 static void watch_path(struct rpc_socket *socket)
 {
 	socket->first_listener = socket->listener;
-	job_start(loop_self(), &(struct job_plan){ JOB_AGENT, listener_address(socket->listener), keep_path, socket,
-						   watch_interval_ms(socket), .waits_first = true,
+	job_start(loop_self(), &(struct job_plan){ PROBLEM_AGENT_UNHEALTHY, listener_address(socket->listener),
+						   keep_path, socket, watch_interval_ms(socket), .waits_first = true,
 						   .done = close_listeners, .pause_ms = watch_interval_ms });
 }
 

@@ -16,7 +16,7 @@
 static const char *degrading_problem(const Pb__JobProblems *list)
 {
 	for (size_t i = 0; i < list->n_problems; i++)
-		if (job_kinds[job_kind_of(list->problems[i]->code)].degrades)
+		if (problem_kinds[job_kind_of(list->problems[i]->code)].degrades)
 			return list->problems[i]->text;
 	return "";
 }

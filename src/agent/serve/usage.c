@@ -143,7 +143,7 @@ static int64_t prune_problems(struct agent *agent, const struct delivery_problem
 	return next_ms;
 }
 
-static void report_job(const struct agent *agent, enum job_kind kind)
+static void report_job(const struct agent *agent, enum problem_kind kind)
 {
 	const struct delivery_problem *at = agent->delivery_problems;
 
@@ -186,7 +186,7 @@ static void describe(const Pb__FilesReport *in, const struct identities *ids, st
 {
 	bool waits = in->state == PB__FILES_REPORT__STATE__WAITING;
 
-	out->kind = waits ? JOB_FILES_WAITING : JOB_FILES_FAILING;
+	out->kind = waits ? PROBLEM_FILES_WAITING : PROBLEM_FILES_FAILING;
 	for (size_t i = 0; i < ids->n && out->n_keys < DELIVERY_KEYS; i++)
 		if (waits || (strcmp(ids->records[i]->spiffe_id, in->spiffe_id) == 0 &&
 			      strcmp(ids->records[i]->hint, in->hint) == 0))
@@ -239,8 +239,8 @@ static void count(struct agent *agent)
 	}
 	count_watchers(&agent->sockets->public);
 	count_watchers(&agent->sockets->admin);
-	report_job(agent, JOB_FILES_WAITING);
-	report_job(agent, JOB_FILES_FAILING);
+	report_job(agent, PROBLEM_FILES_WAITING);
+	report_job(agent, PROBLEM_FILES_FAILING);
 }
 
 static void keep_counting(void *arg)

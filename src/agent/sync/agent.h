@@ -154,7 +154,7 @@ enum code agent_check_trust_bundle(const struct config *config, struct err *err)
 /* Fails if the stored agent can attest again, and trust_bundle_path lacks the CA of its SVID. */
 enum code agent_check_trust_bundle_age(const struct config *config, struct err *err);
 
-enum code bootstrap_check_file(void *agent, struct err *err); /* the step of JOB_BOOTSTRAP */
+enum code bootstrap_check_file(void *agent, struct err *err); /* the step of PROBLEM_BOOTSTRAP_BUNDLE */
 
 /* --- for callers --- */
 

@@ -263,7 +263,7 @@ static enum code call_with_report(struct agent *agent, Pb__AgentSyncRequest *req
 	report_add(agent, request, arena);
 	agent->holdings_sum = 0;
 	TRY(call_delta(agent, request, arena, out, err));
-	job_report(JOB_NEXT_START, "because of the servers",
+	job_report(PROBLEM_NEXT_START, "because of the servers",
 		   (*out)->lacks_attestor ? CODE_FAILED_PRECONDITION : CODE_OK,
 		   "their configuration lacks this agent's NodeAttestor, so it cannot renew its SVID; add that block");
 	if (request->holdings.len > 0 || connection == uplink_connection(agent->uplink))

@@ -28,7 +28,7 @@ static const char *problem_of(const struct agent *agent, const struct record *re
 
 	for (const struct delivery_problem *at = agent->delivery_problems; at != NULL; at = at->next)
 		for (size_t i = 0; i < at->n_keys; i++)
-			if (at->keys[i] == key && (is_idle || at->kind != JOB_FILES_WAITING))
+			if (at->keys[i] == key && (is_idle || at->kind != PROBLEM_FILES_WAITING))
 				return at->text;
 	return "";
 }

@@ -3,7 +3,7 @@
 #define AGENT_SYNC_HOLDINGS_H
 
 #include "agent/sync/agent.h"
-#include "base/job_kinds.h"
+#include "base/problem.h"
 
 /* The agent's report of its SVIDs and their use (docs/design/holders.md). */
 
@@ -13,7 +13,7 @@ enum { DELIVERY_KEYS = 16, DELIVERY_TEXT = 400 };
 struct delivery_problem {
 	struct delivery_problem *next;
 	uint64_t owner, source; /* stand for the process's selectors, and for its directory */
-	enum job_kind kind;
+	enum problem_kind kind;
 	int64_t expires_ms;
 	uint64_t keys[DELIVERY_KEYS]; /* of the entries that it concerns */
 	size_t n_keys;

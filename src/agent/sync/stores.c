@@ -298,7 +298,7 @@ void stores_keep(void *agent)
 		if (kept_purge_due_ms(cache) != INT64_MAX) /* so that a restart repeats no deletion */
 			condition_wake(&places.agent->work);
 		each_due(&places, put_if_new);
-		job_report(JOB_STORE, NULL, check_places(&places, &err), err.text);
+		job_report(PROBLEM_SVID_STORE_FAILING, NULL, check_places(&places, &err), err.text);
 		if (cache->changes == changes)
 			condition_wait(&places.agent->progress, next_moment(&places));
 	}

@@ -15,7 +15,7 @@ enum { TEXT_MAX = 512 };
 struct agent_problems {
 	struct link link;            /* in its group */
 	struct agent_problems *next; /* of the same agent */
-	enum job_kind kind;
+	enum problem_kind kind;
 	const char *agent;
 	int64_t deadline_s;
 	char text[];
@@ -25,21 +25,15 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct {
 	struct link problems; /* valid if n > 0 */
 	uint64_t n;
-} groups[JOB_KINDS + 1];
-
-/* The code selects the remedy and the severity, so an agent must not use one of the server's. An unknown code
- * (JOB_KINDS) may be from a newer agent. */
-static bool is_for_agents(enum job_kind kind)
-{
-	return kind < JOB_DATA_FILES || kind == JOB_MAINTENANCE || kind >= JOB_ATTESTOR_SERVICE;
-}
+} groups[PROBLEM_KINDS];
 
 static void add(struct agent_problems **own, const char *id, const Pb__JobProblem *reported)
 {
-	enum job_kind kind = job_kind_of(reported->code);
+	enum problem_kind kind = job_kind_of(reported->code);
 	size_t size = MIN(strlen(reported->text) + 1, TEXT_MAX);
 
-	if (!is_for_agents(kind))
+	/* The code selects the remedy and the severity, so an agent must not use one of the server's. */
+	if (problem_kinds[kind].reporter == REPORTED_BY_SERVER)
 		return;
 	for (; *own != NULL; own = &(*own)->next)
 		if ((*own)->kind == kind)
@@ -74,7 +68,7 @@ void agent_problems_set(struct agent_problems **own, const char *id, struct span
 void agent_problems_add(Pb__JobProblems *list, struct arena *arena)
 {
 	pthread_mutex_lock(&lock);
-	for (enum job_kind kind = 0; kind <= JOB_KINDS; kind++) {
+	for (enum problem_kind kind = 0; kind < PROBLEM_KINDS; kind++) {
 		const struct agent_problems *example;
 		Pb__JobProblem *problem;
 
@@ -82,7 +76,7 @@ void agent_problems_add(Pb__JobProblems *list, struct arena *arena)
 			continue;
 		example = LIST_ITEM(groups[kind].problems.next, struct agent_problems, link);
 		problem = pb_new(&pb__job_problem__descriptor, arena);
-		problem->code = kind < JOB_KINDS ? job_kinds[kind].code : "";
+		problem->code = problem_kinds[kind].code;
 		problem->subject = arena_strdup(arena, example->agent);
 		problem->text = arena_strdup(arena, example->text);
 		problem->deadline = example->deadline_s;

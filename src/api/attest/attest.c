@@ -87,8 +87,9 @@ void attest_run(const struct config *config, struct loop *loop)
 		const struct reopening job = { config, attestor };
 
 		if (attestor->is_off)
-			job_start(loop, &(struct job_plan){ JOB_FEATURE, subject, reopen, xmemdup(&job, sizeof job),
-							    job_time_ms(REOPEN_MS), .done = free });
+			job_start(loop,
+				  &(struct job_plan){ PROBLEM_FEATURE_OFF, subject, reopen, xmemdup(&job, sizeof job),
+						      job_time_ms(REOPEN_MS), .done = free });
 		else if (attestor->run != NULL)
 			attestor->run(attestor->self, loop);
 	}

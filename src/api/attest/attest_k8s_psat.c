@@ -404,7 +404,7 @@ static void run_clusters(void *self, struct loop *loop)
 		const char *subject = arena_printf(arena, "the token keys of cluster %s", lane->cluster->name);
 
 		if (lane->cluster->max_staleness_s > 0)
-			job_start(loop, &(struct job_plan){ JOB_KUBERNETES, subject, refresh_keys, lane,
+			job_start(loop, &(struct job_plan){ PROBLEM_KUBERNETES_FAILING, subject, refresh_keys, lane,
 							    job_time_ms(KEYS_MS), job_time_ms(KEYS_MS / 3) });
 	}
 }

@@ -97,10 +97,10 @@ enum { FORGET_EVERY_MS = 10 * 1000 };
 /* Agents attest about twice in each agent_ttl, so recent attestations show which certificates the fleet depends on.
  * Of each kind, only the one that expires first is reported. */
 static struct expiring {
-	enum job_kind kind;
+	enum problem_kind kind;
 	char subject[400]; /* of the problem; "": there is none */
 	int64_t until_s, seen_s, ttl_s;
-} expiring_ca = { JOB_ATTESTOR_CA }, expiring_leaf = { JOB_CERTIFICATE };
+} expiring_ca = { PROBLEM_ATTESTOR_CA }, expiring_leaf = { PROBLEM_CERTIFICATE };
 static pthread_mutex_t expiring_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static void note_expiry(struct expiring *first, const struct x509pop_certificate *cert, const char *subject,
@@ -151,8 +151,8 @@ static enum code forget_unused(void *arg __attribute__((unused)), struct err *er
 
 static void run(void *self __attribute__((unused)), struct loop *loop)
 {
-	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "forget unused x509pop certificates", forget_unused, NULL,
-					    job_time_ms(FORGET_EVERY_MS), .waits_first = true });
+	job_start(loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "forget unused x509pop certificates",
+					    forget_unused, NULL, job_time_ms(FORGET_EVERY_MS), .waits_first = true });
 }
 
 /* --- attestation --- */

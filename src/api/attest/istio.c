@@ -131,8 +131,8 @@ static enum code review(struct call *call, struct place *place, const char *toke
 		kube_lane_leave(&place->lane);
 	}
 	if (rc == CODE_OK || !kube_has_judged(&asking))
-		job_report(JOB_NODE_ATTESTOR, arena_printf(call->arena, "Istio cluster %s", place->cluster->name), rc,
-			   err->text);
+		job_report(PROBLEM_ATTESTATION_FAILING,
+			   arena_printf(call->arena, "Istio cluster %s", place->cluster->name), rc, err->text);
 	if (rc == CODE_OK)
 		return rc;
 	return err_wrap(err, rc == CODE_CANCELLED ? rc : kube_has_judged(&asking) ? CODE_UNAUTHENTICATED : CODE_UNAVAILABLE,

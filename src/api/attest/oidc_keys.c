@@ -111,7 +111,7 @@ static enum code get_document(const struct oidc_keys *keys, struct arena *arena,
 		if (strstr((const char *)tls.roots.data, "-----BEGIN CERTIFICATE") == NULL)
 			return err_set(err, CODE_INVALID_ARGUMENT, "%s has no PEM certificate", issuer->ca_file);
 		certs_read(tls.roots, issuer->ca_file, &roots, &(struct err){ 0 });
-		certs_report(&roots, CERTS_ROOTS, JOB_CERTIFICATE, issuer->ca_file);
+		certs_report(&roots, CERTS_ROOTS, PROBLEM_CERTIFICATE, issuer->ca_file);
 	}
 	if (keys->fetcher == NULL)
 		return CODE_OK;
@@ -189,14 +189,14 @@ static void set_failing(const struct oidc_keys *keys, bool is_failing)
 static void refresh(struct oidc_keys *keys, int64_t *retry_ms)
 {
 	int64_t pause_ms = fault_number("oidc.pause_ms", PAUSE_MS);
-	bool reads_files = keys->issuer->jwks_file != NULL || job_has_problem(JOB_CERTIFICATE);
+	bool reads_files = keys->issuer->jwks_file != NULL || job_has_problem(PROBLEM_CERTIFICATE);
 	int64_t every_ms = fault_number("oidc.refresh_ms", reads_files ? REFRESH_FILE_MS : REFRESH_MS);
 	OWN_KEY_SET set = { arena_new() };
 	struct err why = { 0 };
 	enum code rc;
 
 	set_failing(keys, true); /* in advance, because reading a file has no timeout */
-	job_expect(JOB_ISSUER_KEYS, buf_text(&keys->subject), STUCK_MS);
+	job_expect(PROBLEM_ISSUER_KEYS, buf_text(&keys->subject), STUCK_MS);
 	rc = read_keys(keys, &set, &why);
 	if (task_cancelled())
 		return;
@@ -216,7 +216,7 @@ static void refresh(struct oidc_keys *keys, int64_t *retry_ms)
 	keys->is_requested = false;
 	pthread_mutex_unlock(&keys->lock);
 	set_failing(keys, rc != CODE_OK);
-	job_report(JOB_ISSUER_KEYS, buf_text(&keys->subject), rc, why.text);
+	job_report(PROBLEM_ISSUER_KEYS, buf_text(&keys->subject), rc, why.text);
 	if (rc != CODE_OK && log_is_due(&keys->warned_ms, WARN_EVERY_MS))
 		log_warn("Cannot refresh the keys of an OIDC issuer; cached keys are used for at most 24 hours",
 			 KV("issuer", keys->issuer->name), KV("use", keys->use), KV("error", why.text));
@@ -284,11 +284,11 @@ void oidc_keys_stop(struct oidc_keys *keys)
 	if (keys->task != NULL)
 		task_cancel(keys->task);
 	metric_forget_labeled(FAILING_GAUGE, METRIC_LABELS({ "issuer", keys->issuer->name }, { "use", keys->use }));
-	job_forget(JOB_ISSUER_KEYS, buf_text(&keys->subject));
-	job_forget(JOB_ISSUER_RULES, buf_text(&keys->subject));
-	job_forget(JOB_ISSUER_TOKENS, buf_text(&keys->subject));
+	job_forget(PROBLEM_ISSUER_KEYS, buf_text(&keys->subject));
+	job_forget(PROBLEM_ISSUER_RULES, buf_text(&keys->subject));
+	job_forget(PROBLEM_ISSUER_KEY_UNKNOWN, buf_text(&keys->subject));
 	if (keys->issuer->ca_file != NULL)
-		job_forget(JOB_CERTIFICATE, keys->issuer->ca_file);
+		job_forget(PROBLEM_CERTIFICATE, keys->issuer->ca_file);
 }
 
 void oidc_keys_close(struct oidc_keys *keys)
@@ -390,12 +390,13 @@ enum code oidc_keys_verify(struct oidc_keys *keys, const struct jws *jws, bool *
 
 	*awaits_keys = found.awaits_keys;
 	if (keys->issuer->jwks_file != NULL && rc != CODE_UNAVAILABLE)
-		job_report(JOB_ISSUER_TOKENS, buf_text(&keys->subject), rc,
+		job_report(PROBLEM_ISSUER_KEY_UNKNOWN, buf_text(&keys->subject), rc,
 			   "jwks_file is outdated, or the tokens are forged");
 	return rc;
 }
 
 void oidc_keys_report_flaw(struct oidc_keys *keys, const char *flaw)
 {
-	job_report(JOB_ISSUER_RULES, buf_text(&keys->subject), flaw != NULL ? CODE_INVALID_ARGUMENT : CODE_OK, flaw);
+	job_report(PROBLEM_ISSUER_RULES, buf_text(&keys->subject), flaw != NULL ? CODE_INVALID_ARGUMENT : CODE_OK,
+		   flaw);
 }

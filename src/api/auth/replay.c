@@ -202,6 +202,7 @@ void replay_run(struct server *server, struct loop *loop)
 	const char *failed = "Cannot replay the agent renewals that were journaled while there was no leader; retrying";
 
 	replica_set_journal(server->replica, renewals_pending(server->renewals));
-	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "replay renewals", replay_if_led, server, LOOK_MS,
-					    AGAIN_MS, .message = failed, .fields = { KV("subsystem_name", "raft") } });
+	job_start(loop,
+		  &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "replay renewals", replay_if_led, server, LOOK_MS,
+				      AGAIN_MS, .message = failed, .fields = { KV("subsystem_name", "raft") } });
 }

@@ -153,8 +153,8 @@ enum code cluster_snapshot_save(struct call *call)
 	rc = offload(take, release, t);
 	if (rc != CODE_OK)
 		return err_set(call->err, CODE_UNAVAILABLE, "this node is stopping");
-	if (t->code != CODE_OK && job_has_problem(JOB_DATA_FILES) &&
-	    job_check(JOB_DATA_FILES, STATE_IS_DAMAGED, &(struct err){ 0 }) ==
+	if (t->code != CODE_OK && job_has_problem(PROBLEM_DATA_LOST) &&
+	    job_check(PROBLEM_DATA_LOST, STATE_IS_DAMAGED, &(struct err){ 0 }) ==
 		    CODE_OK) /* that reader exits on damage */
 		rescue(call, t);
 	rc = send_taken(call, t);

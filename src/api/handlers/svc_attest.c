@@ -111,7 +111,7 @@ static enum code check_params(struct call *call, const Pb__AttestAgentRequest *r
 static enum code report_result(const struct attestor *attestor, enum code rc, const struct err *err)
 {
 	if (!task_cancelled() && (rc == CODE_OK || rc == CODE_UNAVAILABLE || rc == CODE_INTERNAL || rc == CODE_UNKNOWN))
-		job_report(JOB_NODE_ATTESTOR, attestor->type, rc, err->text);
+		job_report(PROBLEM_ATTESTATION_FAILING, attestor->type, rc, err->text);
 	return rc;
 }
 

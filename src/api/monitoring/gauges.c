@@ -6,7 +6,6 @@
 #include "api/conn.h"
 #include "api/status/cluster_decode.h"
 #include "api/status/cluster_status.h"
-#include "api/status/strays.h"
 #include "authority/upstream_chain.h"
 #include "availability/availability.h"
 #include "backup/overview.h"
@@ -15,6 +14,7 @@
 #include "base/clock.h"
 #include "base/job.h"
 #include "base/metric.h"
+#include "base/problem.h"
 #include "ca/x509.h"
 #include "federation/health.h"
 #include "plugin_host/external.h"
@@ -431,7 +431,7 @@ static void fill_problems(struct server *server, struct reader *reader, struct a
 		struct exported_problem exported = { problem->code, problem->subject, "", problem->severity,
 						     problem->cause };
 
-		if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
+		if (problem_kind_of(problem->code) == PROBLEM_ORPHANED_AUTHORITY)
 			continue;
 		if (problem->n_members == 0)
 			job_export_problem(&exported);

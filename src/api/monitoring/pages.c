@@ -267,7 +267,7 @@ static void start_metrics(struct pages *pages, struct loop *loop)
 		 KV("subsystem_name", "telemetry"));
 	if (listen_for_metrics(pages, loop, &err) == CODE_OK)
 		return;
-	job_report(JOB_METRICS, "Prometheus", CODE_UNAVAILABLE, err.text);
+	job_report(PROBLEM_METRICS_FAILING, "Prometheus", CODE_UNAVAILABLE, err.text);
 	buf_printf(&text, "Prometheus listener stopped unexpectedly: %s", err.text);
 	log_warn(buf_text(&text), KV("subsystem_name", "telemetry"));
 }

@@ -13,9 +13,9 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/job.h"
+#include "base/pod_remedy.h"
 #include "base/string_list.h"
 #include "base/task.h"
-#include "kube/pod_remedy.h"
 #include "server/server.h"
 #include "store/agent_name.h"
 
@@ -315,7 +315,7 @@ void agent_census_start(struct api_loop *api)
 	struct census_job *job = xcalloc(1, sizeof *job);
 
 	job->api = api;
-	job_start(api->loop, &(struct job_plan){ JOB_MAINTENANCE, "count the agents", census_step, job,
+	job_start(api->loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "count the agents", census_step, job,
 						 .done = census_done, .pause_ms = census_pause_ms });
 }
 
@@ -342,7 +342,7 @@ static bool is_unusual(const struct agent_census *census)
 void agent_census_report(struct agent_census census, struct arena *arena, Pb__ClusterStatus *status)
 {
 	struct cluster_problem problem = {
-		.code = "agents_missing",
+		.kind = PROBLEM_AGENTS_MISSING,
 		.degrades = census.missing > 0 && 10 * census.missing >= 9 * census.expected,
 	};
 	const char *check = pod_remedy(

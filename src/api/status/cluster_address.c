@@ -39,7 +39,7 @@ void cluster_add_lost_address(struct call *call, Pb__ClusterStatus *status)
 {
 	const struct config *config = call->server->config;
 	const char *advertised = config->cluster.advertise;
-	struct cluster_problem problem = { "address_lost", status->node, .degrades = true };
+	struct cluster_problem problem = { PROBLEM_ADDRESS_LOST, status->node };
 	struct interfaces own = { call->arena };
 	OWN_BUF present = { 0 };
 

@@ -6,7 +6,6 @@
 #include "api/status/cluster_problems.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
-#include "kube/pod_remedy.h"
 #include "raft/autopilot.h"
 #include "raft/health_text.h"
 #include "raft/membership/membership.h"
@@ -25,7 +24,7 @@ static void add_waiting_learner(struct call *call, const struct replica_cluster 
 	const struct membership_state *state = cluster->membership;
 	const struct member_state *culprit = &state->members[learner->health_index];
 	unsigned failed = member_replicates(culprit) ? membership_failed_voters(state) : 0;
-	struct cluster_problem problem = { .code = "learner_waiting", .member = learner->name };
+	struct cluster_problem problem = { .kind = PROBLEM_LEARNER_WAITING, .member = learner->name };
 	const char *cause = learner->refusal, *remedy;
 
 	if (failed != 0) {
@@ -56,18 +55,13 @@ static void add_zone_majority(struct call *call, const struct replica_cluster *c
 			in_zone += cluster->members[k].voter && strcmp(cluster->members[k].zone, zone) == 0;
 		if (zone[0] == '\0' || cluster->voters < 3 || in_zone <= cluster->voters / 2)
 			continue;
-		cluster_add_problem(
-			call->arena, status,
-			&(struct cluster_problem){
-				.code = "zone_majority",
-				.text = arena_printf(call->arena,
-						     "zone %s holds %u of %u voters, "
-						     "so the cluster loses its quorum if that zone fails",
-						     zone, in_zone, cluster->voters),
-				.remedy = cluster_write_remedy(
-					call->arena, status,
-					pod_remedy(REMEDY_ZONES, "Use at least three zones: add a member with `" NAME
-								 " cluster token -spare`.")) });
+		cluster_add_problem(call->arena, status,
+				    &(struct cluster_problem){
+					    .kind = PROBLEM_ZONE_MAJORITY,
+					    .text = arena_printf(call->arena,
+								 "zone %s holds %u of %u voters, "
+								 "so the cluster loses its quorum if that zone fails",
+								 zone, in_zone, cluster->voters) });
 		return;
 	}
 }
@@ -103,14 +97,11 @@ static void add_settings(struct call *call, Pb__ClusterStatus *status, const str
 	cluster_add_problem(
 		call->arena, status,
 		&(struct cluster_problem){
-			.code = "autopilot_settings_differ",
+			.kind = PROBLEM_AUTOPILOT_SETTINGS_DIFFER,
 			.member = member->name,
 			.other_member = reference->name,
 			.text = arena_printf(call->arena, "the autopilot settings of %s differ from those of %s: %s",
-					     member->name, reference->name, what),
-			.remedy = pod_remedy(
-				REMEDY_ROLLOUT,
-				"The leader's settings apply. Use the same autopilot {} block on every member.") });
+					     member->name, reference->name, what) });
 }
 
 static void add_paused(struct call *call, Pb__ClusterStatus *status, int64_t until_ms)
@@ -120,13 +111,10 @@ static void add_paused(struct call *call, Pb__ClusterStatus *status, int64_t unt
 	cluster_add_problem(
 		call->arena, status,
 		&(struct cluster_problem){
-			.code = "autopilot_paused",
+			.kind = PROBLEM_AUTOPILOT_PAUSED,
 			.text = arena_printf(call->arena,
 					     "the autopilot is paused until %s, so failed voters are not replaced",
-					     go_time_rfc3339(until_ms / 1000, until)),
-			.remedy = cluster_write_remedy(call->arena, status,
-						       "When the planned work is done, run `" NAME
-						       " cluster autopilot resume`.") });
+					     go_time_rfc3339(until_ms / 1000, until)) });
 }
 
 void cluster_add_autopilot_problems(struct call *call, const struct replica_cluster *cluster, Pb__ClusterStatus *status)

@@ -25,7 +25,7 @@ static const char *backup_command(struct arena *arena, const char *name, const c
 static void check_block(struct arena *arena, Pb__ClusterStatus *status, const Pb__BackupState *block)
 {
 	bool failing = block->problem[0] != '\0';
-	struct cluster_problem problem = { .code = failing ? "backup_failing" : "backup_warning",
+	struct cluster_problem problem = { .kind = failing ? PROBLEM_BACKUP_FAILING : PROBLEM_BACKUP_WARNING,
 					   .subject = block->name };
 
 	/* An unreachable member has a problem of its own. */
@@ -59,7 +59,7 @@ static const char *retry_remedy(struct arena *arena, const Pb__BackupOverview *o
 static void check_age(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
 {
 	int64_t limit_s = OLD_AFTER_INTERVALS * group->interval_s;
-	struct cluster_problem problem = { .code = "backup_old", .subject = group->name };
+	struct cluster_problem problem = { .kind = PROBLEM_BACKUP_OLD, .subject = group->name };
 
 	if (group->newest == NULL) {
 		if (status->backups->now - group->started_at <= (limit_s < FIRST_BACKUP_S ? limit_s : FIRST_BACKUP_S))
@@ -80,7 +80,7 @@ static void check_age(struct arena *arena, Pb__ClusterStatus *status, const stru
 
 static void check_usable(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
 {
-	struct cluster_problem problem = { .code = "backup_unusable", .subject = group->name };
+	struct cluster_problem problem = { .kind = PROBLEM_BACKUP_UNUSABLE, .subject = group->name };
 	const Pb__BackupState *newest = group->newest;
 	const char *state = "contains no CA", *effect = "every agent needs a new bootstrap bundle";
 	char time[GO_TIME_MAX];
@@ -105,7 +105,9 @@ static void check_usable(struct arena *arena, Pb__ClusterStatus *status, const s
 /* Such backups succeed for years, so this degrades the cluster unless another backup can restore it. */
 static void check_keys(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
 {
-	struct cluster_problem problem = { .code = "backup_without_keys", .subject = group->name, .degrades = true };
+	struct cluster_problem problem = { .kind = PROBLEM_BACKUP_WITHOUT_KEYS,
+					   .subject = group->name,
+					   .degrades = true };
 	bool lacks_keys = false;
 
 	for (size_t i = 0; i < status->backups->n_blocks; i++) {
@@ -118,8 +120,6 @@ static void check_keys(struct arena *arena, Pb__ClusterStatus *status, const str
 				    "backup \"%s\" contains no CA keys, so it cannot restore the trust domain; after a "
 				    "restore, every agent needs a new bootstrap bundle",
 				    group->name);
-	problem.remedy = "Give the block recipients, leave include_keys on, and use KeyManager \"disk\". Or use an "
-			 "upstream CA. See docs/operate/backup-restore.md.";
 	if (lacks_keys)
 		cluster_add_problem(arena, status, &problem);
 }

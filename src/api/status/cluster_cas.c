@@ -50,7 +50,7 @@ static bool awaits_revocation(const Pb__Authority *authority, int64_t now_s)
 /* A prepared or an old authority alone is no sign of a manual rotation: the automatic rotation has them, too. */
 static void check_rotation(struct arena *arena, const Pb__Authorities *all, bool is_nested, Pb__ClusterStatus *status)
 {
-	struct cluster_problem problem = { .code = "rotation_unfinished" };
+	struct cluster_problem problem = { .kind = PROBLEM_ROTATION_UNFINISHED };
 	size_t remaining = 0, tainted = 0, old = 0, orphaned = 0;
 	char began[GO_TIME_MAX];
 
@@ -80,7 +80,6 @@ static void check_rotation(struct arena *arena, const Pb__Authorities *all, bool
 	} else {
 		return;
 	}
-	problem.remedy = cluster_write_remedy(arena, status, problem.remedy);
 	cluster_add_problem(arena, status, &problem);
 }
 

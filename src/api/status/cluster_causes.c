@@ -1,48 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A cause is at least as severe as its symptom, and the table has no cycle. So the most severe problem of a status
- * always leads to an alert of that severity. */
+/* A cause is at least as severe as its symptom, and the causes in base/problem_table.h have no cycle. So the most
+ * severe problem of a status always leads to an alert of that severity. */
 #include "api/status/cluster_causes.h"
 
-#include "base/severity.h"
+#include "api/status/cluster_problems.h"
 #include "base/string_list.h"
 #include "config/config.h"
 
 #include <string.h>
-
-enum scope {
-	SAME_MEMBERS, /* the cause names no member, or all members of the symptom */
-	SAME_SUBJECT,
-	LESS_SEVERE, /* and on the same members */
-};
-
-/* The first matching row counts. */
-static const struct rule {
-	const char *cause;
-	const char *symptoms; /* NULL: all codes */
-	enum scope scope;
-} rules[] = {
-	{ "data_lost", "key_file no_quorum" },
-	{ "data_lost", NULL, LESS_SEVERE },
-	{ "no_quorum", NULL, LESS_SEVERE },
-	{ "key_file", "next_start" },
-	{ "disk_low", "backup_failing log_failing maintenance_failing rotation_failing" },
-	{ "upstream_ca_expires", "ca_expires rotation_failing" },
-	{ "upstream_missing", "out_of_service" },
-	{ "ca_expires", "out_of_service rotation_failing" },
-	{ "plugin_down", "attestation_failing composer_failing feature_off next_start out_of_service "
-			 "publisher_failing rotation_failing signing_failing signing_stalled upstream_unreachable" },
-	{ "signing_failing", "maintenance_failing out_of_service rotation_failing signing_stalled" },
-	{ "signing_stalled", "maintenance_failing rotation_failing" },
-	{ "upstream_files_unusable", "next_start rotation_failing" },
-	{ "upstream_unreachable", "rotation_failing" },
-	{ "certificate", "feature_off next_start" },
-	{ "feature_off", "next_start" },
-	{ "reload_failed", "next_start" },
-	{ "unreachable", "learner_waiting settings_pending" },
-	{ "kubernetes_failing", "kubernetes_failing pod_certificates", LESS_SEVERE },
-	{ "backup_unusable", "backup_failing backup_old", SAME_SUBJECT },
-	{ "backup_old", "backup_failing", SAME_SUBJECT },
-};
 
 static bool covers_members(const Pb__ClusterProblem *cause, const Pb__ClusterProblem *symptom)
 {
@@ -57,28 +22,41 @@ static bool covers_members(const Pb__ClusterProblem *cause, const Pb__ClusterPro
 /* The problems of agents have causes on the agents' machines. */
 static bool is_of_agents(const Pb__ClusterProblem *problem)
 {
-	return strcmp(problem->subject, "agents") == 0;
+	return strcmp(problem->subject, AGENTS_SUBJECT) == 0;
 }
 
-static bool explains(const struct rule *rule, const Pb__ClusterProblem *cause, const Pb__ClusterProblem *symptom)
+static bool explains(const Pb__ClusterProblem *cause, const Pb__ClusterProblem *symptom, enum problem_scope scope)
 {
 	enum severity of_cause = severity_parse(cause->severity), of_symptom = severity_parse(symptom->severity);
 
-	if (strcmp(rule->cause, cause->code) != 0 || is_of_agents(cause) || is_of_agents(symptom) ||
-	    (rule->symptoms != NULL && !names_have(rule->symptoms, symptom->code)))
+	if (is_of_agents(cause) || is_of_agents(symptom) ||
+	    (scope == EXPLAINS_LESS_SEVERE ? of_cause <= of_symptom : of_cause < of_symptom))
 		return false;
-	if (rule->scope == LESS_SEVERE ? of_cause <= of_symptom : of_cause < of_symptom)
-		return false;
-	return rule->scope == SAME_SUBJECT ? strcmp(cause->subject, symptom->subject) == 0
-					   : covers_members(cause, symptom);
+	return scope == EXPLAINS_SAME_SUBJECT ? strcmp(cause->subject, symptom->subject) == 0
+					      : covers_members(cause, symptom);
+}
+
+static bool has_cause(const Pb__ClusterStatus *status, const Pb__ClusterProblem *symptom, enum problem_kind cause,
+		      enum problem_scope scope)
+{
+	for (size_t i = 0; i < status->n_problems; i++)
+		if (strcmp(status->problems[i]->code, problem_kinds[cause].code) == 0 &&
+		    explains(status->problems[i], symptom, scope))
+			return true;
+	return false;
 }
 
 static const char *cause_of(const Pb__ClusterStatus *status, const Pb__ClusterProblem *symptom)
 {
-	for (const struct rule *rule = rules; rule < rules + sizeof rules / sizeof *rules; rule++)
-		for (size_t i = 0; i < status->n_problems; i++)
-			if (explains(rule, status->problems[i], symptom))
-				return rule->cause;
+	const enum problem_kind *causes = problem_kinds[problem_kind_of(symptom->code)].causes;
+
+	for (enum problem_kind kind = 0; kind < PROBLEM_KINDS; kind++)
+		if (problem_kinds[kind].explains == EXPLAINS_ALL_LESS_SEVERE &&
+		    has_cause(status, symptom, kind, EXPLAINS_LESS_SEVERE))
+			return problem_kinds[kind].code;
+	for (size_t i = 0; i < PROBLEM_CAUSES_MAX && causes[i] != PROBLEM_UNKNOWN; i++)
+		if (has_cause(status, symptom, causes[i], problem_kinds[causes[i]].explains))
+			return problem_kinds[causes[i]].code;
 	return "";
 }
 

@@ -28,6 +28,4 @@ static inline bool member_is_present(const Pb__ClusterMember *member)
 	return member_state_of(member) != STATE_REMOVED;
 }
 
-#define PROBLEM_DRILL "drill" /* the code of the problem that lasts while the node is isolated for a drill */
-
 #endif

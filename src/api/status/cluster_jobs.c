@@ -4,8 +4,8 @@
 #include "api/agents/agent_problems.h"
 #include "api/agents/contact_table.h"
 #include "api/status/cluster_problems.h"
+#include "base/pod_remedy.h"
 #include "base/string_list.h"
-#include "kube/pod_remedy.h"
 #include "proto/job_problems.h"
 #include "raft/job_reports.h"
 #include "server/holder_table.h"
@@ -85,12 +85,12 @@ enum code cluster_jobs_start(struct server *server, struct loop *loop, struct er
 {
 	struct reporter reporter = { server->replica };
 
-	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "prune holders", prune_holders, NULL, PRUNE_MS,
+	job_start(loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "prune holders", prune_holders, NULL, PRUNE_MS,
 					    .waits_first = true });
 	if (!server->config->cluster.enabled)
 		return CODE_OK;
 	TRY(replica_reader(server->replica, &reporter.reader, err));
-	job_start(loop, &(struct job_plan){ JOB_MAINTENANCE, "report problems", update_report,
+	job_start(loop, &(struct job_plan){ PROBLEM_MAINTENANCE_FAILING, "report problems", update_report,
 					    xmemdup(&reporter, sizeof reporter), REPORT_MS, .done = reporter_free });
 	return CODE_OK;
 }
@@ -139,7 +139,7 @@ static const char *name_of(struct call *call, const char *agent_id)
 
 static bool is_data_loss(const Pb__JobProblem *problem)
 {
-	return problem->agents == 0 && job_kind_of(problem->code) == JOB_DATA_FILES;
+	return problem->agents == 0 && job_kind_of(problem->code) == PROBLEM_DATA_LOST;
 }
 
 static void count_copy(struct groups *groups, const struct replica_member *member, const Pb__JobProblems *report)
@@ -165,7 +165,7 @@ static const char *data_loss_remedy(const struct groups *groups)
 		       "run `" NAME " snapshot save FILE` there, and start the members that are down. If most voters "
 		       "have lost their data, stop all members, and run `" NAME " cluster recover` on one that has "
 		       "its data (docs/incidents/disaster-recovery.md#rescue-the-state-of-a-running-server).";
-	return job_kinds[JOB_DATA_FILES].remedy;
+	return problem_kinds[PROBLEM_DATA_LOST].remedy;
 }
 
 /* The remedy comes from this program's table, so that no agent can give an administrator a command to run. */
@@ -174,14 +174,11 @@ static void add_group(struct call *call, const struct groups *groups, const stru
 {
 	struct arena *arena = call->arena;
 	const Pb__JobProblem *example = group->example;
-	enum job_kind kind = job_kind_of(example->code);
 	struct cluster_problem problem = {
-		.code = kind < JOB_KINDS ? example->code : "newer_problem",
+		.kind = job_kind_of(example->code),
 		.text = example->text,
-		.remedy = kind < JOB_KINDS ? job_kinds[kind].remedy : "See the log of that node or agent.",
-		.degrades = kind < JOB_KINDS && job_kinds[kind].degrades && group->agents == 0,
 		.members = group->members,
-		.subject = group->agents > 0 ? "agents" : example->subject,
+		.subject = group->agents > 0 ? AGENTS_SUBJECT : example->subject,
 		.deadline_s = example->deadline,
 		.is_critical = example->critical && group->agents == 0,
 	};
@@ -189,7 +186,7 @@ static void add_group(struct call *call, const struct groups *groups, const stru
 	if (group->agents > 0 && call->caller->roles != NULL) /* the example can be outside the role's paths */
 		problem.text =
 			arena_printf(arena, "%" PRIu64 " of the agents reported %s; an administrator sees the details",
-				     group->agents, problem.code);
+				     group->agents, problem_kinds[problem.kind].code);
 	else if (group->agents > 1)
 		problem.text = arena_printf(arena, "%" PRIu64 " agents, such as %s, report: %s", group->agents,
 					    name_of(call, example->subject), example->text);

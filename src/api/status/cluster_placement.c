@@ -18,7 +18,7 @@ struct node_voters {
 static void add_shared_node(struct arena *arena, const struct replica_cluster *cluster, const struct node_voters *node,
 			    Pb__ClusterStatus *status)
 {
-	struct cluster_problem problem = { "shared_node", node->first->name, node->last->name };
+	struct cluster_problem problem = { PROBLEM_SHARED_NODE, node->first->name, node->last->name };
 
 	problem.text = arena_printf(
 		arena, "Kubernetes node %s runs %u of %u voters, so the cluster loses its quorum if that node fails",

@@ -6,12 +6,11 @@
 #include "authority/slots.h"
 #include "base/clock.h"
 #include "base/duration_text.h"
-#include "base/severity.h"
+#include "base/pod_remedy.h"
+#include "base/problem.h"
 #include "base/sort.h"
-#include "kube/pod_remedy.h"
 #include "proto/pb.h"
 #include "raft/capacity.h"
-#include "raft/health_text.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -39,16 +38,41 @@ static void insert_at(struct arena *arena, Pb__ClusterStatus *status, Pb__Cluste
 	status->n_problems++;
 }
 
+/* A write needs a quorum and a voter. */
+static const char *write_remedy(struct arena *arena, const Pb__ClusterStatus *status, const char *remedy)
+{
+	if (!status->quorum && status->n_members > 0) /* a single server has no members */
+		return "Restore the quorum first.";
+	for (size_t i = 0; i < status->n_members; i++)
+		if (member_role_of(status->members[i]) == CLUSTER_SIGNER &&
+		    strcmp(status->members[i]->name, status->node) == 0)
+			return arena_printf(arena, "%s This node is a signer, so do that on a voter.", remedy);
+	return remedy;
+}
+
+static bool degrades(const struct cluster_problem *problem)
+{
+	return problem->degrades ||
+	       (problem_kinds[problem->kind].degrades && strcmp(problem->subject ?: "", AGENTS_SUBJECT) != 0);
+}
+
+static enum severity severity_of(const struct cluster_problem *problem)
+{
+	return problem_severity(problem->kind, degrades(problem), problem->is_critical);
+}
+
 static void insert_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem,
 			   size_t at)
 {
 	Pb__ClusterProblem *out = pb_new(&pb__cluster_problem__descriptor, arena);
 
-	out->code = problem->code;
+	out->code = problem_kinds[problem->kind].code;
 	out->text = problem->text;
-	out->remedy = problem->remedy;
-	out->degrades = problem->degrades;
-	out->severity = severity_name(severity_of(problem->code, problem->degrades, problem->is_critical));
+	out->remedy = problem->remedy ?: problem_remedy(problem->kind);
+	if (problem_kinds[problem->kind].remedy_writes)
+		out->remedy = write_remedy(arena, status, out->remedy);
+	out->degrades = degrades(problem);
+	out->severity = severity_name(severity_of(problem));
 	out->subject = problem->subject ?: "";
 	out->deadline = problem->deadline_s;
 	out->n_members = problem->members.n;
@@ -62,9 +86,9 @@ static void insert_problem(struct arena *arena, Pb__ClusterStatus *status, const
 
 static bool comes_before(const struct cluster_problem *problem, const Pb__ClusterProblem *other)
 {
-	if (problem->degrades != other->degrades)
-		return problem->degrades;
-	return severity_of(problem->code, problem->degrades, problem->is_critical) > severity_parse(other->severity);
+	if (degrades(problem) != other->degrades)
+		return degrades(problem);
+	return severity_of(problem) > severity_parse(other->severity);
 }
 
 void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem)
@@ -84,10 +108,9 @@ void cluster_add_root_cause(struct arena *arena, Pb__ClusterStatus *status, cons
 void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status, const char *reason)
 {
 	const struct cluster_problem problem = {
-		.code = "out_of_service",
+		.kind = PROBLEM_OUT_OF_SERVICE,
 		.text = arena_printf(arena, "the server is unhealthy: %s", reason),
 		.remedy = "Check the server's log. The /ready endpoint of health_checks shows which check fails.",
-		.degrades = true,
 	};
 
 	cluster_add_problem(arena, status, &problem);
@@ -95,13 +118,10 @@ void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status
 
 void cluster_check_log(struct arena *arena, Pb__ClusterStatus *status, bool is_stalled, const char *failure)
 {
-	enum health_problem kind = is_stalled ? HEALTH_LOG_STALLED : HEALTH_LOG_FAILING;
 	const struct cluster_problem problem = {
-		.code = health_code(kind),
+		.kind = is_stalled ? PROBLEM_LOG_STALLED : PROBLEM_LOG_FAILING,
 		.text = arena_printf(arena, "the server cannot write its log: %s",
 				     is_stalled ? "the write is blocked" : failure),
-		.remedy = health_remedy(kind),
-		.degrades = true,
 	};
 
 	if (is_stalled || failure[0] != '\0')
@@ -114,14 +134,12 @@ void cluster_check_disk(struct arena *arena, Pb__ClusterStatus *status, const ch
 {
 	uint64_t needed_mb = LOGS_MB + ((uint64_t)MAX(state_bytes, 0) >> 20);
 	const struct cluster_problem problem = {
-		.code = "disk_low",
+		.kind = PROBLEM_DISK_LOW,
 		.member = member,
 		.text = arena_printf(arena,
 				     "%s has only %" PRIu64 " MiB of free disk space, and needs %" PRIu64
 				     " MiB for its logs and a snapshot",
 				     member ?: "the server", free_mb, needed_mb),
-		.remedy = pod_remedy(REMEDY_DISK,
-				     "Free up space on the volume that holds its data_dir, or enlarge the volume."),
 		.degrades = free_mb < DISK_FULL_MB,
 	};
 
@@ -135,7 +153,7 @@ void cluster_check_ca(struct arena *arena, Pb__ClusterStatus *status, const char
 	int64_t due_s = slot_activate_after_s(&(struct slot){ .issued_at_s = issued_s, .not_after_s = expires_s });
 	int64_t margin_s = MAX((expires_s - due_s) / LATE_PART, LATE_MIN_S), now_s = clock_wall_s();
 	struct cluster_problem problem = {
-		.code = "ca_expires",
+		.kind = PROBLEM_CA_EXPIRES,
 		.member = member,
 		.remedy = member != NULL ? "Check the member's log to see why its CA was not rotated."
 					 : "Check the server's log to see why its CA was not rotated.",
@@ -157,7 +175,7 @@ size_t cluster_count_problems(const Pb__ClusterStatus *status)
 	size_t n = 0;
 
 	for (size_t i = 0; i < status->n_problems; i++)
-		n += strcmp(status->problems[i]->code, ORPHANED_AUTHORITY) != 0;
+		n += problem_kind_of(status->problems[i]->code) != PROBLEM_ORPHANED_AUTHORITY;
 	return n;
 }
 
@@ -176,12 +194,10 @@ struct findings {
 	const Pb__ClusterMember *member; /* the one that the next problems concern, or NULL */
 };
 
-enum effect { ADVICE, DEGRADES }; /* on the verdict */
-
-__attribute__((format(printf, 5, 6))) static void add(const struct findings *findings, enum effect effect,
-						      const char *code, const char *remedy, const char *format, ...)
+__attribute__((format(printf, 3, 4))) static void add(const struct findings *findings, enum problem_kind kind,
+						      const char *format, ...)
 {
-	struct cluster_problem problem = { .code = code, .remedy = remedy, .degrades = effect == DEGRADES };
+	struct cluster_problem problem = { kind };
 	va_list args;
 
 	va_start(args, format);
@@ -219,11 +235,9 @@ static void check_state(const struct findings *findings)
 	if (is_named(findings->status, member->name))
 		return;
 	if (member_state_of(member) == STATE_UNREACHABLE)
-		add(findings, DEGRADES, health_code(HEALTH_UNREACHABLE), health_remedy(HEALTH_UNREACHABLE), "%s",
-		    cluster_unreachable_text(findings->arena, member));
+		add(findings, PROBLEM_UNREACHABLE, "%s", cluster_unreachable_text(findings->arena, member));
 	else if (member_state_of(member) == STATE_LAGGING)
-		add(findings, DEGRADES, health_code(HEALTH_LAGGING), health_remedy(HEALTH_LAGGING),
-		    "%s lags by %" PRIu64 " changes", member->name, member->lag);
+		add(findings, PROBLEM_LAGGING, "%s lags by %" PRIu64 " changes", member->name, member->lag);
 }
 
 static void check_ca(const struct findings *findings)
@@ -233,7 +247,7 @@ static void check_ca(const struct findings *findings)
 	cluster_check_ca(findings->arena, findings->status, member->name, member->x509_ca_issued_at,
 			 member->x509_ca_expires_at);
 	if (member->x509_ca_issued_at > clock_wall_s() + SOON_S)
-		add(findings, DEGRADES, "ca_not_yet_valid", "Correct the clocks. The member then rotates its CA.",
+		add(findings, PROBLEM_CA_NOT_YET_VALID,
 		    "the CA of %s is not valid yet: a clock was ahead when it was issued", member->name);
 }
 
@@ -257,29 +271,23 @@ static void check_member(const struct findings *findings)
 
 	check_state(findings);
 	if (member->former_peer_key[0] != '\0')
-		add(findings, ADVICE, "former_peer_key", "Repair the members that are down or lagging.",
+		add(findings, PROBLEM_FORMER_PEER_KEY,
 		    "the previous peer key of %s stays valid until every member has applied the new key", member->name);
 	if (member->asked[0] != '\0')
-		add(findings, ADVICE, "asked_for_leader",
-		    "If that member has a leader, this node is partitioned: check this node's peer connections.",
-		    "leader check at the API port of %s: %s", member->name, member->asked);
+		add(findings, PROBLEM_ASKED_FOR_LEADER, "leader check at the API port of %s: %s", member->name,
+		    member->asked);
 	if (!is_reachable(member))
 		return;
 	if (member->api_unreachable[0] != '\0')
-		add(findings, ADVICE, "api_unreachable",
-		    pod_remedy(REMEDY_NETWORK,
-			       "Check the member's api_advertise setting and the firewall rules for that port."),
-		    "%s is up, but this node cannot reach its API address %s (%s)", member->name, member->api_address,
-		    member->api_unreachable);
+		add(findings, PROBLEM_API_UNREACHABLE, "%s is up, but this node cannot reach its API address %s (%s)",
+		    member->name, member->api_address, member->api_unreachable);
 	check_ca(findings);
 	if (member->holds_back)
-		add(findings, ADVICE, "old_version",
-		    pod_remedy(REMEDY_ROLLOUT, "Upgrade the member. Newer features are unavailable until then."),
-		    "%s (version %s) does not support all features of the other members", member->name,
-		    member->version);
+		add(findings, PROBLEM_OLD_VERSION, "%s (version %s) does not support all features of the other members",
+		    member->name, member->version);
 	if (llabs(ahead_ms) > CLOCK_MS)
-		add(findings, DEGRADES, "clock_skew", "Check time synchronization (NTP) on that node.",
-		    "the clock of %s is %lld ms %s", member->name, llabs(ahead_ms), ahead_ms > 0 ? "ahead" : "behind");
+		add(findings, PROBLEM_CLOCK_SKEW, "the clock of %s is %lld ms %s", member->name, llabs(ahead_ms),
+		    ahead_ms > 0 ? "ahead" : "behind");
 }
 
 static bool has_mixed_versions(const Pb__ClusterStatus *status)
@@ -330,29 +338,17 @@ static void add_no_quorum(const struct findings *findings)
 {
 	Pb__ClusterStatus *status = findings->status;
 	struct cluster_problem problem = {
-		.code = "no_quorum",
+		.kind = PROBLEM_NO_QUORUM,
 		.text = arena_printf(findings->arena,
 				     "no quorum: writes are unavailable; this node can sign for another %" PRId64 " s",
 				     status->signing_budget_s),
 		.remedy = no_quorum_remedy(findings->arena, status),
-		.degrades = true,
 	};
 	size_t at = 0;
 
-	while (at < status->n_problems && strcmp(status->problems[at]->code, "data_lost") == 0)
+	while (at < status->n_problems && problem_kind_of(status->problems[at]->code) == PROBLEM_DATA_LOST)
 		at++;
 	insert_problem(findings->arena, status, &problem, at);
-}
-
-const char *cluster_write_remedy(struct arena *arena, const Pb__ClusterStatus *status, const char *remedy)
-{
-	if (!status->quorum && status->n_members > 0) /* a single server has no members */
-		return "Restore the quorum first.";
-	for (size_t i = 0; i < status->n_members; i++)
-		if (member_role_of(status->members[i]) == CLUSTER_SIGNER &&
-		    strcmp(status->members[i]->name, status->node) == 0)
-			return arena_printf(arena, "%s This node is a signer, so do that on a voter.", remedy);
-	return remedy;
 }
 
 void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_remove_voter)
@@ -365,9 +361,9 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_r
 	if (!status->quorum)
 		add_no_quorum(&findings);
 	if (status->differs[0] != '\0')
-		add(&findings, DEGRADES, "state_differs",
-		    cluster_write_remedy(arena, status, pod_remedy(REMEDY_TIE, divergence_remedy)), "%s",
-		    status->differs);
+		cluster_add_problem(arena, status,
+				    &(struct cluster_problem){ PROBLEM_STATE_DIFFERS, .text = status->differs,
+							       .remedy = pod_remedy(REMEDY_TIE, divergence_remedy) });
 	for (size_t i = 0; i < status->n_members; i++) {
 		findings.member = status->members[i];
 		if (member_state_of(findings.member) != STATE_REMOVED)
@@ -375,15 +371,9 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_r
 	}
 	findings.member = NULL;
 	if (status->voters == 2)
-		add(&findings, ADVICE, "two_voters",
-		    cluster_write_remedy(
-			    arena, status,
-			    pod_remedy(REMEDY_VOTERS, "Add a third member: run `" NAME " cluster token`.")),
-		    "a cluster of two voters cannot survive a failure");
+		add(&findings, PROBLEM_TWO_VOTERS, "a cluster of two voters cannot survive a failure");
 	if (has_mixed_versions(status))
-		add(&findings, ADVICE, "mixed_versions",
-		    pod_remedy(REMEDY_ROLLOUT, "Finish the upgrade (docs/operate/upgrade.md)."),
-		    "the members run different versions");
+		add(&findings, PROBLEM_MIXED_VERSIONS, "the members run different versions");
 	if (status->n_stray_authorities > 0)
 		insert_at(arena, status, strays_note(arena, status->stray_authorities, status->n_stray_authorities),
 			  status->n_problems);

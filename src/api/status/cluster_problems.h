@@ -4,6 +4,7 @@
 
 #include "api/status/cluster_decode.h"
 #include "base/arena.h"
+#include "base/problem.h"
 #include "config/config.h"
 
 #include <stdbool.h>
@@ -11,15 +12,17 @@
 /* The problems and the verdict of a ClusterStatus. Strings must live as long as the arena. */
 
 struct cluster_problem { /* see ClusterProblem in cluster.proto */
-	const char *code;
+	enum problem_kind kind;
 	const char *member, *other_member; /* either may be NULL */
-	const char *text, *remedy;         /* a remedy may have several lines */
-	bool degrades;
+	const char *text, *remedy;         /* a remedy may have several lines; NULL: that of the kind */
+	bool degrades;                     /* even if its kind does not always do so */
 	struct strings members; /* instead of the two above */
 	const char *subject;    /* may be NULL */
 	int64_t deadline_s;
-	bool is_critical; /* whatever its code; see base/severity.h */
+	bool is_critical; /* whatever its kind */
 };
+#define AGENTS_SUBJECT "agents" /* of the problems that agents report, which never degrade the cluster */
+
 /* Problems that degrade the cluster come first, and then the more severe ones. */
 void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
 /* For a problem that explains the others, and so comes first. */
@@ -38,8 +41,6 @@ size_t cluster_count_problems(const Pb__ClusterStatus *status); /* without notes
  * `may_remove_voter`: the leader would accept the removal of any one voter. */
 void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_remove_voter);
 
-/* For a remedy that is a write: returns the remedy only if the cluster has a quorum, and says where to run it. */
-const char *cluster_write_remedy(struct arena *arena, const Pb__ClusterStatus *status, const char *remedy);
 const char *cluster_unreachable_text(struct arena *arena, const Pb__ClusterMember *member);
 
 Pb__NodeCa *cluster_add_ca(struct arena *arena, Pb__ClusterStatus *status, const char *node); /* an empty one */

@@ -5,7 +5,6 @@
 
 #include "api/status/cluster_problems.h"
 #include "base/string_list.h"
-#include "kube/pod_remedy.h"
 #include "server/compared_settings.h"
 #include "server/settings_report.h"
 #include "store/shared_settings.h"
@@ -29,7 +28,7 @@ static void add_progress(const struct survey *survey, const char *name, const Pb
 	struct cluster_problem problem = { .member = survey->status->n_members > 0 ? progress->name : NULL };
 
 	if (!progress->applied) {
-		problem.code = "settings_pending";
+		problem.kind = PROBLEM_SETTINGS_PENDING;
 		problem.degrades = progress->failed;
 		problem.text =
 			arena_printf(arena, "%s has not applied the shared settings: %s", name, progress->reason);
@@ -39,16 +38,12 @@ static void add_progress(const struct survey *survey, const char *name, const Pb
 					 " history` shows them. Only after you have fixed the cause of a "
 					 "failed restart, repeat the last `" NAME " settings` command.";
 	} else if (progress->n_overridden > 0) {
-		problem.code = "settings_overridden";
+		problem.kind = PROBLEM_SETTINGS_OVERRIDDEN;
 		problem.text =
 			arena_printf(arena, "the configuration file of %s overrides the shared settings: %s", name,
 				     strings_join(arena, progress->overridden, progress->n_overridden, ", "));
-		problem.remedy =
-			pod_remedy(REMEDY_OVERRIDDEN,
-				   "To use the shared values, delete these settings from the file, and run `" NAME
-				   " restart` on that node.");
 	}
-	if (problem.code != NULL)
+	if (problem.text != NULL)
 		cluster_add_problem(arena, survey->status, &problem);
 }
 
@@ -82,31 +77,25 @@ static void add_differences(const struct survey *survey, const struct peer *peer
 {
 	struct arena *arena = survey->call->arena;
 	const char *keys = differences(survey, peer, oldest);
-	struct cluster_problem problem = { "settings_differ", peer->member->name, oldest->member->name };
+	struct cluster_problem problem = { PROBLEM_SETTINGS_DIFFER, peer->member->name, oldest->member->name };
 
 	if (keys == NULL)
 		return;
 	problem.text = arena_printf(arena, "the settings of %s differ from those of %s: %s", problem.member,
 				    problem.other_member, keys);
-	problem.remedy = cluster_write_remedy(
-		arena, survey->status,
-		pod_remedy(REMEDY_ROLLOUT, "Give the nodes the same files. Or run `" NAME
-					   " settings import` on the node whose configuration is "
-					   "right, which shares it. `" NAME " doctor` shows the values."));
 	cluster_add_problem(arena, survey->status, &problem);
 }
 
 static void compare_roots(const struct survey *survey, const struct peer *peer, const struct peer *oldest)
 {
 	const char *one = peer->report->upstream_roots, *two = oldest->report->upstream_roots;
-	struct cluster_problem problem = { "upstream_root_differs", peer->member->name, oldest->member->name };
+	struct cluster_problem problem = { PROBLEM_UPSTREAM_ROOT_DIFFERS, peer->member->name, oldest->member->name };
 
 	if (one[0] == '\0' || two[0] == '\0' || strcmp(one, two) == 0)
 		return;
 	problem.text = arena_printf(survey->call->arena,
 				    "the upstream CA files of %s have the root %s, but those of %s have %s",
 				    problem.member, one, problem.other_member, two);
-	problem.remedy = "Copy the same files to every node. Each node's next CA adds its root to the trust bundle.";
 	cluster_add_problem(survey->call->arena, survey->status, &problem);
 }
 
@@ -114,15 +103,13 @@ static void compare_roots(const struct survey *survey, const struct peer *peer, 
 static void compare_key_managers(const struct survey *survey, const struct peer *peer, const struct peer *oldest)
 {
 	const char *one = peer->report->key_manager, *two = oldest->report->key_manager;
-	struct cluster_problem problem = { "key_manager_differs", peer->member->name, oldest->member->name };
+	struct cluster_problem problem = { PROBLEM_KEY_MANAGER_DIFFERS, peer->member->name, oldest->member->name };
 
 	if (one[0] == '\0' || two[0] == '\0' || strcmp(one, two) == 0)
 		return;
 	problem.text = arena_printf(survey->call->arena,
 				    "%s keeps its CA keys in KeyManager \"%s\", but %s has the block KeyManager \"%s\"",
 				    problem.member, one, problem.other_member, two);
-	problem.remedy = "Unless that is intended, configure the same KeyManager on all nodes, one node at a time. "
-			 "Each node needs its own keys (docs/deploy/key-storage.md).";
 	cluster_add_problem(survey->call->arena, survey->status, &problem);
 }
 

@@ -172,8 +172,7 @@ static bool may_remove_any(const struct membership_state *state)
 static void add_health_problem(struct arena *arena, Pb__ClusterStatus *status, enum health_problem problem,
 			       struct cluster_problem about)
 {
-	about.code = health_code(problem);
-	about.degrades = true;
+	about.kind = health_kind(problem);
 	cluster_add_problem(arena, status, &about);
 }
 
@@ -203,7 +202,6 @@ static void add_health_problems(struct arena *arena, const struct replica_cluste
 			if (link->problem == HEALTH_OK)
 				continue;
 			about.text = health_link_text(link, about.member, about.other_member, arena);
-			about.remedy = health_remedy(link->problem);
 			about.subject = arena_printf(arena, "%s, %s", about.member, about.other_member);
 			add_health_problem(arena, status, link->problem, about);
 		}
@@ -254,8 +252,7 @@ static void check_disks(struct call *call, Pb__ClusterStatus *status)
  * such as `cluster remove` because of it. */
 static void add_drill(struct call *call, Pb__ClusterStatus *status)
 {
-	struct cluster_problem problem = { .code = PROBLEM_DRILL,
-					   .remedy = "Wait until then, or press Ctrl-C in the drill's command." };
+	struct cluster_problem problem = { PROBLEM_DRILL };
 	const char *victim = "all members off from each other";
 	struct isolation isolation;
 	char time[GO_TIME_MAX];
@@ -266,7 +263,7 @@ static void add_drill(struct call *call, Pb__ClusterStatus *status)
 		if (status->members[i]->id == isolation.member)
 			victim = arena_printf(call->arena, "%s off from the other members", status->members[i]->name);
 	for (size_t i = 0; i < status->n_problems; i++)
-		if (names_have("no_quorum unreachable out_of_service not_following", status->problems[i]->code))
+		if (problem_kinds[problem_kind_of(status->problems[i]->code)].drill_explains)
 			status->problems[i]->remedy = "Wait until the drill is over.";
 	problem.text = arena_printf(call->arena, "this is a drill: %s has cut %s until %s", isolation.author, victim,
 				    go_time_rfc3339(isolation.end_s, time));

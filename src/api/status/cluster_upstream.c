@@ -13,7 +13,7 @@
 static enum code check_node(struct call *call, struct view *view, const Pb__Bundle *bundle, const char *node_id,
 			    const char *name, Pb__ClusterStatus *status)
 {
-	struct cluster_problem problem = { .code = "upstream_ca_expires", .member = name };
+	struct cluster_problem problem = { .kind = PROBLEM_UPSTREAM_CA_EXPIRES, .member = name };
 	const Pb__Journal__X509Authority *ca;
 	int64_t now_s = call_now_s(call);
 	struct upstream_expiry expiry;
@@ -30,7 +30,7 @@ static enum code check_node(struct call *call, struct view *view, const Pb__Bund
 				    expiry.is_root ? "root" : "intermediate", name != NULL ? name : "this server",
 				    expiry.facts.not_after_s > now_s ? "expires" : "expired",
 				    go_time_rfc3339(expiry.facts.not_after_s, when), expiry.facts.subject_key_id);
-	problem.remedy = cluster_write_remedy(call->arena, status, upstream_expiry_remedy(&expiry));
+	problem.remedy = upstream_expiry_remedy(&expiry);
 	problem.degrades = expiry.is_urgent;
 	cluster_add_problem(call->arena, status, &problem);
 	return CODE_OK;
@@ -39,13 +39,12 @@ static enum code check_node(struct call *call, struct view *view, const Pb__Bund
 static void check_own_files(struct call *call, Pb__ClusterStatus *status)
 {
 	const struct upstream *upstream = call->server->config->upstream;
-	struct cluster_problem problem = { .code = "upstream_files_unusable", .degrades = true };
+	struct cluster_problem problem = { .kind = PROBLEM_UPSTREAM_FILES_UNUSABLE };
 
 	if (upstream == NULL || upstream->trouble == NULL)
 		return;
 	problem.member = status->node[0] != '\0' ? status->node : NULL;
 	problem.text = upstream->trouble(upstream->self, call->arena);
-	problem.remedy = "Correct the files, and run `" NAME " localauthority x509 prepare` on this node.";
 	if (problem.text != NULL)
 		cluster_add_problem(call->arena, status, &problem);
 }

@@ -5,6 +5,7 @@
 
 #include "authority/inventory.h"
 #include "base/gotime.h"
+#include "base/problem.h"
 #include "base/string_list.h"
 #include "proto/pb.h"
 
@@ -63,12 +64,11 @@ Pb__ClusterProblem *strays_note(struct arena *arena, Pb__StrayAuthority *const *
 		last_s = MAX(last_s, strays[i]->expires_at);
 	}
 	note->n_members = strings_sort_unique(note->members, n);
-	note->code = ORPHANED_AUTHORITY;
+	note->code = problem_kinds[PROBLEM_ORPHANED_AUTHORITY].code;
 	note->text = arena_printf(
 		arena, "former %s %s left %zu orphaned %s valid until %s", note->n_members == 1 ? "member" : "members",
 		strings_join(arena, note->members, note->n_members, ", "), n,
 		n == 1 ? "authority, which is" : "authorities, which are", go_time_rfc3339(last_s, when));
-	note->remedy = "No action is needed, unless a disk or its keys were stolen "
-		       "(docs/operate/ca-rotation.md#revoke-the-keys-of-a-former-member).";
+	note->remedy = problem_remedy(PROBLEM_ORPHANED_AUTHORITY);
 	return note;
 }

@@ -14,7 +14,6 @@ static inline bool stray_is_revocable(const Pb__StrayAuthority *stray)
 	return stray->upstream_authority_id[0] == '\0' && !stray->published_upstream;
 }
 
-#define ORPHANED_AUTHORITY "orphaned_authority" /* the code of the note */
 /* One note for all of these authorities; `n` is at least 1. */
 Pb__ClusterProblem *strays_note(struct arena *arena, Pb__StrayAuthority *const *strays, size_t n);
 

@@ -110,7 +110,7 @@ void rotate_hand_over(struct rotation *r)
 	if (rc != CODE_OK)
 		log_warn("Cannot sign a CA handover; agents and partners that are absent may be unable to return",
 			 CA_MANAGER, KV("error", err.text));
-	job_report(JOB_MAINTENANCE, "sign the CA handovers", rc, err.text);
+	job_report(PROBLEM_MAINTENANCE_FAILING, "sign the CA handovers", rc, err.text);
 	if (n > 0 && rotate_propose_within(r, QUICK_CONFIRM_MS, commands, n, &err) != CODE_OK)
 		log_debug("Cannot store the CA handovers yet", CA_MANAGER, KV("error", err.text));
 }

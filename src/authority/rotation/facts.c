@@ -282,7 +282,7 @@ static void report_missing_upstream(struct rotation *r, const char *cause)
 	r->missing_upstream.len = 0;
 	if (cause != NULL)
 		buf_puts(&r->missing_upstream, cause);
-	job_report(JOB_UPSTREAM_MISSING, NULL, rotate_check_upstream_block(r, NULL), cause);
+	job_report(PROBLEM_UPSTREAM_MISSING, NULL, rotate_check_upstream_block(r, NULL), cause);
 	if (cause != NULL && !was_missing)
 		log_warn("This node creates no X509 CA while other members use an upstream CA", CA_MANAGER,
 			 KV("reason", cause));

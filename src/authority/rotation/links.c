@@ -148,5 +148,5 @@ void rotate_link(struct rotation *r)
 	}
 	if (rc != CODE_OK)
 		log_warn("Cannot link a revoked CA to its successor", CA_MANAGER, KV("error", err.text));
-	job_report(JOB_MAINTENANCE, "link a revoked CA for partners", rc, err.text);
+	job_report(PROBLEM_MAINTENANCE_FAILING, "link a revoked CA for partners", rc, err.text);
 }

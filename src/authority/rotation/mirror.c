@@ -461,5 +461,5 @@ void rotate_mirror(struct rotation *r)
 		warn_of_differences(&plan);
 	if (rc == CODE_OK && plan.unusable != NULL)
 		rc = err_set(&err, CODE_INVALID_ARGUMENT, "%s", plan.unusable);
-	job_report(JOB_MAINTENANCE, "apply the upstream bundle", rc, err.text);
+	job_report(PROBLEM_MAINTENANCE_FAILING, "apply the upstream bundle", rc, err.text);
 }

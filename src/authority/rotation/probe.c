@@ -123,7 +123,7 @@ static void report_error(void)
 	struct err err = { 0 };
 	enum code rc = sign_stall_error(AUTHORITY_X509, &err) ?: sign_stall_error(AUTHORITY_JWT, &err);
 
-	job_report(JOB_SIGNING, NULL, rc, err.text);
+	job_report(PROBLEM_SIGNING_FAILING, NULL, rc, err.text);
 }
 
 static void report_stalls(void *arg)
@@ -159,8 +159,8 @@ void rotate_start_probes(struct rotation *r)
 {
 	if (r->server->config->composers == NULL && !r->keys->ops->keeps_private)
 		return;
-	job_start(r->loop, &(struct job_plan){ JOB_SIGNING, NULL, test_keys, r->server, job_time_ms(TEST_MS),
-					       job_time_ms(RETEST_MS), .waits_first = true });
+	job_start(r->loop, &(struct job_plan){ PROBLEM_SIGNING_FAILING, NULL, test_keys, r->server,
+					       job_time_ms(TEST_MS), job_time_ms(RETEST_MS), .waits_first = true });
 	task_spawn(r->loop, "probe X.509 signing", probe_x509, r->server);
 	task_spawn(r->loop, "probe JWT signing", probe_jwt, r->server);
 	task_spawn(r->loop, "report signing stalls", report_stalls, r);

@@ -193,9 +193,9 @@ void rotate_check_server_svid(struct rotation *r)
 	struct err err = { 0 };
 	enum code rc = server_svid_due(r) ? rotate_server_svid(r, &err) : CODE_OK;
 
-	job_report(JOB_MAINTENANCE, "renew the server's SVID", rc, err.text);
+	job_report(PROBLEM_MAINTENANCE_FAILING, "renew the server's SVID", rc, err.text);
 	if (rotate_svid_trust(r) < TRUST_TAINTED)
-		job_forget(JOB_MAINTENANCE, LEAVE_JOB);
+		job_forget(PROBLEM_MAINTENANCE_FAILING, LEAVE_JOB);
 	if (rc != CODE_OK)
 		log_error("Could not rotate server SVID", KV("subsystem_name", "svid_rotator"), KV("error", err.text));
 }
@@ -226,7 +226,7 @@ enum code rotate_replace_server_svid(struct rotation *r, enum trust trust, struc
 	rc = rotate_server_svid(r, err);
 	if (rc == CODE_OK && rotate_svid_trust(r) >= TRUST_TAINTED)
 		rc = err_set(err, CODE_UNAVAILABLE, "the new SVID has no trusted root either");
-	job_report(JOB_MAINTENANCE, LEAVE_JOB, rc, err->text);
+	job_report(PROBLEM_MAINTENANCE_FAILING, LEAVE_JOB, rc, err->text);
 	if (rc != CODE_OK) {
 		r->server_retry_ms = clock_mono_ms() + RETRY_MS;
 		log_error("Failed to rotate away from a tainted authority", CA_MANAGER, KV("error", err->text));

@@ -110,7 +110,7 @@ static enum code load_keys(struct rotation *r, struct err *err)
 
 	r->load_error = rc == CODE_OK ? (struct err){ 0 } : *err;
 	r->load_retry_ms = r->is_claimed ? 0 : clock_mono_ms() + CLAIM_AGAIN_MS;
-	job_report(JOB_SIGNING, LOAD_JOB, rc, err->text);
+	job_report(PROBLEM_SIGNING_FAILING, LOAD_JOB, rc, err->text);
 	return rc;
 }
 
@@ -187,7 +187,7 @@ static bool rotate_or_log(struct rotation *r, struct slots *slots, const char *f
 	if (rotate_reconcile(r, slots, (struct reconciliation){ .is_due = true }, &err) == CODE_OK)
 		return true;
 	if (atomic_fetch_add_explicit(&r->failures, 1, memory_order_relaxed) >= 2) /* an election fails two */
-		job_report(JOB_ROTATION, NULL, err.code, err.text);
+		job_report(PROBLEM_ROTATION_FAILING, NULL, err.code, err.text);
 	log_error(failure, KV("subsystem_name", "ca_manager"), KV("error", err.text));
 	return false;
 }
@@ -201,7 +201,7 @@ static void check_schedule(struct rotation *r)
 	if (x509_ok && jwt_ok && has_leader) /* without a leader, the step that fails was not tried */
 		atomic_store_explicit(&r->failures, 0, memory_order_relaxed);
 	if (rotation_failures(r) == 0)
-		job_forget(JOB_ROTATION, NULL);
+		job_forget(PROBLEM_ROTATION_FAILING, NULL);
 	rotate_report(r);
 }
 
@@ -327,7 +327,7 @@ static void run(void *arg)
 
 		for (size_t i = 0; i < n; i++)
 			next_ms = MIN(next_ms, timers[i].next_ms);
-		job_expect(JOB_MAINTENANCE, "rotate the CA", job_time_ms(HUNG_MS));
+		job_expect(PROBLEM_MAINTENANCE_FAILING, "rotate the CA", job_time_ms(HUNG_MS));
 		rc = task_wait(&r->wake, next_ms);
 		r->wake.done = false;
 		rotate_answer(r);

@@ -7,7 +7,7 @@
 #include "api/status/strays.h"
 #include "base/duration_text.h"
 #include "base/gotime.h"
-#include "base/severity.h"
+#include "base/problem.h"
 #include "cli/help.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/backup_print.h"
@@ -300,7 +300,7 @@ static void print_problems(const struct page *page)
 		const Pb__ClusterProblem *problem = status->problems[i];
 		bool is_critical = severity_parse(problem->severity) == SEVERITY_CRITICAL;
 
-		if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
+		if (problem_kind_of(problem->code) == PROBLEM_ORPHANED_AUTHORITY)
 			continue;
 		print_labeled(page->out, "Warning: ", problem->degrades || is_critical ? STYLE_BAD : STYLE_WARNING,
 			      plain_error(problem->text), STYLE_PLAIN);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` needs no cluster. */
 #include "api/status/cluster_problems.h"
-#include "api/status/strays.h"
+#include "base/problem.h"
 #include "base/string_list.h"
 #include "cmd/cluster/status_watch.h"
 #include "cmd/commands.h"
@@ -33,19 +33,35 @@ static enum code check_options(const struct status_options *options, struct err 
 	return CODE_OK;
 }
 
+/* Each value of -ignore is a list of codes. A misspelled code would only show once its problem occurs. */
+static enum code read_ignored(const struct strings *values, struct arena *arena, struct strings *codes, struct err *err)
+{
+	char *rest = arena_strdup(arena, strings_join(arena, values->items, values->n, ","));
+
+	for (const char *code; (code = strtok_r(rest, ", ", &rest)) != NULL;) {
+		if (strcmp(problem_kinds[problem_kind_of(code)].code, code) != 0)
+			return err_set(
+				err, CODE_INVALID_ARGUMENT,
+				"-ignore: no problem has the code \"%s\"; docs/reference/health.md lists the codes",
+				printable(code));
+		ARENA_PUSH(arena, codes->items, codes->n, code);
+	}
+	ARENA_PUSH(arena, codes->items, codes->n, problem_kinds[PROBLEM_ORPHANED_AUTHORITY].code);
+	return CODE_OK;
+}
+
 /* Lists the codes of the problems that make -strict fail. */
 static struct strings strict_failures(const Pb__ClusterStatus *status, const struct strings *ignored,
 				      struct arena *arena)
 {
-	char *skipped =
-		arena_printf(arena, ORPHANED_AUTHORITY " %s", strings_join(arena, ignored->items, ignored->n, " "));
 	struct strings codes = { 0 };
 
-	for (char *comma = strchr(skipped, ','); comma != NULL; comma = strchr(comma, ','))
-		*comma = ' ';
-	for (size_t i = 0; i < status->n_problems; i++)
-		if (!names_have(skipped, status->problems[i]->code) && !strings_have(&codes, status->problems[i]->code))
-			ARENA_PUSH(arena, codes.items, codes.n, status->problems[i]->code);
+	for (size_t i = 0; i < status->n_problems; i++) {
+		const char *code = status->problems[i]->code;
+
+		if (!strings_have(ignored, code) && !strings_have(&codes, code))
+			ARENA_PUSH(arena, codes.items, codes.n, code);
+	}
 	return codes;
 }
 
@@ -54,10 +70,11 @@ static enum code show(struct cli *cli, const struct status_options *options, sta
 {
 	enum status_detail detail = options->all ? STATUS_ALL : STATUS_USUAL;
 	struct status_report report;
-	struct strings failures;
+	struct strings ignored = { 0 }, failures;
 	OWN_BUF json = { 0 };
 
 	TRY(check_options(options, err));
+	TRY(read_ignored(&options->ignored, cli->arena, &ignored, err));
 	if (options->watch)
 		return status_watch(cli, collect, detail, options->interval_ns / MILLISECOND, err);
 	TRY(collect(cli, &report, err));
@@ -70,7 +87,7 @@ static enum code show(struct cli *cli, const struct status_options *options, sta
 	} else {
 		cluster_print_status(stdout, &report, detail);
 	}
-	failures = strict_failures(report.status, &options->ignored, cli->arena);
+	failures = strict_failures(report.status, &ignored, cli->arena);
 	if (options->strict && cluster_health_of(report.status) == CLUSTER_HEALTHY && failures.n > 0) {
 		cli->exit_code = EXIT_PROBLEMS;
 		return err_set(err, CODE_ABORTED, "health check failed: a problem needs attention (%s)",

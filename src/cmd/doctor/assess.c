@@ -2,14 +2,22 @@
 /* Runs the checks of checklist.c, groups equal findings of several members, and applies -skip. */
 #include "cmd/doctor/checklist.h"
 
-#include "api/status/strays.h"
+#include "base/problem.h"
 #include "base/string_list.h"
 
 #include <string.h>
 
+static bool claims(const struct checklist_item *item, enum problem_kind kind)
+{
+	return strcmp(problem_kinds[kind].doctor_item, item->name) == 0;
+}
+
 bool checklist_is_manual(const struct checklist_item *item)
 {
-	return item->problems == NULL && item->check_cluster == NULL && item->check_member == NULL;
+	for (enum problem_kind kind = 0; kind < PROBLEM_KINDS; kind++)
+		if (claims(item, kind))
+			return false;
+	return item->check_cluster == NULL && item->check_member == NULL;
 }
 
 static void add_name(struct arena *arena, struct strings *names, const char *name)
@@ -61,25 +69,13 @@ void assessment_add(struct assessment *assessment, enum result result, const cha
 
 /* --- the problems of `status` --- */
 
-static bool claims(const struct checklist_item *item, const char *code)
-{
-	if (strcmp(code, "settings_differ") == 0) /* the checks of the members find the same, with the values */
-		return false;
-	if (!names_have(item->problems, "*"))
-		return names_have(item->problems, code);
-	for (size_t i = 0; i < n_checklist; i++)
-		if (&checklist[i] != item && names_have(checklist[i].problems, code))
-			return false;
-	return true;
-}
-
 static void add_problem(struct assessment *assessment, const Pb__ClusterProblem *problem)
 {
 	struct doctor_finding finding = { problem->degrades ? RESULT_FAILURE : RESULT_WARNING, problem->code,
 					  problem->text, problem->remedy, .skipped = is_skipped(assessment, NULL) };
 	struct doctor_finding *added;
 
-	if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
+	if (problem_kind_of(problem->code) == PROBLEM_ORPHANED_AUTHORITY)
 		finding.result = RESULT_OK;
 	for (size_t i = 0; i < problem->n_members; i++)
 		finding.skipped |= is_skipped(assessment, problem->members[i]);
@@ -96,7 +92,7 @@ static void run_checks(struct assessment *assessment)
 	const struct checklist_item *item = assessment->item;
 
 	for (size_t i = 0; i < evidence->status->n_problems; i++)
-		if (claims(item, evidence->status->problems[i]->code))
+		if (claims(item, problem_kind_of(evidence->status->problems[i]->code)))
 			add_problem(assessment, evidence->status->problems[i]);
 	if (item->check_cluster != NULL)
 		item->check_cluster(assessment);

@@ -8,9 +8,9 @@
 #include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/limits.h"
+#include "base/pod_remedy.h"
 #include "base/string_list.h"
 #include "config/settings.h"
-#include "kube/pod_remedy.h"
 #include "preflight/plugin_version.h"
 
 #include <inttypes.h>
@@ -409,21 +409,18 @@ static void check_metrics(struct assessment *a, const Pb__NodeFacts *facts)
 
 /* clang-format off */
 const struct checklist_item checklist[] = {
-	{ "health", "The status reports no other problem", "reference/health.md#problems", "*" },
+	{ "health", "The status reports no other problem", "reference/health.md#problems" },
 	{ "reports", "Every member reports its settings", "incidents/troubleshooting.md#create-a-support-bundle",
 	  .check_cluster = check_reports },
-	{ "voters", "The cluster has three or five voters", "deploy/cluster.md", "two_voters", check_voters },
+	{ "voters", "The cluster has three or five voters", "deploy/cluster.md", .check_cluster = check_voters },
 	{ "failure-domains", "No machine or zone has too many voters", "operate/autopilot.md",
-	  "zone_majority shared_node", check_failure_domains },
-	{ "versions", "All members run the same version", "operate/upgrade.md",
-	  "mixed_versions old_version" },
+	  .check_cluster = check_failure_domains },
+	{ "versions", "All members run the same version", "operate/upgrade.md" },
 	{ "settings", "Shared settings are equal on all members", "operate/settings.md",
-	  "autopilot_settings_differ settings_overridden settings_pending upstream_root_differs key_manager_differs",
 	  .check_member = check_settings },
-	{ "resources", "The nodes have enough CPU, memory and disk", "deploy/sizing.md", "disk_low",
+	{ "resources", "The nodes have enough CPU, memory and disk", "deploy/sizing.md",
 	  .check_member = check_resources },
-	{ "clocks", "The members' clocks agree", "reference/health.md#other-problems-and-advice",
-	  "clock_skew ca_not_yet_valid" },
+	{ "clocks", "The members' clocks agree", "reference/health.md#other-problems-and-advice" },
 	{ "supervisor", "A supervisor restarts the server", "operate/service.md", .check_member = check_supervisor },
 	{ "first-start", "No file of the first start is left", "deploy/production-checklist.md#cluster",
 	  .check_member = check_first_start },
@@ -432,13 +429,11 @@ const struct checklist_item checklist[] = {
 	{ "known-members", "A second -bootstrap would be refused", "reference/server-config.md#cluster" },
 	{ "spare", "You have decided whether to keep a spare", "operate/autopilot.md" },
 
-	{ "upstream-ca", "The nodes use an upstream CA", "deploy/upstream-ca.md", "upstream_missing",
+	{ "upstream-ca", "The nodes use an upstream CA", "deploy/upstream-ca.md",
 	  .check_member = check_upstream },
-	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md",
-	  "ca_expires upstream_ca_expires upstream_files_unusable rotation_failing" },
+	{ "ca-expiry", "No CA is about to expire", "operate/ca-rotation.md" },
 	{ "key-manager", "The keys survive a restart", "deploy/key-storage.md", .check_member = check_key_manager },
 	{ "lifetimes", "The default SVID lifetimes fit the CA's lifetime", "reference/server-config.md#server",
-	  "approval_missing",
 	  .check_member = check_lifetimes },
 	{ "root-key", "The root key is offline, in two places", "deploy/upstream-ca.md" },
 	{ "max-staleness", "max_staleness and fail_closed fit your needs", "architecture.md#without-quorum" },
@@ -464,7 +459,6 @@ const struct checklist_item checklist[] = {
 	{ "agent-bootstrap", "No agent uses insecure_bootstrap", "deploy/agent.md" },
 
 	{ "backups", "Backups are scheduled, recent and usable", "operate/backup-restore.md#schedule-backups",
-	  "backup_failing backup_warning backup_old backup_unusable backup_without_keys",
 	  .check_member = check_backups },
 	{ "backup-location", "Backups are not only on the data disk", "operate/backup-restore.md#schedule-backups",
 	  .check_member = check_backup_location },

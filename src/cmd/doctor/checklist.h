@@ -31,8 +31,7 @@ struct checklist_item {
 	const char *name;  /* scripts rely on it */
 	const char *title; /* what holds if the item is fulfilled */
 	const char *page;  /* in the manual */
-	/* A check has at least one of the next three. An item without any is for the operator to check. */
-	const char *problems; /* the codes of `status` that belong to it, separated by blanks; "*": all others */
+	/* An item without these, and without a problem in base/problem_table.h, is for the operator to check. */
 	void (*check_cluster)(struct assessment *assessment);
 	void (*check_member)(struct assessment *assessment, const Pb__NodeFacts *facts);
 };

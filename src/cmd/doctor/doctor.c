@@ -4,13 +4,13 @@
 #include "cmd/commands.h"
 
 #include "base/gotext.h"
+#include "base/pod_remedy.h"
 #include "cli/guess.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/status_report.h"
 #include "cmd/doctor/doctor.h"
 #include "cmd/doctor/report.h"
 #include "cmd/doctor/support_bundle.h"
-#include "kube/pod_remedy.h"
 #include "proto/pb.h"
 
 #include <string.h>

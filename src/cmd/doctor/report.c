@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/doctor/report.h"
 
+#include "base/pod_remedy.h"
 #include "base/string_list.h"
 #include "cli/cli.h"
 #include "cli/table.h"
 #include "cli/terminal.h"
-#include "kube/pod_remedy.h"
 
 #include <string.h>
 

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/duration_text.h"
+#include "base/problem.h"
 #include "base/string_list.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
@@ -86,7 +87,7 @@ enum code drill_check_isolation(struct drill *drill, bool is_confirmed, struct e
 static bool shows_drill(const Pb__ClusterStatus *status)
 {
 	for (size_t i = 0; i < status->n_problems; i++)
-		if (strcmp(status->problems[i]->code, PROBLEM_DRILL) == 0)
+		if (problem_kind_of(status->problems[i]->code) == PROBLEM_DRILL)
 			return true;
 	return false;
 }

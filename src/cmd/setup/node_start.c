@@ -4,6 +4,7 @@
 #include "api/status/cluster_decode.h"
 #include "base/file.h"
 #include "base/foreign_text.h"
+#include "base/problem.h"
 #include "base/string_list.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
@@ -408,10 +409,13 @@ void node_print_outcome(const struct node_plan *plan, const Pb__ClusterStatus *s
 			       printable(status->health));
 		printf("\n");
 		printf("Voters       : %u (survives %u)\n", (unsigned)status->voters, (unsigned)status->survives);
-		for (size_t i = 0; i < status->n_problems; i++)
-			if (strcmp(status->problems[i]->code, "two_voters") != 0 && /* the next step covers it */
-			    strcmp(status->problems[i]->code, "orphaned_authority") != 0)
+		for (size_t i = 0; i < status->n_problems; i++) {
+			enum problem_kind kind = problem_kind_of(status->problems[i]->code);
+
+			/* The next step covers two voters. */
+			if (kind != PROBLEM_TWO_VOTERS && kind != PROBLEM_ORPHANED_AUTHORITY)
 				printf("Warning: %s\n", printable(status->problems[i]->text));
+		}
 	}
 }
 

@@ -8,8 +8,8 @@
 #include "base/arena.h"
 #include "base/clock.h"
 #include "base/job.h"
+#include "base/pod_remedy.h"
 #include "base/rand.h"
-#include "kube/pod_remedy.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -116,7 +116,7 @@ void links_report_excluded(struct peer *peer)
 	snprintf(cause, sizeof cause, "the cluster was recovered without that node (%s), but it still runs",
 		 peer->row_address);
 	if (peer->excluded_ms == 0)
-		job_report(JOB_FORMER_MEMBER, peer->name, CODE_FAILED_PRECONDITION, cause);
+		job_report(PROBLEM_FORMER_MEMBER_RUNNING, peer->name, CODE_FAILED_PRECONDITION, cause);
 	peer->excluded_ms = clock_mono_ms();
 }
 
@@ -126,7 +126,7 @@ static void expire_excluded(struct peer *peer, int64_t now_ms)
 	if (peer->excluded_ms == 0 || now_ms - peer->excluded_ms < EXCLUDED_MS)
 		return;
 	peer->excluded_ms = 0;
-	job_forget(JOB_FORMER_MEMBER, peer->name);
+	job_forget(PROBLEM_FORMER_MEMBER_RUNNING, peer->name);
 }
 
 bool links_is_self(const struct peer *peer)

@@ -16,7 +16,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
-#include "kube/pod_remedy.h"
+#include "base/pod_remedy.h"
 
 #include <stdlib.h>
 #include <string.h>

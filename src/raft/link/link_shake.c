@@ -7,7 +7,7 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
-#include "kube/pod_remedy.h"
+#include "base/pod_remedy.h"
 #include "link.pb-c.h"
 #include "store/codec.h"
 

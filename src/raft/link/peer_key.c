@@ -10,10 +10,10 @@
 
 #include "base/arena.h"
 #include "base/file.h"
+#include "base/pod_remedy.h"
 #include "base/rand.h"
 #include "base/secret.h"
 #include "ca/key.h"
-#include "kube/pod_remedy.h"
 #include "net/tls.h"
 
 #include <openssl/ec.h>

@@ -265,14 +265,14 @@ static void await_linked(struct wal *wal)
 		errno = ENOENT;
 		if (closing)
 			wal_failed(wal_newest(wal)->path, "write");
-		job_report(JOB_DATA_FILES, "in the Raft log", CODE_DATA_LOSS,
+		job_report(PROBLEM_DATA_LOST, "in the Raft log", CODE_DATA_LOSS,
 			   "its newest file was deleted or replaced");
 		pthread_mutex_lock(&wal->lock);
 		cond_wait_until(&wal->wake, &wal->lock, cond_in(IDLE_MS));
 		closing = wal->closing;
 		pthread_mutex_unlock(&wal->lock);
 	}
-	job_report(JOB_DATA_FILES, "in the Raft log", CODE_OK, NULL);
+	job_report(PROBLEM_DATA_LOST, "in the Raft log", CODE_OK, NULL);
 }
 
 static void turn(struct wal *wal, struct wal_write *writes)

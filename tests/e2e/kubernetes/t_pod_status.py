@@ -80,11 +80,11 @@ def minority_left(w):
 def remedies(w):
     """Each remedy for pods has a text and a use, and names only Helm values and sections of the manual that exist."""
     root = pathlib.Path(ROOT)
-    table = re.sub(r'"\s+"', "", (root / "src/kube/pod_remedy.c").read_text())
-    names = set(re.findall(r"\tREMEDY_(\w+)", (root / "src/kube/pod_remedy.h").read_text()))
-    sources = "".join(path.read_text() for path in root.glob("src/**/*.c"))
+    table = re.sub(r'"\s+"', "", (root / "src/base/pod_remedy.c").read_text())
+    names = set(re.findall(r"\tREMEDY_(\w+)", (root / "src/base/pod_remedy.h").read_text()))
+    sources = "".join(path.read_text() for path in root.glob("src/**/*.[ch]"))
     same("the texts", set(re.findall(r"\[REMEDY_(\w+)", table)), names)
-    same("the uses", set(re.findall(r"pod_remedy\(\s*REMEDY_(\w+)", sources)), names)
+    same("the uses", set(re.findall(r"pod_remedy(?:\(\s*| = )REMEDY_(\w+)", sources)), names)
     same("advice that does not work in a pod", NOT_FOR_PODS.findall(table), [])
     for page, anchor in re.findall(r"(docs/\S+\.md)#?([\w-]*)", table):
         has(page, (root / page).read_text().lower(), "# " + anchor.replace("-", " "))

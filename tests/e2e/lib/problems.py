@@ -12,7 +12,11 @@ from plugins import PLUGIN, Plugin
 
 FAST = {} if os.environ.get("REAL_TIME") else {"TREFOIL_SET": "job.speed=25"}
 WAIT_S = 8 if FAST else 90
-CODES = re.findall(r'"(\w+)", JOB_', pathlib.Path(ROOT, "src/base/job_kinds.c").read_text())
+# code: its severity, and the text of its other columns
+TABLE = {code: (severity.lower(), rest) for code, severity, rest in re.findall(
+    r'(?ms)^PROBLEM\(\w+, "(\w+)", SEVERITY_(\w+),(.*?)\)$',
+    pathlib.Path(ROOT, "src/base/problem_table.h").read_text())}
+CODES = [code for code, (_, rest) in TABLE.items() if ".job = " in rest]
 
 
 def status(process):

@@ -14,7 +14,7 @@ from cluster import Cluster
 from console import Console
 from lib import ROOT, check, free_port, has, peer_tool, same, test, tool, until
 from plugin_faults import METRICS, page
-from problems import CODES, FAST, problems, shows, status
+from problems import FAST, TABLE, problems, shows, status
 from prometheus import PANELS
 
 HEALTH_PAGE = pathlib.Path(ROOT, "docs/reference/health.md").read_text()
@@ -171,20 +171,23 @@ def cluster(w):
     same("the cause", shows(first, "unreachable", second.name)["due_to"], "no_quorum")
 
 
+@test("problems-in-the-manual")
+def in_the_manual(w):
+    """The table and the manual list the same problems."""
+    heads = re.findall(r"(?m)^(?:- |\| )?((?:`\w+`,? ?)+)(?:[:|]|is advice)", HEALTH_PAGE.split("\n## Problems\n")[1])
+    listed = set(re.findall(r"`(\w+)`", " ".join(heads))) - {"advice", "warning", "critical"}
+    check(len(TABLE) > 90, "too few rows: %s" % list(TABLE))
+    same("codes without a row in the manual, and rows without a code", (TABLE.keys() - listed, listed - TABLE.keys()),
+         (set(), set()))
+
+
 @test("views-every-code", needs="promtool")
 def every_code(w):
-    """Each problem of the manual fires one alert of its severity. Advice and symptoms fire none."""
-    lists = dict(re.findall(r"static const char (\w+)\[\] =((?:\s*\".*\")+);",
-                            pathlib.Path(ROOT, "src/base/severity.c").read_text()))
-    advice, critical, escalating = (re.findall(r"\w+", lists[name])
-                                    for name in ("advice", "critical", "critical_if_degrading"))
-    codes = set(re.findall(r"`(\w+)`", " ".join(re.findall(r"(?m)^(?:- |\| )((?:`\w+`,? ?)+)", HEALTH_PAGE))))
-    codes = codes - {"healthy", "degraded"} | {*CODES, *advice, *critical, *escalating}
-    check(len(codes) > 70, "too few codes: %s" % codes)
+    """Each problem of the table fires one alert of its severity. Advice and symptoms fire none."""
+    escalating = [code for code, (_, rest) in TABLE.items() if "is_critical_if_degrading" in rest]
     escalating += ["federation", "pod_certificates", "maintenance_failing"]
     cases = []
-    for code in sorted(codes):
-        usual = "advice" if code in advice else "critical" if code in critical else "warning"
+    for code, (usual, _) in TABLE.items():
         for severity, cause in [(usual, ""), (usual, "other")] + [("critical", "")] * (code in escalating):
             if cause and code == "state_differs":  # nothing explains it
                 continue
@@ -207,4 +210,7 @@ def strict_ignore(w):
     has("the error", error, "(next_start)")
     s.cli("status", "-strict", "-ignore", "reload_failed,next_start")
     s.cli("status", "-strict", "-ignore", "next_start", "-ignore", "reload_failed")
+    code, _, error = s.cli("status", "-strict", "-ignore", "reload_failed,next-start", code=None)
+    same("a misspelled code", code, 1)
+    has("the error", error, 'no problem has the code "next-start"')
     has("without -strict", s.cli("status", "-ignore", "next_start", code=None)[2], "-ignore requires -strict")

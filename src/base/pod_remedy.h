@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef KUBE_POD_REMEDY_H
-#define KUBE_POD_REMEDY_H
+#ifndef BASE_POD_REMEDY_H
+#define BASE_POD_REMEDY_H
 
 /* The remedies of `status`, `doctor` and the log that differ for a server with a `kubernetes` block. Its pod has no
  * shell, no systemd and no editable files, and it joins and leaves the cluster without commands. */
 enum pod_remedy {
+	NO_POD_REMEDY,
 	REMEDY_UNREACHABLE,
 	REMEDY_LOST_MEMBER, /* only if the leader would accept the member's removal */
 	REMEDY_NO_QUORUM,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A text that leads to the deletion of a claim must state when that is safe. */
-#include "kube/pod_remedy.h"
+#include "base/pod_remedy.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -65,5 +65,5 @@ void pod_remedies_enable(void)
 
 const char *pod_remedy(enum pod_remedy remedy, const char *usual)
 {
-	return enabled ? texts[remedy] : usual;
+	return enabled && remedy != NO_POD_REMEDY ? texts[remedy] : usual;
 }
