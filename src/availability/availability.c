@@ -548,9 +548,11 @@ bool availability_others_are_led(const struct availability *self)
 	return self != NULL && machine_of(self).others_led;
 }
 
-const char *availability_asked(const struct availability *self, uint64_t member, struct arena *arena)
+const char *availability_asked(const struct availability *self, uint64_t member, struct arena *arena, bool *has_failed)
 {
-	return self == NULL || self->leader_poll == NULL ? NULL : leader_poll_result(self->leader_poll, member, arena);
+	return self == NULL || self->leader_poll == NULL
+		       ? NULL
+		       : leader_poll_result(self->leader_poll, member, arena, has_failed);
 }
 
 const char *availability_unreachable(const struct availability *self, uint64_t member, struct arena *arena)

@@ -91,7 +91,7 @@ void availability_stop(struct availability *self); /* on the loop: `port` is not
 /* Led, and a leader's round confirmed it as current: *ago_ms since that one began. */
 bool availability_is_led(const struct availability *self, int64_t *ago_ms);
 /* What another member said when this node, which hears no leader, asked it at its API port (V3); NULL: it was not asked. */
-const char *availability_asked(const struct availability *self, uint64_t member, struct arena *arena);
+const char *availability_asked(const struct availability *self, uint64_t member, struct arena *arena, bool *has_failed);
 /* Why this node cannot reach the API address of another member that is up and holds its port; NULL: nothing is known against it. */
 const char *availability_unreachable(const struct availability *self, uint64_t member, struct arena *arena);
 

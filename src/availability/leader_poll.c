@@ -25,6 +25,7 @@ enum {
 struct result {
 	uint64_t member;
 	bool logged;
+	bool has_failed; /* the member did not respond */
 	char text[MEMBER_PROBE_TEXT];
 };
 
@@ -74,7 +75,7 @@ static struct result *find_result(struct leader_poll *poll, uint64_t member)
 }
 
 /* Returns true if the result should be logged. */
-static bool store_result(struct leader_poll *poll, uint64_t member, const char *text)
+static bool store_result(struct leader_poll *poll, uint64_t member, const char *text, bool has_failed)
 {
 	struct result *result = find_result(poll, member);
 
@@ -83,7 +84,7 @@ static bool store_result(struct leader_poll *poll, uint64_t member, const char *
 	if (result == NULL || strcmp(result->text, text) != 0) {
 		pthread_mutex_lock(&poll->lock);
 		result = result != NULL ? result : &poll->results[poll->n++];
-		*result = (struct result){ .member = member };
+		*result = (struct result){ .member = member, .has_failed = has_failed };
 		snprintf(result->text, sizeof result->text, "%s", text);
 		pthread_mutex_unlock(&poll->lock);
 	}
@@ -101,6 +102,7 @@ static void ask_member(const struct probe *probe, const Pb__Bundle *bundle)
 	char text[MEMBER_PROBE_TEXT];
 	struct err err = { 0 };
 	Pb__ClusterLed *answer;
+	bool has_failed = false;
 
 	if (member_probe(poll->server, bundle, member->api_address, fault_number("others.answer_ms", TIMEOUT_MS),
 			 probe->arena, &answer, &err) == CODE_OK)
@@ -108,11 +110,13 @@ static void ask_member(const struct probe *probe, const Pb__Bundle *bundle)
 	else if (err.reason == REASON_UNVERIFIED) /* its CA may be newer than this node's state */
 		snprintf(text, sizeof text,
 			 "this node's trust bundle cannot verify its certificate, so its answer is ignored");
-	else
+	else {
 		err_shorten(text, sizeof text, err.text);
+		has_failed = true;
+	}
 	if (confirmed_ms > poll->confirmed_ms)
 		poll->confirmed_ms = confirmed_ms;
-	if (!task_cancelled() && store_result(poll, member->id, text))
+	if (!task_cancelled() && store_result(poll, member->id, text, has_failed))
 		LOG_(confirmed_ms > 0 ? LOG_WARN : LOG_INFO,
 		     "No contact with the leader; asked another member whether it has contact",
 		     KV("subsystem_name", "raft"), KV("member", member->name), KV("address", member->api_address),
@@ -195,13 +199,15 @@ int64_t leader_poll_confirmed_ms(const struct leader_poll *poll)
 	return poll->confirmed_ms;
 }
 
-const char *leader_poll_result(struct leader_poll *poll, uint64_t member, struct arena *arena)
+const char *leader_poll_result(struct leader_poll *poll, uint64_t member, struct arena *arena, bool *has_failed)
 {
 	const char *text = NULL;
 
 	pthread_mutex_lock(&poll->lock);
-	if (clock_mono_ms() - poll->requested_ms <= FORGET_MS && find_result(poll, member) != NULL)
+	if (clock_mono_ms() - poll->requested_ms <= FORGET_MS && find_result(poll, member) != NULL) {
 		text = arena_strdup(arena, find_result(poll, member)->text);
+		*has_failed = find_result(poll, member)->has_failed;
+	}
 	pthread_mutex_unlock(&poll->lock);
 	return text;
 }

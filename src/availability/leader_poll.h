@@ -18,7 +18,7 @@ void leader_poll_request(struct leader_poll *poll);
 int64_t leader_poll_confirmed_ms(const struct leader_poll *poll);
 
 /* From any thread: the member's last result as text, in the arena. NULL: it has not been asked lately. */
-const char *leader_poll_result(struct leader_poll *poll, uint64_t member, struct arena *arena);
+const char *leader_poll_result(struct leader_poll *poll, uint64_t member, struct arena *arena, bool *has_failed);
 
 /* Describes the response to a probe that was sent at `asked_ms`. Returns the local time at which a leader confirmed
  * that member, or 0 if the response does not count. */

@@ -269,7 +269,7 @@ static enum code match_change(struct history_scan *s, const struct query *q, str
 	*out = NULL;
 	s->work++;
 	TRY(snapshot_hide_token_in(s->db, column_text(q, CHANGE_AUTHOR), s->scratch, &by, err));
-	if (s->filter->caller[0] != '\0' && strcmp(s->filter->caller, by) != 0)
+	if (!path_matches(s->filter->caller, by))
 		return CODE_OK;
 	*out = pb_new(&pb__history_change__descriptor, arena);
 	(*out)->number = (uint64_t)column_int(q, CHANGE_NUMBER);

@@ -11,6 +11,7 @@
 #include "base/sort.h"
 #include "proto/pb.h"
 #include "raft/capacity.h"
+#include "raft/replica.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -273,7 +274,7 @@ static void check_member(const struct findings *findings)
 	if (member->former_peer_key[0] != '\0')
 		add(findings, PROBLEM_FORMER_PEER_KEY,
 		    "the previous peer key of %s stays valid until every member has applied the new key", member->name);
-	if (member->asked[0] != '\0')
+	if (member->asked[0] != '\0' && (!member->asked_in_vain || is_reachable(member)))
 		add(findings, PROBLEM_ASKED_FOR_LEADER, "leader check at the API port of %s: %s", member->name,
 		    member->asked);
 	if (!is_reachable(member))

@@ -305,12 +305,14 @@ static enum code describe_cluster(struct call *call, struct replica_cluster clus
 	for (size_t i = 0; i < cluster.n; i++) {
 		Pb__ClusterMember *member = cluster_describe_member(call, &cluster, &cluster.members[i]);
 		const char *asked, *why;
+		bool has_failed = false;
 
 		member->holds_back = !cluster.members[i].removed && cluster.members[i].features != known; /* V12 */
 		TRY(add_authorities(call, view, &cluster.members[i], out, member));
-		if (cluster.leader == 0 &&
-		    (asked = availability_asked(call->server->availability, member->id, call->arena)) != NULL)
+		if (cluster.leader == 0 && (asked = availability_asked(call->server->availability, member->id,
+								       call->arena, &has_failed)) != NULL)
 			member->asked = asked;
+		member->asked_in_vain = has_failed;
 		if (cluster.members[i].up &&
 		    (why = availability_unreachable(call->server->availability, member->id, call->arena)) != NULL)
 			member->api_unreachable = why;

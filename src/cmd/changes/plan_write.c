@@ -270,7 +270,7 @@ static enum code check_parts(struct check *c, struct err *err)
 	c->plan->parts = split(&c->order, c->arena, &parts);
 	index_by_name(c);
 	for (size_t i = 0; i < c->plan->parts; i++) {
-		if (i > 0)
+		if (i > 0 && c->cli->call == NULL)
 			terminal_progress("Checking part %zu of %zu", i + 1, c->plan->parts);
 		TRY(check_part(c, parts[i], err));
 	}
@@ -291,7 +291,7 @@ enum code plan_check(struct cli *cli, struct plan *plan, struct err *err)
 					 arena_printf(plan->arena, "it is larger than the limit of %d KiB for a write",
 						      PART_BYTES >> 10));
 	c.order = plan_order(plan, arena);
-	return BUSY("Checking the plan", check_parts(&c, err));
+	return cli->call != NULL ? check_parts(&c, err) : BUSY("Checking the plan", check_parts(&c, err));
 }
 
 enum code plan_skip_problems(struct cli *cli, struct plan *plan, struct err *err)

@@ -146,9 +146,12 @@ static void print_survey_count(const struct page *page)
 	const struct entry_survey *survey = page->report->survey;
 	enum terminal_style style = survey != NULL && survey->n_broken > 0 ? STYLE_WARNING : STYLE_PLAIN;
 
-	if (survey == NULL || (survey->n_broken == 0 && survey->incomplete == NULL))
+	if (survey == NULL || (survey->n_broken == 0 && survey->n_hidden == 0 && survey->incomplete == NULL))
 		return;
-	if (survey->incomplete == NULL)
+	if (survey->incomplete == NULL && survey->n_hidden > 0)
+		field(page, "Broken entries", style, "%zu; not checked: %zu whose parents your roles hide",
+		      survey->n_broken, survey->n_hidden);
+	else if (survey->incomplete == NULL)
 		field(page, "Broken entries", style, "%zu, see below", survey->n_broken);
 	else if (survey->n_checked == 0)
 		field(page, "Broken entries", style, "not checked: %s", survey->incomplete);

@@ -167,7 +167,8 @@ static struct entry_problem *find_problem(struct lookups *lookups, const struct 
 	void **slot;
 
 	if (explain_entry(lookups, entry_message(row, scratch), &step, &err) != CODE_OK) {
-		failed = (struct explain_step){ LINK_NOTE, .label = "not checked", .finding = plain_error(err.text) };
+		failed =
+			(struct explain_step){ LINK_UNKNOWN, .label = "not checked", .finding = plain_error(err.text) };
 		step = &failed;
 	}
 	if (step == NULL)
@@ -197,6 +198,10 @@ static void summarize(struct entry_checks *checks)
 
 		if (problem == NULL || problem->first != checks->entries->rows[i])
 			continue;
+		if (problem->link == LINK_UNKNOWN) {
+			checks->n_unchecked += problem->count;
+			continue;
+		}
 		*(problem->link == LINK_BROKEN ? &checks->n_broken : &checks->n_doubtful) += problem->count;
 		for (size_t k = CAUSES_SHOWN; k-- > 0 && is_worse(problem, checks->causes[k]);) {
 			if (k + 1 < CAUSES_SHOWN)

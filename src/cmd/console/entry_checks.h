@@ -7,7 +7,7 @@
 
 /* The results of explain_entry for all entries. Entries with the same finding and remedy share one problem. */
 struct entry_problem {
-	enum explain_link link;
+	enum explain_link link; /* LINK_UNKNOWN: the entries could not be checked */
 	const char *label, *finding, *remedy;
 	const struct row *first;
 	size_t count;
@@ -18,7 +18,7 @@ enum { CAUSES_SHOWN = 5 };
 struct entry_checks {
 	const struct listing *entries;
 	struct entry_problem **problems; /* for each row; NULL: none */
-	size_t n_broken, n_doubtful;
+	size_t n_broken, n_doubtful, n_unchecked;
 	const struct entry_problem *causes[CAUSES_SHOWN]; /* the worst problems first, and then NULL */
 };
 

@@ -84,8 +84,9 @@ static void put_domain(struct buf *out, const struct federated_domain *domain, c
 		   J_BOOL("has_bundle", domain->has_bundle), J_NUM("x509_authorities", domain->n_x509),
 		   J_NUM("jwt_authorities", domain->n_jwt));
 	if (refresh != NULL)
-		json_write(out, J_NUM("refreshed_ms", refresh->current_at), J_STR("state", refresh->state),
-			   J_STR("problem", refresh->problem), J_STR("remedy", refresh->remedy),
+		json_write(out, J_NUM("refreshed_ms", refresh->current_at), J_NUM("expires_at", refresh->expires_at),
+			   J_STR("state", refresh->state), J_STR("problem", refresh->problem),
+			   J_STR("remedy", refresh->remedy),
 			   J_IF(refresh->failed_at != 0, J_STR("error", refresh->error)));
 	json_write(out, J_END_OBJECT);
 }

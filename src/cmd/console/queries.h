@@ -17,7 +17,8 @@ struct console {
  * the URL. */
 typedef void query_fn(const struct console *console, const char *query, struct buf *out);
 
-/* Parameters: q (words that must all occur), filter, offset, path (of entries), and id (only that record). */
+/* Parameters: q (words that must all occur), filter, offset, and id (only that record). For entries also path and
+ * folder_offset. */
 query_fn query_entries, query_agents;
 
 /* The requests that call a server. Each appends the members of a JSON object. */

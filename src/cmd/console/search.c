@@ -15,7 +15,7 @@ struct search {
 	const char *words[WORDS_MAX];
 	size_t n_words;
 	const char *filter, *id, *path; /* "": none */
-	size_t offset;
+	size_t offset, folder_offset;
 };
 
 static void read_search(const char *query, struct arena *arena, struct search *out)
@@ -26,6 +26,7 @@ static void read_search(const char *query, struct arena *arena, struct search *o
 				.id = query_parameter(query, "id", arena),
 				.path = query_parameter(query, "path", arena) };
 	out->offset = strtoul(query_parameter(query, "offset", arena), NULL, 10);
+	out->folder_offset = strtoul(query_parameter(query, "folder_offset", arena), NULL, 10);
 	for (char *word = strtok_r(text, " \t", &rest); word != NULL && out->n_words < WORDS_MAX;
 	     word = strtok_r(NULL, " \t", &rest))
 		out->words[out->n_words++] = word;
@@ -131,7 +132,12 @@ static bool entry_passes(const struct row *row, const char *filter)
 	       (strcmp(filter, "federated") == 0 && count_federated(row) > 0);
 }
 
-static bool entry_matches(const struct row *row, bool has_problem, const struct search *search)
+static bool is_mistake(const struct entry_problem *problem)
+{
+	return problem != NULL && problem->link != LINK_UNKNOWN;
+}
+
+static bool entry_matches(const struct row *row, const struct entry_problem *problem, const struct search *search)
 {
 	if (search->id[0] != '\0')
 		return strcmp(row_text(row, ENTRY_ID), search->id) == 0;
@@ -140,7 +146,9 @@ static bool entry_matches(const struct row *row, bool has_problem, const struct 
 	for (size_t i = 0; i < search->n_words; i++)
 		if (!row_has_word(row, search->words[i]))
 			return false;
-	return strcmp(search->filter, "problem") == 0 ? has_problem : entry_passes(row, search->filter);
+	if (strcmp(search->filter, "unchecked") == 0)
+		return problem != NULL && !is_mistake(problem);
+	return strcmp(search->filter, "problem") == 0 ? is_mistake(problem) : entry_passes(row, search->filter);
 }
 
 static void put_problem(struct buf *out, const struct entry_problem *problem)
@@ -180,19 +188,21 @@ static void put_checks(struct buf *out, const struct entry_checks *checks)
 	}
 	json_write(out, J_END_ARRAY, J_BOOL("checked", checks != NULL));
 	if (checks != NULL)
-		json_write(out, J_NUM("broken", checks->n_broken), J_NUM("doubtful", checks->n_doubtful));
+		json_write(out, J_NUM("broken", checks->n_broken), J_NUM("doubtful", checks->n_doubtful),
+			   J_NUM("unchecked", checks->n_unchecked));
 }
 
 /* The matches in each path directly below the chosen one. The rows of such a path are adjacent. */
 struct folders {
 	const char *path; /* of the current folder, with `len` bytes */
 	size_t len, entries, problems, n;
+	size_t offset; /* of the first folder to write */
 	struct buf *out;
 };
 
 static void end_folder(struct folders *folders)
 {
-	if (folders->entries > 0 && folders->n++ < FOLDERS_SHOWN)
+	if (folders->entries > 0 && folders->n++ >= folders->offset && folders->n - folders->offset <= FOLDERS_SHOWN)
 		json_write_object(folders->out, J_STRN("path", folders->path, folders->len),
 				  J_NUM("entries", folders->entries), J_NUM("problems", folders->problems));
 	folders->entries = folders->problems = 0;
@@ -228,13 +238,14 @@ void query_entries(const struct console *console, const char *query, struct buf 
 	OWN_BUF rows = { 0 }, texts = { 0 }, summary = { 0 };
 	struct folders folders = { .out = &summary };
 	OWN_STRUCT(arena) arena = arena_new();
-	size_t matches = 0, token_aliases = 0;
+	size_t matches = 0, token_aliases = 0, matching_aliases = 0;
 	const struct entry_checks *checks;
 	const struct listing *listing;
 	struct search search;
 	bool lists_aliases;
 
 	read_search(query, arena, &search);
+	folders.offset = search.folder_offset;
 	lists_aliases = search.n_words > 0 || search.id[0] != '\0' || search.filter[0] != '\0';
 	feed_read(console->entries, &entries);
 	feed_read(console->agents, &agents);
@@ -252,10 +263,11 @@ void query_entries(const struct console *console, const char *query, struct buf 
 		/* Sorted rows are scattered in memory, and each row's texts follow it. */
 		for (size_t line = 0; line < 4 && i + PREFETCH_ROWS < listing->n; line++)
 			__builtin_prefetch((const char *)listing->rows[i + PREFETCH_ROWS] + 64 * line);
-		token_aliases += omitted;
-		if (omitted || !entry_matches(&row, problem != NULL, &search))
+		token_aliases += row.is_token_alias;
+		if (omitted || !entry_matches(&row, problem, &search))
 			continue;
-		count_in_folder(&folders, search.path, id_path(listing->rows[i]->texts), problem != NULL);
+		matching_aliases += row.is_token_alias;
+		count_in_folder(&folders, search.path, id_path(listing->rows[i]->texts), is_mistake(problem));
 		if (!is_on_page(&search, matches++))
 			continue;
 		parent = row_text(&row, ENTRY_PARENT_ID);
@@ -268,7 +280,9 @@ void query_entries(const struct console *console, const char *query, struct buf 
 		json_write(&rows, J_END_OBJECT);
 	}
 	end_folder(&folders);
-	json_write(&summary, J_END_ARRAY, J_NUM("folder_count", folders.n), J_NUM("token_aliases", token_aliases));
+	json_write(&summary, J_END_ARRAY, J_NUM("folder_count", folders.n), J_NUM("folder_offset", folders.offset),
+		   J_NUM("folder_page_size", FOLDERS_SHOWN), J_NUM("token_aliases", token_aliases),
+		   J_NUM("matching_token_aliases", matching_aliases));
 	put_checks(&summary, checks);
 	put_page(out, &entries, listing, &search, matches, &rows, &summary);
 	console_hide_tokens(console, out);
@@ -363,7 +377,7 @@ void query_agents(const struct console *console, const char *query, struct buf *
 	OWN_BUF rows = { 0 }, summary = { 0 };
 	struct search search;
 	struct agent *found;
-	size_t n = 0, unknown = 0;
+	size_t n = 0, unknown = 0, banned = 0;
 
 	read_search(query, arena, &search);
 	feed_read(console->agents, &agents);
@@ -381,11 +395,12 @@ void query_agents(const struct console *console, const char *query, struct buf *
 					   alias != NULL ? alias->texts : "", agent_contacts_find(known, id) };
 		found[n].state = agent_state(&found[n], known, now_s);
 		unknown += strcmp(found[n].state, "unknown") == 0;
+		banned += found[n].row->banned;
 		n += agent_matches(&found[n], &search);
 	}
 	qsort(found, n, sizeof *found, by_name);
 	for (size_t i = search.offset; i < n && is_on_page(&search, i); i++)
 		put_agent(&rows, &found[i]);
-	json_write(&summary, J_NUM("unknown", unknown));
+	json_write(&summary, J_NUM("unknown", unknown), J_NUM("banned", banned));
 	put_page(out, &agents, listing, &search, n, &rows, &summary);
 }

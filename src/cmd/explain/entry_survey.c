@@ -53,6 +53,7 @@ static enum code check_entries(struct lookups *lookups, const Pb__StateTotals *t
 		if (!entry_is_token_alias(listed.entries[i])) /* an unused token is no mistake */
 			TRY(explain_entry(lookups, listed.entries[i], &problem, err));
 		survey->n_checked++;
+		survey->n_hidden += problem != NULL && problem->link == LINK_UNKNOWN;
 		if (problem != NULL && problem->link == LINK_BROKEN)
 			count_broken(survey, listed.entries[i], *problem);
 	}

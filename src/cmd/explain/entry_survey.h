@@ -17,6 +17,7 @@ struct survey_cause {
 
 struct entry_survey {
 	size_t n_checked, n_broken;
+	size_t n_hidden; /* of n_checked: the caller's roles hide their parents */
 	struct survey_cause causes[SURVEY_CAUSES_MAX];
 	size_t n_causes;
 	const char *incomplete; /* why some of the caller's entries were not checked; NULL: all were */

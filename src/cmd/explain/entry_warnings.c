@@ -64,7 +64,7 @@ void entry_warnings_check(struct entry_warnings *warnings, const Pb__Entry *entr
 		return;
 	}
 	warn_of_template(&warnings->lookups, entry->spiffe_id->path);
-	if (problem != NULL && problem->part != EXPLAIN_WORKLOAD)
+	if (problem != NULL && problem->link != LINK_UNKNOWN && problem->part != EXPLAIN_WORKLOAD)
 		print_problem(warnings, entry, problem, effect_of(problem));
 	clashes = explain_clashes(&warnings->lookups, entry);
 	for (size_t i = 0; i < clashes->n_steps; i++)

@@ -248,6 +248,12 @@ enum code explain_entry(struct lookups *lookups, const Pb__Entry *entry, const s
 		steps[i].link = is_broken(&chain) ? LINK_BROKEN : LINK_NOTE;
 		*problem = arena_memdup(lookups->cli->arena, &steps[i], sizeof steps[i]);
 	}
+	for (size_t i = 0; i < chain.n && *problem == NULL; i++) {
+		if (steps[i].link != LINK_UNKNOWN)
+			continue;
+		steps[i].label = "not checked";
+		*problem = arena_memdup(lookups->cli->arena, &steps[i], sizeof steps[i]);
+	}
 	return CODE_OK;
 }
 

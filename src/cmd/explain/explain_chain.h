@@ -76,7 +76,8 @@ struct explanation {
 enum code explain(struct cli *cli, const struct explain_question *question, struct explanation *out, struct err *err);
 
 /* Says why an entry cannot work for any workload: *problem is a step with a label, which is LINK_BROKEN, or LINK_NOTE
- * for a doubt. NULL: the caller can see no problem. The entry need not be stored yet. */
+ * for a doubt. It is LINK_UNKNOWN if the caller's roles prevent the check. NULL: there is no problem. The entry need
+ * not be stored yet. */
 enum code explain_entry(struct lookups *lookups, const Pb__Entry *entry, const struct explain_step **problem,
 			struct err *err);
 

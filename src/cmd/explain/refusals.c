@@ -132,14 +132,15 @@ static int compare_selectors(const Pb__Selector *wanted, const Pb__Selector *hav
 {
 	size_t len = selector_kind_len(wanted);
 	const char *value = strrchr(wanted->value, ':') ?: "", *other = strrchr(have->value, ':') ?: "";
+	bool same_type = strcmp(wanted->type, have->type) == 0, same_value = strcmp(wanted->value, have->value) == 0;
 	struct guess guess = { value };
 
-	if (strcmp(wanted->type, have->type) != 0 || strncmp(wanted->value, have->value, len + 1) != 0)
-		return value[0] != '\0' && strcmp(value, other) == 0 ? SCORE_TYPO - 1 : 0;
-	if (strcmp(wanted->value, have->value) == 0)
+	if (same_type && same_value)
 		return SCORE_EQUAL;
-	if (is_swapped(wanted->value, have->value))
+	if (same_type ? is_swapped(wanted->value, have->value) : same_value && is_swapped(wanted->type, have->type))
 		return SCORE_SWAPPED;
+	if (!same_type || strncmp(wanted->value, have->value, len + 1) != 0)
+		return value[0] != '\0' && strcmp(value, other) == 0 ? SCORE_TYPO - 1 : 0;
 	if (value[0] != '\0' && !isdigit((unsigned char)value[1])) /* neighboring user IDs are no typos */
 		guess_offer(&guess, other);
 	return guess.best[0] != '\0' ? SCORE_TYPO : SCORE_SAME_KIND;
@@ -210,7 +211,9 @@ static const struct explain_step *problem_of(const struct search *s, const Pb__E
 	const struct explain_step *problem;
 	struct err ignored;
 
-	return explain_entry(s->lookups, entry, &problem, &ignored) == CODE_OK ? problem : NULL;
+	if (explain_entry(s->lookups, entry, &problem, &ignored) != CODE_OK || problem == NULL)
+		return NULL;
+	return problem->link != LINK_UNKNOWN ? problem : NULL;
 }
 
 static bool has_no_agent(const struct explain_step *problem)
@@ -325,10 +328,14 @@ static const char *corrected_selectors(const struct search *s, const Pb__Entry *
 static void describe_stored(const struct search *s, const Pb__Entry *entry)
 {
 	const struct explain_step *problem = problem_of(s, entry);
+	const char *flags = corrected_selectors(s, entry);
 	OWN_BUF differences = { 0 };
 
 	similarity(s, entry, &differences);
-	if (has_no_agent(problem) || (problem != NULL && is_at_agent(s, entry)))
+	if (problem != NULL && problem->part == EXPLAIN_ENTRY && is_at_agent(s, entry) && differences.len > 0 &&
+	    flags != NULL && explain_is_unused(s->lookups, entry))
+		conclude(s, problem->label, problem->finding, explain_edit_remedy(s->lookups, entry, flags));
+	else if (has_no_agent(problem) || (problem != NULL && is_at_agent(s, entry)))
 		conclude(s, problem->label, problem->finding, problem->remedy);
 	else if (!is_at_agent(s, entry))
 		conclude(s, "other parent",
@@ -339,7 +346,7 @@ static void describe_stored(const struct search *s, const Pb__Entry *entry)
 		conclude(s, "other selectors",
 			 arena_printf(s->arena, "the workload %s%s", buf_text(&differences),
 				      s->n_ties > 1 ? "; other entries are equally near" : ""),
-			 explain_edit_remedy(s->lookups, entry, corrected_selectors(s, entry)));
+			 explain_edit_remedy(s->lookups, entry, flags));
 	else
 		conclude(s, "matches now", "the entry matches, but the agent had not received it", NULL);
 }

@@ -55,7 +55,7 @@ def history(w):
          ([{"action": "deleted", "count": 150, "kind": "entries"}], "cleanup", True))
     same("the SPIFFE IDs of single entries", [change.get("spiffe_id") for change in changes[:16]],
          [ID + "/host", None, None] + [ID + "/shop/web"] * 13)
-    for query, n in (({"q": "web"}, 13), ({"q": ID + "/shop/web"}, 13), ({"q": "/shop/"}, 13), ({"q": "/shop"}, 0),
+    for query, n in (({"q": "web"}, 13), ({"q": ID + "/shop/web"}, 13), ({"q": "/shop/"}, 13), ({"q": "/shop"}, 13),
                      ({"q": ID + "/shop/"}, 13), ({"filter": "deletions"}, 1), ({"by": changes[0]["by"]}, 61),
                      ({"by": "nobody"}, 0), ({"period": 3600}, 61), ({"period": 2 ** 70}, 61)):
         same(query, len(pages(console, "changes", **query)), n)
@@ -102,7 +102,7 @@ def roles(w):
     has("the status", status["denied"], "the role 'team' lacks the permission 'cluster:read'")
     same("the entries", [row["id"] for row in console.data("entries")["rows"]], ["web"])
     row = console.data("entries", lambda page: page["checked"])["rows"][0]
-    same("an entry with a hidden parent", row.get("problem"), None)
+    same("an entry with a hidden parent", (row["problem"]["link"], row["problem"]["label"]), ("unknown", "not checked"))
     same("the user", status["user"], team.id)
     same("the changes", [row["name"] for row in console.data("changes")["rows"]], ["web"])
     for name in "agents", "connected", "authorities", "federation", "doctor", "refusals", "roles", "logins":

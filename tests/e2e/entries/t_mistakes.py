@@ -189,3 +189,17 @@ def report_limits(w):
     check(";id" not in remedy, "a workload's selector is in the remedy: " + remedy)
     agent.kill()
     refusals(s, 0)
+
+
+@test("mistakes-swapped-letters", slow=True)
+def swapped_letters(w):
+    """Two swapped letters in a selector's type or kind get a command, because the correction is certain."""
+    s = w.server().start()
+    agent = named_agent(w, s, "web1")
+    for name, selector in ("type", OWN_UID.replace("unix", "unxi")), ("kind", OWN_UID.replace("uid", "udi")):
+        create(s, name, "/host/web1", selector)
+        command = until("a command", lambda: ask(agent) == DENIED and re.search(
+            "`trefoil (entry edit -entryID %s .*?)`" % name, refusals(s, 1)[0]["remedy"]), 20)[1]
+        s.cli(*command.split())
+        served(agent, name)
+        s.cli("entry", "delete", "-entryID", name)

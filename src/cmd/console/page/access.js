@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Who the console's user is, and the cluster's roles and logins. An administrator has no role.
-import {getOnce} from "./api.js";
+import {pollAudited} from "./api.js";
 import {card, chips, clipped, empty, facts, h, link, prose, state, table, whenLoaded} from "./dom.js";
 import {relative} from "./format.js";
 import {guides} from "./guides.js";
@@ -32,8 +32,7 @@ function loginTable({logins}) {
 }
 
 export function accessView(context) {
-  // The audit log records these listings, so the page does not repeat them.
-  const logins = getOnce("logins", {}, context), roles = getOnce("roles", {}, context);
+  const logins = pollAudited("logins", {}, context), roles = pollAudited("roles", {}, context);
   const render = status => !status ? empty("Loading…") : [
     card("You", "", facts([["Name", status.user], ["Connected with", status.credentials],
       ["Roles", roleNames(status) || "None, so you have full admin rights"]])),

@@ -3,15 +3,16 @@
 import {queryText} from "./dom.js";
 
 const TOKEN_KEY = "trefoil-console-token";
+const AUDITED_REFRESH_MS = 30000, RETRY_MS = 5000, REST = 10;
 let token = "";
 
 // Moves the token out of the address bar, so that a copied link or a screenshot does not contain it. Unlike a cookie,
-// local storage belongs to this port alone.
-export function takeToken() {
+// local storage belongs to this port alone. `hash` replaces the token.
+export function takeToken(hash = "#/") {
   const given = /^#token=([0-9a-f]+)$/.exec(location.hash)?.[1];
   if (given) {
     token = given;
-    history.replaceState(null, "", "#/");
+    history.replaceState(null, "", hash);
   }
   try {
     if (given) localStorage.setItem(TOKEN_KEY, given);
@@ -63,9 +64,35 @@ export function pollAll(requests, {signal, redraw}) {
   return readings;
 }
 
-// Returns a reading that is empty until the answer arrives.
-export function getOnce(name, parameters, {signal, redraw}) {
-  const reading = {};
-  get(name, parameters, signal).then(answer => Object.assign(reading, answer)).then(redraw);
+const mayRecover = ({code, error}) => error && !["PermissionDenied", "InvalidArgument", "NotFound"].includes(code);
+
+// For a request that the audit log records. Repeats it after each recorded change, when `versionOf` returns another
+// value, and otherwise rarely. The returned reading is empty until the first answer. Its `refresh` asks again at once.
+export function pollAudited(name, parameters, {signal, redraw}, versionOf = () => "") {
+  let lastRecord, loadedVersion, loadedAt = 0, dataAt = 0;
+  const reading = {refresh: () => loadedVersion = undefined};
+
+  async function repeat() {
+    for (let first = true; !signal.aborted; first = false) {
+      const version = `${lastRecord} ${versionOf()}`, began = performance.now();
+      const isDue = version !== loadedVersion ||
+        began - loadedAt > (mayRecover(reading) ? RETRY_MS : AUDITED_REFRESH_MS);
+      if (isDue && (first || !document.hidden)) {
+        loadedVersion = version;
+        const {data, code, error, lost} = await get(name, parameters, signal);
+        if (signal.aborted) return;
+        loadedAt = performance.now();
+        if (data) dataAt = loadedAt;
+        if (data || code === "PermissionDenied") reading.data = data;
+        Object.assign(reading, {code, error: lost ? "the console did not answer" : error, age_ms: loadedAt - dataAt});
+        redraw();
+        await sleep(Math.min(REST * (loadedAt - began), RETRY_MS));
+      }
+      await sleep(150);
+    }
+  }
+
+  poll("history", {}, signal, ({data}) => lastRecord = data?.last_record ?? lastRecord);
+  repeat();
   return reading;
 }

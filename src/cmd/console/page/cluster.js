@@ -207,7 +207,8 @@ function federation(reading) {
       ["Refreshed", domain => relative(domain.refreshed_ms / 1000)],
       ["Bundle", domain => domain.has_bundle
         ? `${domain.x509_authorities} X.509, ${domain.jwt_authorities} JWT` : state("warn", "missing")],
-    ], domains, domain => domain.problem ? `${domain.problem}. ${domain.remedy}.` : domain.error)));
+      ["Last CA expires", domain => relative(domain.expires_at)],
+    ], domains, domain => domain.problem ? [`${domain.problem}. `, prose(domain.remedy)] : domain.error)));
 }
 
 function cas(reading) {

@@ -96,7 +96,7 @@ export function facts(pairs) {
 // `headingOf` gives one above a row.
 export function table(columns, rows, noteOf = () => null, headingOf = () => null) {
   const lines = (row, i) => [headingOf(row, i) && h("tr.group", h("td", {colspan: columns.length}, headingOf(row, i))),
-    h("tr", columns.map(([, cell, kind = ""]) => h(`td.${kind}`, cell(row)))),
+    h("tr", columns.map(([heading, cell, kind = ""]) => h(`td.${kind}`, {"data-heading": heading}, cell(row)))),
     noteOf(row) && h("tr", h("td.reason", {colspan: columns.length}, noteOf(row)))];
   return h("div.scroll", h("table",
     h("thead", h("tr", columns.map(([heading, , kind = ""]) => h(`th.${kind}`, heading)))),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Why an identity is or is not issued, drawn as a chain from each of its entries to the server.
-import {get} from "./api.js";
-import {card, empty, failure, h, href, link, prose, sentence} from "./dom.js";
+import {pollAudited} from "./api.js";
+import {card, empty, failure, h, href, link, prose, sentence, whenLoaded} from "./dom.js";
 import {capitalized, number, relative, spiffeId} from "./format.js";
 
 const PARTS = {entry: "Entry", parent: "Parent", alias: "Node alias", agent: "Agent", workload: "Workload",
@@ -76,15 +76,7 @@ export function explainView({parameters, signal, redraw}) {
     field("textarea", "selectors", "Workload selectors (optional, one per line)", "unix:uid:1000",
       parameters.getAll("selector").join("\n")),
     h("button", "Explain"));
-  let answer = null;
-
-  async function ask() {
-    answer = null;
-    const received = await get("explain", [...parameters], signal);
-    if (signal.aborted) return;
-    answer = received;
-    redraw();
-  }
+  const answer = parameters.get("id") && pollAudited("explain", [...parameters], {signal, redraw});
 
   form.addEventListener("submit", event => {
     const value = name => form.elements[name].value.trim();
@@ -92,18 +84,15 @@ export function explainView({parameters, signal, redraw}) {
       ...value("selectors").split("\n").map(line => ["selector", line.trim()])]);
     event.preventDefault();
     if (target !== location.hash) location.hash = target;
-    else if (parameters.get("id")) ask();
-    redraw();
+    else if (answer) answer.refresh();
   });
 
   function render() {
-    if (!parameters.get("id")) return empty("Enter a SPIFFE ID to see why it is or is not issued.");
-    if (answer === null) return empty("Checking…");
+    if (!answer) return empty("Enter a SPIFFE ID to see why it is or is not issued.");
+    if (answer.data) return whenLoaded(answer, result => explanation(result, parameters.has("selector")));
     if (answer.code === "PermissionDenied") return failure(answer);
-    if (!answer.data) return empty(`Cannot explain this identity: ${answer.error ?? "the console did not answer"}`);
-    return explanation(answer.data, parameters.has("selector"));
+    return empty(answer.error ? `Cannot explain this identity: ${answer.error}` : "Checking…");
   }
 
-  if (parameters.get("id")) ask();
   return {title: "Explain", controls: form, render};
 }

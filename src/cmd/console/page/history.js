@@ -7,7 +7,7 @@ import {count, duration, moment, number, relative, spiffeId, spiffePath, utc} fr
 const REST = 10, RETRY_MS = 3000, PERIOD_REFRESH_MS = 60000, RECENT = 5;
 const TONES = {created: "good", added: "good", updated: "info", started: "info"};
 const PERIODS = {3600: "Last hour", 86400: "Last 24 hours", 604800: "Last 7 days"};
-const SEARCH_HINT = "SPIFFE ID, /path/, entry ID or name";
+const SEARCH_HINT = "SPIFFE ID, /path, entry ID or name";
 
 // Requests one page, and again whenever the history changes. The returned object has the latest `status` and `page`.
 function follow(name, parameters, signal, redraw) {
@@ -130,7 +130,7 @@ function changeList(search, page, status) {
     ["What", summary, "text"],
     ["Note", noteText, "text"],
   ];
-  const none = isFiltered ? "No change matches these filters. The text fields need exact values."
+  const none = isFiltered ? "No change matches these filters. The text fields need whole names."
     : search.cursor ? "There are no older changes."
       : status.recording ? "No change has been recorded yet." : "The history is empty.";
   return [notRecording(status), card(isFiltered ? "Matching changes" : "Changes",
@@ -165,7 +165,8 @@ export function recentChanges({signal, redraw}) {
 const mayWrite = ({roles}) => roles.length === 0 ||
   roles.some(role => role.permissions.some(name => ["entries:write", "federation:write"].includes(name)));
 
-function undo(change, expired, caller) {
+function undo(change, {expired, undone}, caller) {
+  if (undone) return quiet("This change has been undone.");
   if (change.incomplete) return quiet("Some records of this change were pruned, so it cannot be undone.");
   if (!change.can_undo) return quiet("Only changes of entries, relationships and bundles can be undone.");
   if (expired) return quiet("An undo does not restore an entry that has expired.");
@@ -181,14 +182,14 @@ function record(row) {
     row.spiffe_id && row.action === "updated" && [" ", spiffeId(row.spiffe_id)]), fieldRows(row));
 }
 
-function changeDetails(search, {change, rows, next, total, expired}, caller) {
+function changeDetails(search, {change, rows, next, total, expired, undone}, caller) {
   return [
     card(`Change ${change.number}`, "", facts([
       ["Time", moment(change.time_ms / 1000)],
       ["By", author(change)],
       ["What", summary(change)],
       ["Note", noteText(change)],
-      ["Undo", undo(change, expired, caller)],
+      ["Undo", undo(change, {expired, undone}, caller)],
     ])),
     card(search.q ? "Matching records" : count(total, "record"),
       [search.q && link("change", {number: search.number}, `Show all ${number(total)}`),

@@ -46,7 +46,7 @@ export function entryHolders(id, {signal, redraw}) {
   }, REFRESH_MS);
   return () => card("Holders", "", whenLoaded(reading, list => [
     list.holders.filter(({problem}) => problem).map(({name, problem}) => finding("bad", "failing", name, problem, "")),
-    list.holders.length > 0 ? h("div.stacked", table(COLUMNS, list.holders)) : empty("No valid SVID is known."),
+    list.holders.length > 0 ? h("div.stacked.labeled", table(COLUMNS, list.holders)) : empty("No valid SVID is known."),
     h("p.note", "The servers began to watch ", relative(list.watching_since), ". ", list.gaps,
       list.more && prose(" `trefoil holders` lists further holders."))]));
 }

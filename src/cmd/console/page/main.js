@@ -34,6 +34,7 @@ const SLOW_MS = 3000, REQUEST_TIMEOUT_MS = 10000;
 
 const element = id => document.getElementById(id);
 let view, openedBy, leaveView = new AbortController();
+let wantedScroll = 0, shownHash = "#/";
 let reading = {}, status = null, statusTime = 0, access;
 
 // Returns {label, text} if the page does not show current data.
@@ -74,10 +75,13 @@ function redraw() {
       : state("quiet", "Connecting"));
   update(element("banner"), message && h("p", message));
   update(element("view"), (status || !problem) && view.render(status));
+  if (wantedScroll > 0) scrollTo(0, wantedScroll); // a view grows as its data arrives
+  if (scrollY >= wantedScroll - 1) wantedScroll = 0;
 }
 
 function navigate() {
-  takeToken();
+  takeToken(reading.lost === "token" ? shownHash : "#/");
+  shownHash = location.hash || "#/";
   const [, name = "", query = ""] = /^#\/([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
   const [open, tab] = VIEWS.get(name) ?? VIEWS.get("");
   // A form that submits is replaced, and its field must keep the focus for those who use the keyboard.
@@ -94,6 +98,7 @@ function navigate() {
   const fields = [...element("controls").querySelectorAll("[name]")];
   (fields.find(({name}) => name === field) ?? fields[0])?.focus();
   scrollTo(0, 0);
+  wantedScroll = history.state?.scroll ?? 0;
   redraw();
 }
 
@@ -127,6 +132,10 @@ async function watchStatus() {
   }
 }
 
+// The browser would restore the position before the view has its data.
+history.scrollRestoration = "manual";
+addEventListener("click", () => history.replaceState({scroll: scrollY}, ""), {capture: true});
+for (const event of ["wheel", "touchstart", "keydown"]) addEventListener(event, () => wantedScroll = 0);
 addEventListener("hashchange", navigate);
 navigate();
 watchStatus();

@@ -13,10 +13,12 @@ const SHOWN = 5, SELECTORS_SHOWN = 4;
 
 const entriesSummary = page => [number(page.total - page.token_aliases), !page.checked ? "not checked yet"
   : page.broken > 0 ? state("bad", `${number(page.broken)} cannot work`)
-    : page.doubtful > 0 ? state("warn", `${number(page.doubtful)} may not work`) : "no problem found"];
+    : page.doubtful > 0 ? state("warn", `${number(page.doubtful)} may not work`)
+      : page.unchecked > 0 ? `${number(page.unchecked)} could not be checked` : "no problem found"];
 const agentsSummary = page => [number(page.total),
   page.matches > 0 ? state("warn", `${number(page.matches)} offline`)
-    : page.unknown > 0 ? `${number(page.unknown)} in an unknown state` : "none is offline"];
+    : page.unknown > 0 ? `${number(page.unknown)} in an unknown state`
+      : page.banned > 0 ? state("bad", `${number(page.banned)} banned`) : "none is offline"];
 const refusalsSummary = ({total}) => [number(total), total > 0 ? state("warn", "got no identity") : "none is reported"];
 
 function countTile(label, reading, summarize, target) {
@@ -55,7 +57,8 @@ export function overviewView(context) {
     const {entries, agents, refusals, doctor} = readings;
     return !status ? empty("Loading…") : [
       needsAttention(status) && verdict(status),
-      h("div.tiles", countTile("Entries", entries, entriesSummary, "entries"),
+      h("div.tiles",
+        countTile(status.scoped ? "Entries in your paths" : "Entries", entries, entriesSummary, "entries"),
         countTile("Agents", agents, agentsSummary, "agents"),
         countTile("Refused workloads", refusals, refusalsSummary, "refused"), clusterTile(status)),
       // The cards come and go in one element, so that an open guide below them stays open.

@@ -9,7 +9,7 @@ import {entryHolders, entryUse, useState} from "./holders.js";
 import {agentRefusals} from "./refusals.js";
 
 const TYPING_PAUSE_MS = 120, SELECTORS_SHOWN = 3;
-const PROBLEM_TONES = {broken: "bad", note: "warn"};
+const PROBLEM_TONES = {broken: "bad", note: "warn", unknown: "quiet"};
 const AGENT_TONES = {connected: "good", disconnected: "warn", expired: "bad", banned: "bad", unknown: "quiet"};
 
 function someSelectors({selectors}) {
@@ -24,7 +24,9 @@ function entryTags(entry) {
 }
 
 const agentState = agent => state(AGENT_TONES[agent.state], agent.state);
-const entryState = ({problem, checked, use}) => problem && use !== "failing"
+// A workload that uses the entry proves what a check could not.
+const outweighs = (use, {link: kind}) => use === "failing" || use === "in use" && kind === "unknown";
+const entryState = ({problem, checked, use}) => problem && !outweighs(use, problem)
   ? state(PROBLEM_TONES[problem.link], problem.label) : checked && use ? useState(use) : quiet("–");
 export const entryProblem = (problem, subject) =>
   finding(PROBLEM_TONES[problem.link], problem.label, subject, problem.finding, problem.remedy);
@@ -32,17 +34,21 @@ export const entryProblem = (problem, subject) =>
 // --- paths ---
 
 const folderOf = entry => entry?.spiffe_id.replace(/^spiffe:\/\/[^/]*|[^/]*$/g, "");
-const pathLink = (search, path, ...text) => link("entries", {...search, offset: 0, path}, text);
+const pathLink = (search, path, ...text) => link("entries", {...search, offset: 0, folder_offset: 0, path}, text);
 
 // The way back to the root, and the paths directly below the chosen one.
 export function folders(search, page) {
-  const above = search.path?.match(/[^/]*\//g) ?? [], more = page.folder_count - page.folders.length;
-  return above.length + page.folders.length > 0 && h("div.folders",
+  const above = search.path?.match(/[^/]*\//g) ?? [];
+  const end = page.folder_offset + page.folders.length, more = page.folder_count - end;
+  const from = (offset, text) => link("entries", {...search, folder_offset: Math.max(0, offset)}, text);
+  return above.length + page.folder_count > 0 && h("div.folders",
     above.length > 0 && h("span.id", above.map((name, i) =>
       i === 0 ? [pathLink(search, "", "All paths"), " /"] : pathLink(search, above.slice(0, i + 1).join(""), name))),
+    page.folder_offset > 0 && from(Math.min(page.folder_offset, page.folder_count) - page.folder_page_size,
+      "Earlier paths"),
     page.folders.map(({path, entries, problems}) => pathLink(search, path, h("span.id", path), quiet(number(entries)),
       problems > 0 && tag("warn", count(problems, "problem")))),
-    more > 0 && quiet(`and ${number(more)} more`));
+    more > 0 && from(end, `and ${number(more)} more`));
 }
 
 // --- lists ---
@@ -52,8 +58,8 @@ const ENTRIES = {
   title: "Entries",
   one: "entry",
   hint: "Search SPIFFE IDs, parent IDs, selectors, DNS names, hints and entry IDs",
-  filters: {problem: "With problems", workload: "Workloads", alias: "Node aliases", admin: "Admin",
-    downstream: "Downstream", federated: "Federated"},
+  filters: {problem: "With problems", unchecked: "Not checked", workload: "Workloads", alias: "Node aliases",
+    admin: "Admin", downstream: "Downstream", federated: "Federated"},
   none: "There are no entries yet. Create one with `trefoil entry create`.",
   columns: [
     ["SPIFFE ID", entry => [link("entry", {id: entry.id}, spiffePath(entry.spiffe_id)), entryTags(entry)], "wide"],
@@ -99,17 +105,20 @@ function results(kind, search, page, status) {
   const listed = page.total - (page.token_aliases ?? 0), total = count(listed, kind.one, kind.name);
   const paths = kind === ENTRIES && folders(search, page);
   const heading = (row, i) => paths && folderOf(row) !== folderOf(page.rows[i - 1]) && h("span.id", folderOf(row));
-  if (listed === 0) {
+  const aliases = page.matching_token_aliases ?? 0, matches = page.matches - aliases;
+  const aliasCount = n => count(n, "alias of a join token", "aliases of join tokens");
+  if (listed === 0 && aliases === 0) {
     return card(kind.title, "", empty(status?.scoped ? `There is no ${kind.one}${withinRoles(status)}.` : prose(kind.none)));
   }
   if (page.rows.length === 0) {
     return card(total, "", paths, empty(page.matches === 0 ? `No ${kind.one} matches this search.`
       : link(kind.name, {...search, offset: 0}, "This page is past the end. Go to the first page.")));
   }
-  return card(page.matches === listed ? total : `${number(page.matches)} of ${total}`,
+  return card([matches !== listed && `${number(matches)} of `, total, aliases > 0 && `, and ${aliasCount(aliases)}`],
     pager(kind, search, page), paths, h("div.stacked", table(kind.columns, page.rows, undefined, heading)),
-    page.token_aliases > 0 && h("p.note", "Not listed: ", link("entries", {filter: "alias"},
-      count(page.token_aliases, "alias of a join token", "aliases of join tokens")), "."));
+    page.token_aliases > 0 && !search.q && !search.filter &&
+      h("p.note", "Not listed: ", link("entries", {filter: "alias"}, aliasCount(page.token_aliases)), "."),
+    status?.scoped && h("p.note", `This list has only the ${kind.name}${withinRoles(status)}.`));
 }
 
 function listView(kind, {parameters, signal, redraw}) {
@@ -120,8 +129,8 @@ function listView(kind, {parameters, signal, redraw}) {
   const withUse = kind === ENTRIES ? entryUse({signal, redraw}) : rows => rows;
   let reading, search, timer, polling = new AbortController();
 
-  function start(offset) {
-    search = {q: input.value, filter: select.value, path: parameters.get("path"), offset};
+  function start(offset, folderOffset) {
+    search = {q: input.value, filter: select.value, path: parameters.get("path"), offset, folder_offset: folderOffset};
     polling.abort();
     polling = new AbortController();
     poll(kind.name, search, polling.signal, received => {
@@ -133,8 +142,8 @@ function listView(kind, {parameters, signal, redraw}) {
   function changed() {
     clearTimeout(timer);
     timer = setTimeout(() => {
-      start(0);
-      history.replaceState(null, "", href(kind.name, search));
+      start(0, 0);
+      history.replaceState(history.state, "", href(kind.name, search));
     }, TYPING_PAUSE_MS);
   }
 
@@ -145,7 +154,7 @@ function listView(kind, {parameters, signal, redraw}) {
     clearTimeout(timer);
     polling.abort();
   });
-  start(parameters.get("offset"));
+  start(parameters.get("offset"), parameters.get("folder_offset"));
   return {
     title: kind.title,
     controls: h("div.controls", input, select),
@@ -212,7 +221,8 @@ function detailView(kind, details, {parameters, signal, redraw}) {
     reading = received;
     redraw();
   });
-  const related = id && (kind === ENTRIES ? entryHistory : agentRefusals)(id, signal, redraw);
+  const related = id && (kind === ENTRIES ? entryHistory : agentRefusals)(id, signal, redraw,
+    () => reading?.data?.rows[0]?.refused);
   const withUse = kind === ENTRIES ? entryUse({signal, redraw}) : rows => rows;
   const holders = id && kind === ENTRIES && entryHolders(id, {signal, redraw});
   const render = status => [

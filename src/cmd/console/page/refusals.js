@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The workloads that asked an agent for an identity and got none, each with the nearest entry.
-import {getOnce, pollAll} from "./api.js";
+import {pollAll, pollAudited} from "./api.js";
 import {card, chips, empty, finding, h, link, quiet, whenLoaded} from "./dom.js";
 import {agentName, count, number, relative, spiffePath} from "./format.js";
 
@@ -27,8 +27,8 @@ export function refusalsView(context) {
   return {title: "Refused workloads", render: () => refusalCard(readings.refusals)};
 }
 
-// Returns a function that renders one agent's refusals.
-export function agentRefusals(id, signal, redraw) {
-  const reading = getOnce("agent-refusals", {id}, {signal, redraw});
+// Returns a function that renders one agent's refusals. `refusedOf` returns their number in the agent's report.
+export function agentRefusals(id, signal, redraw, refusedOf) {
+  const reading = pollAudited("agent-refusals", {id}, {signal, redraw}, refusedOf);
   return () => refusalCard(reading);
 }
