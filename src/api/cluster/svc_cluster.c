@@ -146,15 +146,15 @@ enum code cluster_remove(struct call *call, const void *request, void *reply)
 	return remove_member(call, in->name, in->id, reply);
 }
 
-/* A balancer can send each call of one command to another member. */
+/* A load balancer can send each call of one command to another member. */
 enum code cluster_leave(struct call *call, const void *request, void *reply)
 {
 	const char *own = call->server->config->cluster.name, *name = ((const Pb__ClusterLeaveRequest *)request)->name;
 
 	if (name[0] != '\0' && call->server->config->cluster.enabled && strcmp(name, own) != 0)
 		return err_set(call->err, CODE_FAILED_PRECONDITION,
-			       "the call has reached '%s' instead of the named member; nothing was changed. Use `" NAME
-			       " cluster remove`",
+			       "the call has reached '%s' instead of the named member; nothing was changed. "
+			       "Run the command on that member",
 			       own);
 	return remove_member(call, own, 0, reply);
 }

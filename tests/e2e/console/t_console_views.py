@@ -190,5 +190,7 @@ def federation(w):
         browser.shows("Last CA expires", "failing", "in 23 h", within=".columns")
         browser.shows("trefoil federation", "Copy", within=".columns .reason .command")
         check("`" not in browser.text(".columns"), "the remedy has raw backticks")
+        same("tables that are cut off", browser.evaluate(
+            "[...document.querySelectorAll('.columns .scroll')].filter(e => e.scrollWidth > e.clientWidth).length"), 0)
         browser.resize(1280, 1100)
         save(browser, "federation")

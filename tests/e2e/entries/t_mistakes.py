@@ -202,4 +202,4 @@ def swapped_letters(w):
             "`trefoil (entry edit -entryID %s .*?)`" % name, refusals(s, 1)[0]["remedy"]), 20)[1]
         s.cli(*command.split())
         served(agent, name)
-        s.cli("entry", "delete", "-entryID", name)
+        s.cli("entry", "edit", "-entryID", name, "-selector", "unix:uid:4242")
