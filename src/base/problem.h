@@ -4,6 +4,8 @@
 
 #include "base/pod_remedy.h"
 
+#include <stdbool.h>
+
 /* The problems that `status` reports, for the server and the agent. problem_table.h has one row for each. */
 enum problem_kind {
 #define PROBLEM(name, ...) PROBLEM_##name,

@@ -8,7 +8,7 @@
 #include "server/server.h"
 
 /* Keeps the bundles of federated trust domains current (spire-operation.md 4.2). The leader polls on a schedule, and
- * on request. Other members poll only if they cannot pass a request to the leader. The refresher has its own loop,
+ * on request. Other members poll only for a request that the leader cannot fulfill. The refresher has its own loop,
  * on which the publishers (publish/publish.h) run too. */
 struct refresher;
 

@@ -178,7 +178,8 @@ static enum code choose_scope(struct search *s, const struct version **changed, 
 
 	for (size_t i = 0; i < n; i++)
 		ARENA_PUSH(s->call->arena, parents.items, parents.n, changed[i]->parent_id);
-	parents.n = strings_sort_unique(parents.items, parents.n);
+	if (n > 0)
+		parents.n = strings_sort_unique(parents.items, parents.n);
 	for (size_t i = 0; i < parents.n && rc == CODE_OK; i++)
 		rc = parents.n > FEW_PARENTS ? CODE_OUT_OF_RANGE : add_to_scope(s, parents.items[i]);
 	if (rc == CODE_OUT_OF_RANGE)

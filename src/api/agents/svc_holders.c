@@ -66,7 +66,8 @@ static enum code add_expected_agents(struct query *q, struct view *view)
 	}
 	for (size_t i = 0; i < q->entries.n; i++)
 		ARENA_PUSH(call->arena, parents.items, parents.n, q->entries.items[i].parent_id);
-	parents.n = strings_sort_unique(parents.items, parents.n);
+	if (parents.n > 0)
+		parents.n = strings_sort_unique(parents.items, parents.n);
 	for (size_t i = 0; i < parents.n && MAX(q->question.n_agents, i) < EXPECTED_MAX; i++) {
 		TRY(view_yield(view, call->err));
 		TRY(view_agents_of_parent(view, parents.items[i], call_now_s(call), call->server->config->agent_ttl_s,

@@ -289,6 +289,23 @@ static enum code refresh_at_leader(struct call *call, const char *td)
 	return call_confirm(call, NULL);
 }
 
+/* This node may succeed where the leader fails, as with a bootstrap_bundle_path that only this node has. */
+static enum code refresh(struct call *call, const char *td)
+{
+	enum code at_leader = refresh_at_leader(call, td), rc;
+	struct err own = { 0 };
+
+	if (at_leader == CODE_OK)
+		return CODE_OK;
+	rc = refresher_refresh(call->server->refresher, td, call->deadline_ms, &own);
+	if (rc != CODE_OK && at_leader != CODE_UNIMPLEMENTED)
+		return at_leader;
+	if (rc == CODE_OK && at_leader != CODE_UNIMPLEMENTED)
+		refresh_at_leader(call, td); /* it has the bundle now, and the status shows its result */
+	*call->err = own;
+	return rc;
+}
+
 enum code td_refresh(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__RefreshBundleRequest *req = request;
@@ -300,11 +317,7 @@ enum code td_refresh(struct call *call, const void *request, void *reply __attri
 	call->fields = CALL_PAIRS(call, KV("trust_domain_id", td));
 	CALL_AUDIT_ADD(call, KV("trust_domain_id", td));
 	TRY(auth_role_require(call, &(struct role_request){ PERMIT_FEDERATION_WRITE, .name = td }));
-	rc = refresh_at_leader(call, td);
-	if (rc == CODE_UNIMPLEMENTED) {
-		*call->err = (struct err){ 0 };
-		rc = refresher_refresh(call->server->refresher, td, call->deadline_ms, call->err);
-	}
+	rc = refresh(call, td);
 	if (rc == CODE_OK) {
 		CALL_LOG(call, LOG_DEBUG, "Bundle refreshed");
 		return call_await_members(call);
