@@ -120,6 +120,7 @@ void node_end(struct node *node)
 	rotation_free(node->rotation);
 	node->rotation = NULL;
 	node->h->server->rotation = NULL;
+	node->h->server->signer_trust = NULL;
 }
 
 Pb__Bundle *node_bundle(struct node *node)

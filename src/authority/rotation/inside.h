@@ -22,6 +22,7 @@ struct rotation {
 	struct server *server;
 	struct loop *loop;
 	struct reader *reader;
+	struct signer_trust *signer_trust; /* the server's */
 	struct key_manager *keys;
 	struct slots x509, jwt;
 	struct journal *journal;

@@ -47,6 +47,7 @@ enum code rotation_new(struct server *server, struct loop *loop, struct key_mana
 	r->server = server;
 	r->loop = loop;
 	r->reader = reader;
+	r->signer_trust = server->signer_trust;
 	r->keys = keys;
 	r->journal = journal_new();
 	slots_init(&r->x509, AUTHORITY_X509);
@@ -67,7 +68,7 @@ void rotation_free(struct rotation *r)
 	slots_done(&r->jwt);
 	journal_free(r->journal);
 	reader_close(r->reader);
-	signer_trust_free(TAKE(r->server->signer_trust));
+	signer_trust_free(r->signer_trust);
 	EVP_PKEY_free(r->server_key);
 	arena_free(r->server_arena);
 	arena_free(r->bundle_arena);

@@ -3,7 +3,7 @@
 import json
 import re
 
-from lib import check, has, same, until
+from lib import Fail, check, has, same, until
 from page_setups import first_agent, init, installed, is_served, new_node, three
 from pages import types
 
@@ -88,8 +88,12 @@ def rotate_root(page, workstation, nodes, agent):
     page.type(n1, ROTATE, 2)
     is_served(agent, n1, "prepared")  # the agent has synced, which the 10 minutes of the page ensure
     page.type(n1, ROTATE, 3)
-    until("the agent has renewed", lambda: n1.type("trefoil localauthority x509 show -cluster").count(
-        "no agent has an SVID") == 3, 90)
+    show = "trefoil localauthority x509 show -cluster"
+    try:
+        until("the agent has renewed", lambda: n1.type(show).count("no agent has an SVID") == 3, 90)
+    except Fail as failure:
+        raise Fail("\n".join((str(failure), n1.run(show), n1.run("trefoil agent list"),
+                              agent.run("trefoil-agent status; journalctl -u trefoil-agent | tail -40")))) from None
     page.type(n1, ROTATE, 4)
     same("the trust bundle", n1.type("trefoil bundle show"), workstation.type("cat new-pki/agent/bundle.pem"))
     is_served(agent, n1, "rotated")
