@@ -27,7 +27,7 @@ from measure import text
 from named_figures import emit
 from sized_server import SizedServer, entry, spiffe_id
 
-OURS, BEFORE, SPIRE = "Trefoil", "before", "SPIRE"
+TREFOIL, BEFORE, SPIRE = "Trefoil", "before", "SPIRE"
 GROWTH_GOAL, SHARE_GOAL, TURN_GOAL_MS = 2, 0.5, 20
 SIZES = {"small": 1, "large": 10}
 PAUSE_S, TAIL_S = 0.02, 0.003  # before an operation, and for the work that follows its response
@@ -53,7 +53,7 @@ class Bench:
         return {size: max(2, smaller // 10 if self.quick else smaller) * factor for size, factor in SIZES.items()}
 
     def programs(self) -> dict[str, str]:
-        return {OURS: lib.SERVER, **({BEFORE: self.before} if self.before else {})}
+        return {TREFOIL: lib.SERVER, **({BEFORE: self.before} if self.before else {})}
 
     def show_growth(self, name: str, what: str, got: dict[tuple[str, str], Figures], key: str) -> None:
         """`got` has the milliseconds for each program and size."""
@@ -61,9 +61,9 @@ class Bench:
             return "%s to %s ms" % tuple(text(got[side, size][key]) for size in SIZES)
         prefix = "%s.%s." % (self.name, "_".join(name.replace("-", " ").split()))
         for size in SIZES:
-            emit(prefix + size + "_ms", got[OURS, size][key])
+            emit(prefix + size + "_ms", got[TREFOIL, size][key])
         growth = {side: {key: got[side, "large"][key] / got[side, "small"][key]} for side in self.programs()}
-        spans = span(OURS) + (" (before: %s)" % span(BEFORE) if self.before else "")
+        spans = span(TREFOIL) + (" (before: %s)" % span(BEFORE) if self.before else "")
         self.row(prefix + "growth", "%s: %s, %s, growth" % (self.name, what, spans), growth, key, GROWTH_GOAL)
 
     def show_share(self, name: str, what: str, got: dict[str, Figures], key: str) -> None:
@@ -130,17 +130,17 @@ def measure_shape(shape: Shape, bench: Bench) -> None:
     for key in servers:
         costs(key)  # the first use of a statement or a page costs more
     got = bench.rounds({key: key for key in servers}, costs)
-    for name, operation in states[OURS, "large"].operations.items():
+    for name, operation in states[TREFOIL, "large"].operations.items():
         bench.show_growth(name, name + (", for each object" if operation.objects > 1 else ""), got, name)
     for size, n in sizes.items():
-        if not (machine := states[OURS, size].machine):
+        if not (machine := states[TREFOIL, size].machine):
             return
         sides = {side: servers[side, size].server for side in bench.programs()}
         for side, server in sides.items():
             give_to_load_tool(server, servers[side, size], states[side, size].machine)
         if bench.spire:
-            sides[SPIRE] = spire_copy(servers[OURS, size], bench.spire)
-            give_to_load_tool(sides[SPIRE], servers[OURS, size], machine)
+            sides[SPIRE] = spire_copy(servers[TREFOIL, size], bench.spire)
+            give_to_load_tool(sides[SPIRE], servers[TREFOIL, size], machine)
         compare_loads(bench, sides, size, "%s %s" % (text(n), shape.unit))
         for server in sides.values():
             server.kill()
@@ -172,7 +172,7 @@ def real_agents(bench: Bench) -> None:
             s.create(dict(e, additional_attributes={"disable_x509_svid_prefetch": True})
                      for e in workloads("/host/web", n))
             return s
-        pairs = {OURS: (filled(OURS, lib.SERVER).server, lib.OUR_AGENT)}
+        pairs = {TREFOIL: (filled(TREFOIL, lib.SERVER).server, lib.OUR_AGENT)}
         if bench.before:
             pairs[BEFORE] = filled(BEFORE, bench.before).server, lib.OUR_AGENT
         if bench.spire:
@@ -199,11 +199,11 @@ def real_agents(bench: Bench) -> None:
             for process in side.server, *side.agents:
                 process.kill()
         peer = {name: got[name, size] for name in (BEFORE, SPIRE) if name in sides}
-        for agent, name in ("trefoil-agent", OURS), ("spire-agent", "mixed"):
+        for agent, name in ("trefoil-agent", TREFOIL), ("spire-agent", "mixed"):
             if name in sides:
                 what = "a change each second among %s entries, %d of %s, the server's CPU ms a second" % (
                     text(n), len(sides[name].agents), agent)
-                bench.show_share("%s.%s_ms" % (agent, size), what, {OURS: got[name, size], **peer}, "server")
+                bench.show_share("%s.%s_ms" % (agent, size), what, {TREFOIL: got[name, size], **peer}, "server")
     for who in "server", "agents":
         bench.show_growth(who, "one change, at the " + who, got, who)
 
@@ -252,7 +252,7 @@ def turns(bench: Bench) -> None:
             found = loopguard.long_turns(s.server.log())
             s.server.kill()
             bench.row("turns." + name, "%s: turns of an event loop above %d ms" % (name, TURN_GOAL_MS),
-                      {OURS: {"n": len(found)}}, "n", 0)
+                      {TREFOIL: {"n": len(found)}}, "n", 0)
             for turn in found:
                 print(turn.ms, "ms in", turn.thread, loopguard.backtrace(turn.program, turn.addresses), file=sys.stderr)
 
