@@ -13,6 +13,7 @@
 #include "api/auth/auth.h"
 #include "api/call/first_writes.h"
 #include "api/call/member_calls.h"
+#include "api/checks/stored_entries.h"
 #include "api/conn.h"
 #include "api/handlers/news.h"
 #include "api/handshake_queue.h"
@@ -580,6 +581,7 @@ enum code serve_start(struct serve *serve, struct err *err)
 	serve->local_address = xstrdup(listener_address(serve->local));
 	TRY(open_loops(serve, err));
 	agent_census_start(&serve->hands[TCP].first->api); /* it reads all agents, so not on an administrator's loop */
+	broken_entries_start(&serve->hands[TCP].first->api);
 	for (size_t i = 0; i < serve->n_loops; i++)
 		loop_start(serve->loops[i].api.loop);
 	serve->started = true;

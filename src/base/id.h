@@ -6,6 +6,7 @@
 #include "base/err.h"
 
 #include <stdbool.h>
+#include <string.h>
 
 /* SPIFFE IDs, trust domain names and DNS names as SPIRE accepts them (spire-api.md 4.0, 5.7, 5.8). Texts are SPIRE's.
  * All strings come from the arena. */
@@ -22,6 +23,11 @@ enum code id_parse(const char *text, struct arena *arena, struct spiffe_id *out,
 enum code id_from_parts(const char *td, const char *path, struct arena *arena, struct spiffe_id *out, struct err *err);
 
 const char *id_join(const char *td, const char *path, struct arena *arena); /* validates nothing */
+
+static inline const char *id_path_of(const char *id) /* which must begin with "spiffe://" */
+{
+	return strchrnul(id + strlen("spiffe://"), '/');
+}
 
 /* A trust domain name or a SPIFFE ID (if it has ":/"): answers the name. */
 enum code id_parse_td(const char *text, struct arena *arena, const char **td, struct err *err);

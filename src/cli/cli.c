@@ -7,6 +7,7 @@
 #include "base/limits.h"
 #include "base/log.h"
 #include "bundle.pb-c.h"
+#include "caller.pb-c.h"
 #include "cli/client.h"
 #include "cli/file_set.h"
 #include "cli/input.h"
@@ -268,14 +269,41 @@ const char *cli_reason(const struct err *err)
 	return flags_are_spires() ? foreign_rpc_message(err->text) : plain_error(err->text);
 }
 
-enum code cli_trust_domain(struct cli *cli, const char **out, struct err *err)
+enum code cli_caller(struct cli *cli, const Pb__CallerRoles **out, struct err *err)
+{
+	const Pb__CallerRolesRequest request = PB__CALLER_ROLES_REQUEST__INIT;
+
+	if (cli->caller == NULL || cli->call != NULL)
+		TRY(cli_call_in(cli, cli->arena, RPC(CallerRoles, &request, &cli->caller), err));
+	*out = cli->caller;
+	return CODE_OK;
+}
+
+/* GetBundle works at every server and for every caller, but it leaves an audit record. */
+static enum code ask_trust_domain(struct cli *cli, struct err *err)
 {
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	const Pb__CallerRoles *caller;
+	enum code rc = flags_are_spires() ? CODE_UNIMPLEMENTED : cli_caller(cli, &caller, err);
 	Pb__Bundle *bundle;
 
+	if (rc == CODE_OK && caller->trust_domain[0] != '\0') {
+		cli->trust_domain = caller->trust_domain;
+		return CODE_OK;
+	}
+	if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED && rc != CODE_PERMISSION_DENIED)
+		return rc;
 	request.output_mask = &(Pb__BundleMask)PB__BUNDLE_MASK__INIT;
-	TRY(cli_call(cli, RPC(GetBundle, &request, &bundle), err));
-	*out = bundle->trust_domain;
+	TRY(cli_call_in(cli, cli->arena, RPC(GetBundle, &request, &bundle), err));
+	cli->trust_domain = bundle->trust_domain;
+	return CODE_OK;
+}
+
+enum code cli_trust_domain(struct cli *cli, const char **out, struct err *err)
+{
+	if (cli->trust_domain == NULL || cli->call != NULL)
+		TRY(ask_trust_domain(cli, err));
+	*out = cli->trust_domain;
 	return CODE_OK;
 }
 

@@ -136,6 +136,7 @@ flag_set_fn cli_set_output, cli_set_table_output, cli_set_note;
 	FLAG_STRING(options, cli.socket_path, "socketPath", cli_default_socket, CLI_SOCKET_HELP),                      \
 		CLI_SERVER_FLAGS(options, CLI_LONG_TIMEOUT_NS), CLI_OUTPUT_FLAG(options)
 
+struct Pb__CallerRoles;
 struct client;
 struct reach; /* cli/reach.h */
 
@@ -153,6 +154,9 @@ struct cli {
 	bool sent, lost;       /* of the last call: it left this process; an attempt has an unknown outcome */
 	bool said_stale;       /* the warning about it is out */
 	const char *said_pending; /* those whom the last such warning named */
+	/* What cli_caller and cli_trust_domain have learned. They keep nothing while `call` is set. */
+	const struct Pb__CallerRoles *caller;
+	const char *trust_domain;
 	/* If set, cli_call only calls this function: for a command that has its own connections, and must not print. */
 	enum code (*call)(struct cli *cli, struct rpc rpc, struct err *err);
 };
@@ -203,8 +207,10 @@ static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that
 	return rc;
 }
 const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found"; valid as plain_error's result */
-enum code cli_trust_domain(struct cli *cli, const char **out, struct err *err); /* asks the server */
-enum code cli_confirm(struct cli *cli, const char *what, struct err *err);      /* terminal_confirm, for the server */
+/* These two ask the server once for each command, and usually share that call. */
+enum code cli_caller(struct cli *cli, const struct Pb__CallerRoles **out, struct err *err);
+enum code cli_trust_domain(struct cli *cli, const char **out, struct err *err);
+enum code cli_confirm(struct cli *cli, const char *what, struct err *err); /* terminal_confirm, for the server */
 
 bool cli_json(const struct cli *cli);                           /* -output json */
 bool cli_table(const struct cli *cli);                          /* -output table */

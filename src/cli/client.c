@@ -261,7 +261,8 @@ static enum code start_task(struct channel *channel, void *arg, struct err *err)
 	const struct step *step = arg;
 	struct client *client = step->client;
 	struct header metadata = { NULL, "user-agent", NAME "/" VERSION }, *last = &metadata;
-	struct header valid_until = { NULL, METADATA_VALID_UNTIL, "true" };
+	struct header valid_until = { NULL, METADATA_VALID_UNTIL, "true" },
+		      last_page = { NULL, METADATA_LAST_PAGE, "true" };
 	const struct channel_call call = { step->method, &metadata,
 					   client->timeout_ms > 0 ? clock_mono_ms() + client->timeout_ms : 0,
 					   client->response_max };
@@ -269,6 +270,8 @@ static enum code start_task(struct channel *channel, void *arg, struct err *err)
 	/* Sent here, so that no command can take an agent for expired while it may have a valid SVID. */
 	if (!flags_are_spires() && strncmp(step->method, AGENT_API, strlen(AGENT_API)) == 0)
 		last = last->next = &valid_until;
+	if (!flags_are_spires() && strstr(step->method, "/List") != NULL)
+		last = last->next = &last_page;
 	for (struct header *slot = client->metadata; slot->name != NULL; slot++)
 		if (slot->value != NULL)
 			last = last->next = slot;

@@ -23,6 +23,7 @@ static const struct list_type {
 	{ "ListFederatedBundles", "bundles", "page_token", "next_page_token", "trust_domain", 500 },
 	{ "ListFederationRelationships", "federation_relationships", "page_token", "next_page_token", "trust_domain",
 	  500 },
+	{ "Explain", "chains", "page", "next_page" },
 	{ "RoleList", "roles", "after", "next" },
 	{ "AgentContacts", "contacts", "page", "next_page" },
 	{ "HistoryRecords", "records", "after", "next" },

@@ -3,16 +3,6 @@
 
 #include "cli/listing.h"
 
-#include <stdlib.h>
-#include <string.h>
-
-static int by_id(const void *a, const void *b)
-{
-	const Pb__AgentContact *const *left = a, *const *right = b;
-
-	return strcmp((*left)->id, (*right)->id);
-}
-
 /* After a failover, another node answers. That node is never silent to itself, but it was for the earlier pages. */
 static void add_silent(Pb__AgentContacts *all, const char *name, struct arena *arena)
 {
@@ -54,21 +44,9 @@ enum code agent_contacts_query(struct cli *cli, const Pb__AgentContactsRequest *
 	all->silent = sum.silent;
 	all->n_silent = sum.n_silent;
 	all->connected = sum.connected;
-	if (all->n_contacts > 0)
-		qsort(all->contacts, all->n_contacts, sizeof *all->contacts, by_id);
+	agent_contacts_sort(all);
 	*out = all;
 	return CODE_OK;
-}
-
-const Pb__AgentContact *agent_contacts_find(const Pb__AgentContacts *contacts, const char *id)
-{
-	const Pb__AgentContact wanted = { .id = id }, *key = &wanted;
-	Pb__AgentContact **found;
-
-	if (contacts == NULL || contacts->n_contacts == 0)
-		return NULL;
-	found = bsearch(&key, contacts->contacts, contacts->n_contacts, sizeof *contacts->contacts, by_id);
-	return found != NULL ? *found : NULL;
 }
 
 enum code agent_contacts_count(struct cli *cli, Pb__AgentContacts **out, struct err *err)

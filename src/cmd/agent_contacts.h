@@ -3,7 +3,7 @@
 #define CMD_AGENT_CONTACTS_H
 
 #include "cli/cli.h"
-#include "contacts.pb-c.h"
+#include "proto/agent_contacts.h"
 
 /* Cluster.AgentContacts for commands (proto/contacts.proto). Errors are those of cli_call: UNIMPLEMENTED means that the
  * server is SPIRE. Results are in cli->replies if that is set, and else in cli->arena.
@@ -16,8 +16,6 @@
 enum code agent_contacts_fetch(struct cli *cli, Pb__AgentContacts **out, struct err *err);
 enum code agent_contacts_query(struct cli *cli, const Pb__AgentContactsRequest *filter, Pb__AgentContacts **out,
 			       struct err *err);
-/* Searches such a message. NULL: no contact, or `contacts` is NULL. */
-const Pb__AgentContact *agent_contacts_find(const Pb__AgentContacts *contacts, const char *id);
 
 /* Only `connected` and `silent`, in one call. */
 enum code agent_contacts_count(struct cli *cli, Pb__AgentContacts **out, struct err *err);

@@ -167,172 +167,118 @@ enum code entries_with_spiffe_id(struct cli *cli, const char *id, Pb__ListEntrie
 	return listing_read(cli, RPC(ListEntries, &request, out), err);
 }
 
-/* Whether the entry is the alias of the agent's join token, or a node entry that selects the agent. */
-static bool is_alias_of(const Pb__Entry *entry, const Pb__Agent *agent, const char *id)
+static enum code keep_named(struct cli *cli, const Pb__ResolveNameRequest *in, const Pb__ListEntriesResponse *aliases,
+			    bool hides_aliases, Pb__NamedAgents *out, struct err *err)
 {
-	size_t matches = 0;
-
-	if (agent_name_in_alias(entry) != NULL)
-		return strcmp(entry->selectors[0]->value, id) == 0;
-	if (!entry_is_for_nodes(entry))
-		return false;
-	for (size_t i = 0; i < entry->n_selectors; i++)
-		for (size_t k = 0; k < agent->n_selectors && matches == i; k++)
-			matches += selector_compare(entry->selectors[i], agent->selectors[k]) == 0;
-	return matches == entry->n_selectors;
-}
-
-static bool is_attestor_name(const char *name)
-{
-	return name[0] != '\0' && name[0] != '/';
-}
-
-static enum code keep_named(struct cli *cli, struct rpc rpc, const char *name, const Pb__ListEntriesResponse *aliases,
-			    struct named_agents *out, struct err *err)
-{
-	Pb__ListAgentsResponse *page;
-	struct list_reader list = { cli, rpc_with(rpc, rpc.request, &page) };
-
-	while (listing_next(&list, err)) {
-		const Pb__Agent *agent = page->agents[list.index];
-		const char *agent_id = spiffe_id_text(agent->id, list.scratch);
-		bool matches = is_attestor_name(name) && strcmp(agent_name_in_selectors(agent), name) == 0;
-
-		for (size_t i = 0; i < aliases->n_entries && !matches; i++)
-			matches = is_alias_of(aliases->entries[i], agent, agent_id);
-		if (matches)
-			listing_keep(&list, message_copy(agent, cli_replies(cli)));
-	}
-	TRY(listing_end(&list));
-	*out = (struct named_agents){ (Pb__Agent **)list.kept, list.n_kept };
-	return CODE_OK;
-}
-
-/* The agents that have the name from their attestor, or one of the aliases. GetAgent for each alias would put unused
- * tokens into the server's log. */
-static enum code find_named(struct cli *cli, const char *name, const Pb__ListEntriesResponse *aliases,
-			    struct named_agents *out, struct err *err)
-{
-	Pb__FindAgentsRequest request = PB__FIND_AGENTS_REQUEST__INIT;
-	Pb__ListAgentsRequest all = PB__LIST_AGENTS_REQUEST__INIT;
-	OWN_STRUCT(arena) arena = arena_new();
-
-	if (is_attestor_name(name))
-		find_add_agent_query(&request, arena)->name = name;
-	for (size_t i = 0; i < aliases->n_entries; i++)
-		if (agent_name_in_alias(aliases->entries[i]) != NULL)
-			find_add_agent_query(&request, arena)->id = aliases->entries[i]->selectors[0]->value;
-		else if (entry_is_for_nodes(aliases->entries[i]))
-			find_add_agents_of(&request, aliases->entries[i], arena);
-	if (request.n_queries <= FIND_MAX) {
-		enum code rc = keep_named(cli, RPC(FindAgents, &request, NULL), name, aliases, out, err);
-
-		if (!find_is_refused(rc))
-			return rc;
-	}
-	return keep_named(cli, RPC(ListAgents, &all, NULL), name, aliases, out, err);
-}
-
-static enum code sees_token_agent(struct cli *cli, bool *out, struct err *err)
-{
-	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__ListAgentsResponse *page;
 	struct list_reader list = { cli, RPC(ListAgents, &request, &page) };
 
-	filter.by_attestation_type = "join_token";
-	request.filter = &filter;
-	request.page_size = 1;
-	*out = listing_next(&list, err);
-	return listing_end(&list);
+	while (listing_next(&list, err)) {
+		const Pb__Agent *agent = page->agents[list.index];
+		Pb__NamedAgent named = PB__NAMED_AGENT__INIT;
+
+		named.id = spiffe_id_text(agent->id, list.scratch);
+		named.banned = agent->banned;
+		named.valid_until = agent->x509svid_expires_at;
+		for (size_t i = 0; i < aliases->n_entries && !named.has_alias; i++)
+			named.has_alias = entry_is_alias_of(aliases->entries[i], agent, named.id);
+		out->is_incomplete |= hides_aliases && strcmp(agent->attestation_type, "join_token") == 0;
+		if ((named.has_alias && !in->as_parent) ||
+		    (agent_is_attestor_name(in->name) && strcmp(agent_name_in_selectors(agent), in->name) == 0))
+			listing_keep(&list, message_copy(&named, cli_replies(cli)));
+	}
+	TRY(listing_end(&list));
+	out->agents = (Pb__NamedAgent **)list.kept;
+	out->n_agents = list.n_kept;
+	return CODE_OK;
 }
 
-enum code agents_named(struct cli *cli, const char *name, struct named_agents *out, struct err *err)
+/* For a server without ResolveName. GetAgent for each alias would put unused tokens into the server's log. */
+static enum code resolve_by_lists(struct cli *cli, const Pb__ResolveNameRequest *in, Pb__NamedAgents *out,
+				  struct err *err)
 {
 	Pb__ListEntriesResponse *aliases = &(Pb__ListEntriesResponse)PB__LIST_ENTRIES_RESPONSE__INIT;
-	struct arena *arena = cli_replies(cli);
-	const char *td, *path = name[0] == '/' ? name : arena_printf(arena, AGENT_NAME_PREFIX "%s", name);
 	const struct roles *roles;
-	bool is_path, hidden;
-	struct spiffe_id id;
+	const char *id;
+	bool is_hidden;
 
-	TRY(cli_trust_domain(cli, &td, err));
+	TRY(cli_trust_domain(cli, &out->trust_domain, err));
 	TRY(caller_roles_fetch(cli, &roles, err));
-	is_path = id_from_parts(td, path, arena, &id, NULL) == CODE_OK; /* a CN can have spaces */
-	hidden = is_path && !roles_see(roles, PERMIT_ENTRIES_READ, id.text);
-	if (is_path && !hidden)
-		TRY(entries_with_spiffe_id(cli, id.text, &aliases, err));
-	TRY(find_named(cli, name, aliases, out, err));
+	id = agent_alias_id(out->trust_domain, in->name, cli_replies(cli));
+	is_hidden = id != NULL && !roles_see(roles, PERMIT_ENTRIES_READ, id);
+	if (id != NULL && !is_hidden)
+		TRY(entries_with_spiffe_id(cli, id, &aliases, err));
+	out->has_alias = aliases->n_entries > 0;
 	for (size_t i = 0; i < aliases->n_entries; i++)
-		out->incomplete |= agent_name_in_alias(aliases->entries[i]) != NULL &&
-				   !roles_see(roles, PERMIT_AGENTS_READ, aliases->entries[i]->selectors[0]->value);
-	return hidden ? sees_token_agent(cli, &out->incomplete, err) : CODE_OK; /* any of them may have the alias */
+		out->is_incomplete |= agent_name_in_alias(aliases->entries[i]) != NULL &&
+				      !roles_see(roles, PERMIT_AGENTS_READ, aliases->entries[i]->selectors[0]->value);
+	if (in->as_parent && !caller_may(roles, PERMIT_AGENTS_READ))
+		return CODE_OK;
+	return keep_named(cli, in, aliases, is_hidden, out, err);
+}
+
+static enum code resolve(struct cli *cli, const char *name, bool as_parent, Pb__NamedAgents **out, struct err *err)
+{
+	Pb__ResolveNameRequest request = PB__RESOLVE_NAME_REQUEST__INIT;
+	enum code rc;
+
+	request.name = name;
+	request.as_parent = as_parent;
+	rc = cli_call(cli, RPC(ResolveName, &request, out), err);
+	if (rc != CODE_UNIMPLEMENTED)
+		return rc;
+	*out = pb_new(&pb__named_agents__descriptor, cli_replies(cli));
+	return resolve_by_lists(cli, &request, *out, err);
+}
+
+enum code agents_named(struct cli *cli, const char *name, Pb__NamedAgents **out, struct err *err)
+{
+	return resolve(cli, name, false, out, err);
+}
+
+static enum code only_agent(const Pb__NamedAgents *found, const char **id, struct err *err)
+{
+	OWN_BUF list = { 0 };
+
+	if (found->is_incomplete)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "your role cannot read all aliases and agents with this name; pass the agent's own ID");
+	if (found->n_agents == 0)
+		return err_set(err, CODE_NOT_FOUND, "no agent has this name; see `" NAME " agent list -output table`");
+	if (found->n_agents == 1) {
+		*id = found->agents[0]->id;
+		return CODE_OK;
+	}
+	for (size_t i = 0; i < found->n_agents && i < LISTED_AGENTS; i++)
+		buf_printf(&list, "\n  %s", printable(found->agents[i]->id));
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "%s%zu agents have this name, so pass an ID; `" NAME
+		       " agent list -output table` shows their states and addresses:%s",
+		       found->has_more ? "over " : "", found->n_agents, buf_text(&list));
 }
 
 enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, struct err *err)
 {
-	struct named_agents found;
-	OWN_BUF list = { 0 };
+	Pb__NamedAgents *found;
 
 	TRY(agents_named(cli, name, &found, err));
-	if (found.incomplete)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "your role cannot read all aliases and agents with this name; pass the agent's own ID");
-	if (found.n == 0)
-		return err_set(err, CODE_NOT_FOUND, "no agent has this name; see `" NAME " agent list -output table`");
-	if (found.n == 1) {
-		*id = spiffe_id_text(found.items[0]->id, cli_replies(cli));
-		return CODE_OK;
-	}
-	for (size_t i = 0; i < found.n && i < LISTED_AGENTS; i++)
-		buf_printf(&list, "\n  %s", printable(spiffe_id_text(found.items[i]->id, cli_replies(cli))));
-	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "%zu agents have this name, so pass an ID; `" NAME
-		       " agent list -output table` shows their states and addresses:%s",
-		       found.n, buf_text(&list));
-}
-
-/* Fails if an attestor gives the name to an agent that the alias does not include. */
-static enum code check_alias_is_unique(struct cli *cli, const char *name, const Pb__ListEntriesResponse *aliases,
-				       struct err *err)
-{
-	static const Pb__ListEntriesResponse none = PB__LIST_ENTRIES_RESPONSE__INIT;
-	struct named_agents found;
-
-	TRY(find_named(cli, name, &none, &found, err));
-	for (size_t i = 0; i < found.n; i++) {
-		const char *id = spiffe_id_text(found.items[i]->id, cli_replies(cli));
-		bool is_excused = found.items[i]->banned;
-
-		for (size_t k = 0; aliases != NULL && k < aliases->n_entries; k++)
-			is_excused |= is_alias_of(aliases->entries[k], found.items[i], id);
-		if (!is_excused)
-			return err_set(err, CODE_FAILED_PRECONDITION,
-				       "the name is ambiguous, so pass " AGENT_NAME_PREFIX "%s or %s; `" NAME
-				       " agent list -output table` shows the agents' addresses",
-				       name, printable(id));
-	}
-	return CODE_OK;
+	return only_agent(found, id, err);
 }
 
 enum code agent_parent_of_name(struct cli *cli, const char *name, const char **id, struct err *err)
 {
-	Pb__ListEntriesResponse *aliases = NULL;
-	struct named_agents found = { 0 };
-	const struct roles *roles;
-	const char *td, *alias;
+	Pb__NamedAgents *found;
 
-	TRY(cli_trust_domain(cli, &td, err));
-	TRY(caller_roles_fetch(cli, &roles, err));
-	alias = arena_printf(cli_replies(cli), "spiffe://%s" AGENT_NAME_PREFIX "%s", td, name);
-	if (id_check_segment(name, NULL) == CODE_OK && roles_see(roles, PERMIT_ENTRIES_READ, alias))
-		TRY(entries_with_spiffe_id(cli, alias, &aliases, err));
-	if ((aliases == NULL || aliases->n_entries == 0) && caller_may(roles, PERMIT_AGENTS_READ))
-		TRY(agents_named(cli, name, &found, err));
-	else if (caller_may(roles, PERMIT_AGENTS_READ))
-		TRY(check_alias_is_unique(cli, name, aliases, err));
-	if (found.n > 0)
-		return agent_id_of_name(cli, name, id, err);
-	*id = alias;
+	TRY(resolve(cli, name, true, &found, err));
+	if (!found->has_alias && found->n_agents > 0)
+		return only_agent(found, id, err);
+	for (size_t i = 0; i < found->n_agents; i++)
+		if (!found->agents[i]->banned && !found->agents[i]->has_alias)
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "the name is ambiguous, so pass " AGENT_NAME_PREFIX "%s or %s; `" NAME
+				       " agent list -output table` shows the agents' addresses",
+				       name, printable(found->agents[i]->id));
+	*id = arena_printf(cli_replies(cli), "spiffe://%s" AGENT_NAME_PREFIX "%s", found->trust_domain, name);
 	return id_check_segment(name, err);
 }

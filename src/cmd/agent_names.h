@@ -4,6 +4,7 @@
 
 #include "cli/cli.h"
 #include "entry.pb-c.h"
+#include "find.pb-c.h"
 #include "store/agent_name.h"
 
 #include <string.h>
@@ -22,14 +23,8 @@ enum code agent_names_fetch(struct cli *cli, Pb__Agent *const *agents, size_t n,
 enum { AGENT_NAMES_MAX = 1000 }; /* so many are named in one call, and only a table names more agents than that */
 const char *agent_name(struct cli *cli, Pb__Agent *agent); /* ignores errors */
 
-struct named_agents {
-	Pb__Agent **items; /* also banned and expired agents */
-	size_t n;
-	bool incomplete; /* the caller's role may hide another agent with the name */
-};
-
 /* `name` is a name, or the path of an alias. */
-enum code agents_named(struct cli *cli, const char *name, struct named_agents *out, struct err *err);
+enum code agents_named(struct cli *cli, const char *name, Pb__NamedAgents **out, struct err *err);
 /* The ID of the only such agent. NOT_FOUND: there is none. FAILED_PRECONDITION: there are or may be several. */
 enum code agent_id_of_name(struct cli *cli, const char *name, const char **id, struct err *err);
 /* The parent ID for the entries of the agent with this name. That is the alias /host/NAME, even before it exists,

@@ -11,12 +11,4 @@
 /* *out is in cli->arena. It is NULL also at SPIRE, which has no roles. */
 enum code caller_roles_fetch(struct cli *cli, const struct roles **out, struct err *err);
 
-static inline bool caller_may(const struct roles *roles, unsigned permissions)
-{
-	return roles == NULL || roles_have(roles, permissions);
-}
-
-/* "the role 'a'", or "the roles 'a', 'b'". Not for NULL. */
-const char *caller_roles_text(const struct roles *roles, struct arena *arena);
-
 #endif

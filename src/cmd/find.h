@@ -9,7 +9,7 @@
 #include "agent.pb-c.h"
 #include "find.pb-c.h"
 
-/* Builds the requests of Cluster.FindEntries and Cluster.FindAgents. Read their responses with cli/listing.h. */
+/* Builds the requests of Cluster.FindEntries. Read its responses with cli/listing.h. */
 
 enum { FIND_MAX = PB__FIND_LIMIT__QUERIES_MAX };
 
@@ -21,22 +21,6 @@ static inline Pb__EntryQuery *find_add_entry_query(Pb__FindEntriesRequest *reque
 	query->filter = pb_new(&pb__list_entries_request__filter__descriptor, arena);
 	ARENA_PUSH(arena, request->queries, request->n_queries, query);
 	return query;
-}
-
-static inline Pb__AgentQuery *find_add_agent_query(Pb__FindAgentsRequest *request, struct arena *arena)
-{
-	Pb__AgentQuery *query = pb_new(&pb__agent_query__descriptor, arena);
-
-	ARENA_PUSH(arena, request->queries, request->n_queries, query);
-	return query;
-}
-
-static inline void find_add_agents_of(Pb__FindAgentsRequest *request, const Pb__Entry *node_entry, struct arena *arena)
-{
-	Pb__AgentQuery *query = find_add_agent_query(request, arena);
-
-	query->selectors = node_entry->selectors;
-	query->n_selectors = node_entry->n_selectors;
 }
 
 /* Whether the caller must list everything instead. SPIRE and 0.6.0 lack these calls, and a server refuses a request

@@ -3,7 +3,7 @@
 #define CMD_HISTORY_CLIENT_H
 
 #include "cli/cli.h"
-#include "history.pb-c.h"
+#include "store/history_text.h"
 
 /* Reads the history for commands (proto/history.proto), through cli_call. UNIMPLEMENTED means that the server is SPIRE.
  * Error texts are fit for the user. Results are in cli->replies if that is set, and else in
@@ -24,11 +24,6 @@ enum code history_fetch_change(struct cli *cli, uint64_t number, const Pb__Histo
 enum code history_fetch_whole_change(struct cli *cli, const Pb__HistoryFilter *filter, const Pb__HistoryChange **change,
 				     Pb__HistoryRecords **records, struct err *err);
 enum code history_fetch_status(struct cli *cli, const Pb__HistoryStatus **out, struct err *err);
-
-/* "deleted 412 entries, deleted 1 bundle", or "updated entry /PATH" for one object. The text is not escaped. */
-const char *history_change_text(const Pb__HistoryChange *change, struct arena *arena);
-const char *history_kind_name(Pb__ObjectKind kind, size_t n);                   /* "entry" if n is 1, or "entries" */
-const char *history_action_name(Pb__ObjectKind kind, Pb__HistoryAction action); /* "deleted", "evicted" */
 
 /* An undo does not restore an entry that has expired. `value` may be NULL. */
 bool history_has_expired(const Pb__ObjectValue *value, const Pb__HistoryStatus *status);

@@ -3,6 +3,8 @@
 
 #include "base/gotext.h"
 #include "base/id.h"
+#include "cli/context.h"
+#include "cli/reach.h"
 #include "cmd/agent_names.h"
 
 #include <string.h>
@@ -25,14 +27,25 @@ static enum code expand(struct cli *cli, enum flag_form form, const char *td, co
 	return CODE_OK;
 }
 
+/* A login has stored the trust domain, which saves a round trip. */
+static enum code find_trust_domain(struct cli *cli, const char **out, struct err *err)
+{
+	struct reach *reach;
+
+	if (cli->call != NULL || cli_reach(cli, &reach, &(struct err){ 0 }) != CODE_OK || reach_context(reach) == NULL)
+		return cli_trust_domain(cli, out, err);
+	*out = reach_context(reach)->trust_domain;
+	return CODE_OK;
+}
+
 enum code short_form_expand(struct cli *cli, enum flag_form form, const char *what, const char **value, struct err *err)
 {
 	const char *typed = *value, *td = "";
 
 	if (typed[0] == '\0')
 		return CODE_OK;
-	if (typed[0] == '/' || (form == FORM_AGENT && strstr(typed, "/spire/agent/") == NULL))
-		TRY(cli_trust_domain(cli, &td, err));
+	if (typed[0] == '/' || (form == FORM_AGENT && !agent_is_name(typed) && strstr(typed, "/spire/agent/") == NULL))
+		TRY(find_trust_domain(cli, &td, err));
 	if (expand(cli, form, td, value, err) == CODE_OK)
 		return CODE_OK;
 	return err_wrap(err, err->code, "%s%s %s", err->code == CODE_INVALID_ARGUMENT ? "invalid " : "", what,

@@ -13,6 +13,7 @@
 #define METADATA_NOTE NAME "-note"     /* for the history: UTF-8, percent-encoded */
 #define METADATA_IF_SERIAL NAME "-if-serial" /* DeleteAgent: only if the agent still has the SVID with this serial */
 #define METADATA_VALID_UNTIL NAME "-valid-until" /* "true": an agent's expiry is that of agent_valid_until */
+#define METADATA_LAST_PAGE NAME "-last-page"     /* "true": a short last page of a list has no token */
 #define METADATA_REINSTATE NAME "-reinstate" /* AppendBundle: "true" also adds revoked authorities */
 #define METADATA_SERVERS NAME "-servers" /* from an agent: all addresses that it can dial, separated by commas */
 #define METADATA_REPEAT NAME "-repeat"   /* from an agent: it can answer a challenge that begins as follows */

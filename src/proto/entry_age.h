@@ -28,4 +28,13 @@ static inline int entry_place_compare(struct entry_place a, struct entry_place b
 	return a.age < b.age ? -1 : 1;
 }
 
+/* Of the entries with one hint, a workload gets only the first in this order: the oldest by whole seconds, as at
+ * SPIRE's agent. */
+static inline int entry_hint_compare(struct entry_place a, struct entry_place b, uint64_t cutoff)
+{
+	if (a.age >> 32 != b.age >> 32)
+		return a.age < b.age ? -1 : 1;
+	return entry_place_compare(a, b, cutoff);
+}
+
 #endif

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/agent_name.h"
 
+#include "base/id.h"
 #include "proto/pb.h"
+#include "store/codec.h"
 #include "store/view.h"
 
 /* The selectors of the built-in NodeAttestor oidc begin with the issuer's name, which is also in the agent's ID. */
@@ -53,6 +55,28 @@ const char *agent_name_in_alias(const Pb__Entry *entry)
 	     strcmp(entry->parent_id->path, strstr(entry->selectors[0]->value, "/spire/agent/") ?: "/") != 0))
 		return NULL;
 	return entry->spiffe_id->path + (strncmp(entry->spiffe_id->path, AGENT_NAME_PREFIX, len) == 0 ? len : 0);
+}
+
+bool entry_is_alias_of(const Pb__Entry *entry, const Pb__Agent *agent, const char *id)
+{
+	size_t matches = 0;
+
+	if (agent_name_in_alias(entry) != NULL)
+		return strcmp(entry->selectors[0]->value, id) == 0;
+	if (!entry_is_for_nodes(entry))
+		return false;
+	for (size_t i = 0; i < entry->n_selectors; i++)
+		for (size_t k = 0; k < agent->n_selectors && matches == i; k++)
+			matches += selector_compare(entry->selectors[i], agent->selectors[k]) == 0;
+	return matches == entry->n_selectors;
+}
+
+const char *agent_alias_id(const char *td, const char *name, struct arena *arena)
+{
+	const char *path = name[0] == '/' ? name : arena_printf(arena, AGENT_NAME_PREFIX "%s", name);
+	struct spiffe_id id;
+
+	return id_from_parts(td, path, arena, &id, NULL) == CODE_OK ? id.text : NULL;
 }
 
 struct alias_search {

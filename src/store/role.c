@@ -162,6 +162,23 @@ bool roles_see_all(const struct roles *roles)
 	return roles == NULL || roles_have(roles, PERMIT_READ);
 }
 
+bool roles_cover_parent(const struct roles *roles, const char *path)
+{
+	for (size_t i = 0; roles != NULL && i < roles->n; i++)
+		if (role_covers_parent(roles->items[i], path))
+			return true;
+	return roles == NULL;
+}
+
+const char *caller_roles_text(const struct roles *roles, struct arena *arena)
+{
+	OWN_BUF names = { 0 };
+
+	for (size_t i = 0; i < roles->n; i++)
+		buf_printf(&names, "%s'%s'", i > 0 ? ", " : "", roles->items[i]->name);
+	return arena_printf(arena, "the %s %s", roles->n == 1 ? "role" : "roles", buf_text(&names));
+}
+
 static bool sees_value(const struct roles *roles, const Pb__ObjectValue *value, struct arena *arena)
 {
 	return value != NULL && value->entry != NULL && value->entry->spiffe_id != NULL &&

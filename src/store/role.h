@@ -82,11 +82,17 @@ struct roles {
 };
 
 bool roles_have(const struct roles *roles, unsigned permissions); /* any of them */
+static inline bool caller_may(const struct roles *roles, unsigned permissions) /* NULL: without restrictions */
+{
+	return roles == NULL || roles_have(roles, permissions);
+}
+const char *caller_roles_text(const struct roles *roles, struct arena *arena); /* "the role 'a'"; not for NULL */
 /* Whether the roles may read an object: the entries of a SPIFFE ID (PERMIT_ENTRIES_READ), the agent with that ID
  * (PERMIT_AGENTS_READ), or a trust domain's bundle and relationship (PERMIT_FEDERATION_READ). `roles` is NULL for a
  * caller whose rights are not restricted, and the result is then true. */
 bool roles_see(const struct roles *roles, enum permission permission, const char *name);
 bool roles_see_all(const struct roles *roles);
+bool roles_cover_parent(const struct roles *roles, const char *path); /* any of them; true for NULL */
 /* Whether the roles may see a record of the history. If an entry has entered or left their scope, the record becomes
  * its creation or deletion, without the other value. `roles` is not NULL. */
 bool roles_restrict_record(const struct roles *roles, Pb__HistoryRecord *record, struct arena *arena);

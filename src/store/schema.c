@@ -123,6 +123,9 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_ENTRY_SIMILAR] = ENTRY_COLUMNS
 	"WHERE spiffe_id = ?1 AND similar = ?2 AND key BETWEEN ?3 << 32 AND (?3 << 32) + 4294967295",
 	[SQL_ENTRY_BY_SPIFFE_ID] = EXPIRING_COLUMNS "WHERE spiffe_id = ?",
+	[SQL_ENTRY_BY_SPIFFE_ID_AFTER] = "SELECT seq, key, blob, similar FROM entry"
+					 " WHERE spiffe_id = ?1 AND (similar, key) > (?2, ?3) ORDER BY similar, key",
+	[SQL_ENTRY_BY_SPIFFE_ID_PREFIX] = ENTRY_COLUMNS "WHERE spiffe_id >= ?1 AND spiffe_id < ?2",
 	[SQL_ENTRY_SPIFFE_IDS_BETWEEN] = "SELECT key FROM entry WHERE spiffe_id >= ?1 AND spiffe_id < ?2",
 	[SQL_ENTRY_RIGHTS] = "SELECT max(admin), max(downstream) FROM entry WHERE spiffe_id = ? AND admin + downstream",
 	[SQL_ENTRY_RIGHTS_AT] = "SELECT max(admin), max(downstream) FROM entry INDEXED BY entry_rights"

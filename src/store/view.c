@@ -630,6 +630,24 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 	return CODE_OK;
 }
 
+enum code view_entries_below(struct view *view, const char *prefix, size_t max, entry_fn *each, void *ctx,
+			     struct err *err)
+{
+	const char *behind = arena_printf(view_arena(view), "%s\xff", prefix);
+	OWN_BUF texts = { 0 };
+	OWN_QUERY q = { 0 };
+	struct entry_row out;
+	bool row;
+
+	TRY(query_first(view->db, SQL_ENTRY_BY_SPIFFE_ID_PREFIX, CELLS(TEXT(prefix), TEXT(behind)), &q, &row, err));
+	for (size_t n = 0; row && n < max; n++) {
+		TRY(entry_row_fill(view, (uint64_t)column_int(&q, 0), column_blob(&q, 2), &texts, &out, err));
+		TRY(each(&out, ctx, err));
+		TRY(query_step(&q, &row, err));
+	}
+	return CODE_OK;
+}
+
 enum code view_entries_by_text(struct view *view, enum entry_text kind, const char *const *texts, size_t n, size_t max,
 			       entry_fn *each, void *ctx, struct err *err)
 {

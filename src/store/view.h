@@ -70,6 +70,9 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 		       entry_fn *each, void *ctx, struct err *err);
 /* The ids that begin so; `prefix` is not empty. */
 enum code view_entry_ids(struct view *view, const char *prefix, void (*each)(void *ctx, const char *id), void *ctx, struct err *err);
+/* Up to `max` entries whose SPIFFE ID begins with `prefix`, in the order of those IDs. */
+enum code view_entries_below(struct view *view, const char *prefix, size_t max, entry_fn *each, void *ctx,
+			     struct err *err);
 /* The entries whose hint, or whose first DNS name in any case, is one of the texts, and a few others. If there are more
  * than `max`, it lists none and returns OUT_OF_RANGE. It may yield, like a filter with `may_yield`. */
 enum entry_text { TEXT_DNS_NAME, TEXT_HINT };
@@ -168,8 +171,8 @@ enum code view_agents(struct view *view, const struct agent_filter *filter, uint
 		      agent_fn *each, void *ctx, struct err *err);
 enum code view_agent_count(struct view *view, const struct agent_filter *filter, uint64_t *out, struct err *err);
 
-/* The reverse of view_authorized_blobs: up to `max` agents that receive the entries of this parent, and are neither
- * banned nor expired. `ttl_s` is agent_ttl. */
+/* The reverse of view_authorized_blobs (store/ascent.h): up to `max` agents that receive the entries of this parent,
+ * and are neither banned nor expired. `ttl_s` is agent_ttl. */
 enum code view_agents_of_parent(struct view *view, const char *parent_id, int64_t now_s, int64_t ttl_s, size_t max,
 				struct arena *arena, struct strings *out, struct err *err);
 

@@ -3,7 +3,7 @@
 #include "base/json_writer.h"
 #include "cmd/input/desired.h"
 #include "cmd/input/entry_json.h"
-#include "cmd/input/entry_set.h"
+#include "store/entry_set.h"
 
 #include "lib/full_entry.h"
 #include "lib/test.h"

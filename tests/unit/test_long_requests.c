@@ -129,6 +129,13 @@ static void *make_request(const struct row *row, size_t n, struct arena *arena)
 	{ method, "entries", ENTRY("", id), "" }, { method, "entries.selectors", SELECTOR, ENTRY("entries", id) },     \
 		{ method, "entries.federates_with", "=td#", ENTRY("entries", id) },                                    \
 		{ method, "entries.dns_names", "=host#", ENTRY("entries", id) }
+#define ALL_CHECKS "find_problems=%1 find_default_changes=%1 "
+#define CHECKED_ROWS(at)                                                                                               \
+	{ "Cluster.CheckEntries", at ".selectors", SELECTOR, ALL_CHECKS ENTRY(at, "e") },                              \
+		{ "Cluster.CheckEntries", at ".federates_with", "=td#", ALL_CHECKS ENTRY(at, "e") },                   \
+	{                                                                                                              \
+		"Cluster.CheckEntries", at ".dns_names", "=host#", ALL_CHECKS ENTRY(at, "e")                           \
+	}
 #define FILTER_ROWS(method)                                                                                            \
 	{ method, "filter.by_selectors.selectors", SELECTOR, "" },                                                     \
 		{ method, "filter.by_federates_with.trust_domains", "=td#", "" }
@@ -192,13 +199,16 @@ static const struct row rows[] = {
 	{ "Cluster.Settings", "keys", "=backup.b#", "" },
 	{ "Cluster.Holders", "entry_ids", "=e#", "" },
 	{ "Cluster.Usage", "entry_ids", "=e#", "" },
-	ENTRY_ROWS("Cluster.FindClashes", "e#"),
-	{ "Cluster.FindClashes", "removed", "=e#", ENTRY("entries", "e") },
+	{ "Cluster.CheckEntries", "writes", ".id=e# " ENTRY(".entry", "e#"), ALL_CHECKS },
+	CHECKED_ROWS("writes.entry"),
+	{ "Cluster.CheckEntries", "parents", ENTRY("", "e#"), ALL_CHECKS },
+	CHECKED_ROWS("parents"),
+	{ "Cluster.CheckEntries", "replaced", "=e#", ALL_CHECKS },
+	{ "Cluster.Explain", "selectors", SELECTOR, ID("spiffe_id", "/web") },
 	{ "Cluster.FindEntries", "queries", ".id_prefix=e#", "" },
 	{ "Cluster.FindEntries", "queries.filter.by_selectors.selectors", SELECTOR, "" },
 	{ "Cluster.FindEntries", "queries.filter.by_federates_with.trust_domains", "=td#", "" },
-	{ "Cluster.FindAgents", "queries", ".name=n#", "" },
-	{ "Cluster.FindAgents", "queries.selectors", SELECTOR, "" },
+	{ "Cluster.FindAgents", "ids", "=a#", "" },
 	{ "Cluster.Pods", "entry_ids", "=e#", "" },
 	{ "Cluster.RetireAuthorities", "ids", "=a#", "" },
 	/* The harness has no istio {} block, so this row covers the decoder only. */

@@ -17,10 +17,11 @@ static struct err err;
 static const struct {
 	const char *permissions, *methods;
 } decisions[] = {
-	{ ENTRY_READERS, "CountEntries ListEntries GetEntry ExplainToken FindClashes Usage Holders CheckParent "
+	{ ENTRY_READERS, "CountEntries ListEntries GetEntry ExplainToken CheckEntries Usage Holders Explain "
 			 "FindEntries" },
 	{ "entries:write", "BatchCreateEntry BatchUpdateEntry BatchDeleteEntry" },
-	{ AGENT_READERS, "CountAgents ListAgents GetAgent AgentContacts FindAgents" },
+	{ AGENT_READERS, "CountAgents ListAgents GetAgent AgentContacts FindAgents RefusedWorkloads" },
+	{ ENTRY_READERS " " AGENT_READERS, "ResolveName" },
 	{ "agents:write", "DeleteAgent BanAgent" },
 	{ "tokens", "CreateJoinToken" },
 	{ "mint", "MintX509SVID MintJWTSVID" },
@@ -30,7 +31,7 @@ static const struct {
 			      "BatchDeleteFederatedBundle BatchCreateFederationRelationship RefreshBundle "
 			      "BatchUpdateFederationRelationship BatchDeleteFederationRelationship CheckEndpoint" },
 	{ "read cluster:read", "GetJWTAuthorityState GetX509AuthorityState Status ListAuthorities Wait "
-			       "Pods" },
+			       "Pods BrokenEntries" },
 	{ FEDERATION_READERS " cluster:read", "Federation" },
 	{ ENTRY_READERS " " FEDERATION_READERS, "CompareAndSet" }, /* a dry run; the handler refuses the rest */
 	{ ENTRY_READERS " " AGENT_READERS " " FEDERATION_READERS " cluster:read", "HistoryChanges HistoryRecords" },

@@ -157,18 +157,18 @@ static void change(struct graph *g)
 
 /* --- the reference --- */
 
-static bool is_valid(const struct graph *g, const struct slot *slot, bool with_expired)
+static bool is_valid(const struct graph *g, const struct slot *slot)
 {
-	return slot->exists && (with_expired || slot->expires_s == 0 || slot->expires_s > g->s.now_ms / 1000);
+	return slot->exists && (slot->expires_s == 0 || slot->expires_s > g->s.now_ms / 1000);
 }
 
-static void find_reached(const struct graph *g, int agent, bool with_expired, bool reached[PARENTS])
+static void find_reached(const struct graph *g, int agent, bool reached[PARENTS])
 {
 	memset(reached, 0, PARENTS * sizeof *reached);
 	reached[agent] = true;
 	for (int round = 0; round < PARENTS; round++)
 		for (const struct slot *slot = g->slots; slot < g->slots + SLOTS; slot++)
-			if (is_valid(g, slot, with_expired) &&
+			if (is_valid(g, slot) &&
 			    (slot->parent < 0 ? (slot->tags & ~g->agents[agent].tags) == 0 : reached[slot->parent]))
 				reached[slot->id] = true;
 }
@@ -241,12 +241,12 @@ static void check_agent(struct graph *g, int n)
 	const char *id = id_of(g, n);
 	bool reached[PARENTS], yes;
 
-	find_reached(g, n, false, reached);
+	find_reached(g, n, reached);
 	CHECK_CODE(view_authorized_blobs(view, id, 0, hold, listed, &err), CODE_OK);
 	for (int i = 0; i < SLOTS; i++) {
 		const struct slot *slot = &g->slots[i];
 		const char *entry_id = arena_printf(arena, "%d", i);
-		bool may = is_valid(g, slot, false) && slot->parent >= 0 && reached[slot->parent];
+		bool may = is_valid(g, slot) && slot->parent >= 0 && reached[slot->parent];
 		OWN_STRUCT(view) own = NULL;
 		Pb__Entry *entry;
 
@@ -268,7 +268,6 @@ static void check_agent(struct graph *g, int n)
 	}
 }
 
-/* The walk up does not look at the expiry of entries. */
 static void check_agents_of_parent(struct graph *g, int parent)
 {
 	struct strings found;
@@ -279,7 +278,7 @@ static void check_agents_of_parent(struct graph *g, int parent)
 	for (int i = 0; i < AGENTS; i++) {
 		bool reached[PARENTS], is_wanted;
 
-		find_reached(g, i, true, reached);
+		find_reached(g, i, reached);
 		is_wanted = g->agents[i].tags != 0 && reached[parent];
 		CHECK_NUM(strings_have(&found, id_of(g, i)), is_wanted);
 		n += is_wanted;

@@ -6,6 +6,7 @@
 #include "base/arena.h"
 #include "base/list.h"
 #include "kept.pb-c.h"
+#include "proto/entry_age.h"
 
 /* All that the agent serves from: entries, their SVIDs, bundles. Nothing here waits. Records and bundles come and go in the task of
  * agent/sync alone: no other one holds them over a wait. */
@@ -45,6 +46,11 @@ struct record { /* an entry */
 	bool has_jti;       /* each of its JWT-SVIDs is for one use */
 	char id[];
 };
+
+static inline struct entry_place record_place(const struct record *record)
+{
+	return (struct entry_place){ record->id, entry_age(record->created_at, record->number) };
+}
 
 enum { BUNDLE_ISSUERS = 16 };
 

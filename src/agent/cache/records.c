@@ -9,7 +9,6 @@
 #include "base/span_text.h"
 #include "base/sum.h"
 #include "ca/der.h"
-#include "proto/entry_age.h"
 #include "proto/entry_fields.h"
 #include "proto/pb.h"
 
@@ -448,16 +447,10 @@ static bool applies(const struct record *record, const char *selectors)
 	return !record->is_stored;
 }
 
-static struct entry_place place_of(const void *item)
-{
-	const struct record *record = *(struct record *const *)item;
-
-	return (struct entry_place){ record->id, entry_age(record->created_at, record->number) };
-}
-
 static int by_place(const void *a, const void *b, void *cutoff)
 {
-	return entry_place_compare(place_of(a), place_of(b), *(const uint64_t *)cutoff);
+	return entry_place_compare(record_place(*(struct record *const *)a), record_place(*(struct record *const *)b),
+				   *(const uint64_t *)cutoff);
 }
 
 size_t cache_match(const struct cache *cache, const char *selectors, struct arena *arena, struct record ***out)

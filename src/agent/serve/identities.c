@@ -59,16 +59,15 @@ size_t rpc_rank(const struct rpc_call *call)
 }
 
 /* Compares places in an array of records. */
-static int by_hint_and_age(const void *left, const void *right)
+static int by_hint_and_age(const void *left, const void *right, void *cutoff)
 {
-	struct record **a = *(struct record * *const *)left, **b = *(struct record * *const *)right;
-	int64_t a_s = (*a)->created_at, b_s = (*b)->created_at;
+	const struct record *a = **(struct record * *const *)left, *b = **(struct record * *const *)right;
 
-	return strcmp((*a)->hint, (*b)->hint) ?: (a_s > b_s) - (a_s < b_s) ?: (a > b) - (a < b);
+	return strcmp(a->hint, b->hint) ?: entry_hint_compare(record_place(a), record_place(b), *(uint64_t *)cutoff);
 }
 
-/* Of the records with one hint, the oldest counts, and of these the first. Replaces the others with NULL. */
-static void keep_one_for_each_hint(struct record **records, size_t n, struct arena *arena)
+/* Replaces the other records with NULL. */
+static void keep_one_for_each_hint(struct record **records, size_t n, uint64_t cutoff, struct arena *arena)
 {
 	struct record ***places = arena_alloc(arena, n * sizeof *places);
 	size_t n_hints = 0;
@@ -77,7 +76,7 @@ static void keep_one_for_each_hint(struct record **records, size_t n, struct are
 		if (records[i]->hint[0] != '\0')
 			places[n_hints++] = &records[i];
 	if (n_hints > 1)
-		qsort(places, n_hints, sizeof *places, by_hint_and_age);
+		qsort_r(places, n_hints, sizeof *places, by_hint_and_age, &cutoff);
 	for (size_t i = n_hints; i > 1; i--)
 		if (strcmp((*places[i - 1])->hint, (*places[i - 2])->hint) == 0)
 			*places[i - 1] = NULL;
@@ -108,7 +107,7 @@ void identities_of(struct agent *agent, const char *selectors, unsigned how, str
 		    any_federates(all, n, bundle->message->trust_domain))
 			out->bundles[out->n_bundles++] = bundle;
 	if (how & ONE_A_HINT)
-		keep_one_for_each_hint(all, n, arena);
+		keep_one_for_each_hint(all, n, agent->cache->order_cutoff, arena);
 	for (size_t i = 0; i < n; i++)
 		if (all[i] != NULL && !((how & NOT_PRIVILEGED) && all[i]->is_privileged))
 			out->records[out->n++] = all[i];

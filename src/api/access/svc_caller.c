@@ -3,6 +3,7 @@
 #include "api/access/svc_caller.h"
 
 #include "api/call/author.h"
+#include "server/server.h"
 #include "store/role.h"
 
 #include "caller.pb-c.h"
@@ -23,9 +24,9 @@ enum code cluster_caller_roles(struct call *call, const void *request __attribut
 
 	out->caller = call_author_name(call);
 	out->access = access_name(call->caller);
+	out->trust_domain = call->server->td;
 	if (roles == NULL)
 		return CODE_OK;
-	out->trust_domain = roles->td;
 	out->roles = arena_alloc(call->arena, roles->n * sizeof *out->roles);
 	for (; out->n_roles < roles->n; out->n_roles++) {
 		out->roles[out->n_roles] = arena_memdup(call->arena, roles->items[out->n_roles], sizeof **out->roles);

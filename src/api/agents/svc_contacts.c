@@ -10,6 +10,8 @@
 #include "api/handlers/svc.h"
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/owner.h"
+#include "proto/agent_contacts.h"
 #include "proto/pb.h"
 #include "server/server.h"
 #include "store/role.h"
@@ -310,6 +312,23 @@ enum code cluster_agent_contacts(struct call *call, const void *request, void *r
 	out->has_record = rc == CODE_OK;
 	out->lacks_record = rc == CODE_NOT_FOUND;
 	return collect(call, in, out, NULL);
+}
+
+enum code contacts_read(struct call *call, const Pb__AgentContactsRequest *filter, Pb__AgentContacts **out)
+{
+	Pb__AgentContacts *all = *out = pb_new(&pb__agent_contacts__descriptor, call->arena);
+	Pb__AgentContactsRequest request = *filter;
+
+	do {
+		all->n_silent = 0;
+		TRY(collect(call, &request, all, NULL));
+		request.page = all->next_page;
+		request.skip = all->silent;
+		request.n_skip = all->n_silent;
+		task_yield_slice();
+	} while (request.page != 0);
+	agent_contacts_sort(all);
+	return CODE_OK;
 }
 
 enum code contacts_connected_keys(struct call *call, struct buf *keys)

@@ -2,6 +2,7 @@
 /* Cluster.Usage. People delete what is called unused, so that state needs evidence. Without any, it is unknown. */
 #include "api/agents/holder_query.h"
 #include "api/handlers/svc.h"
+#include "base/id.h"
 #include "base/owner.h"
 #include "config/oidc.h"
 #include "config/pod_certificates.h"
@@ -31,7 +32,7 @@ static enum code add_to_page(const struct entry_row *row, void *ctx, struct err 
 	page->last_seq = row->seq;
 	page->n_read++;
 	page->bytes += strlen(row->id) + strlen(row->spiffe_id);
-	if (strcmp(strchrnul(row->parent_id + strlen("spiffe://"), '/'), "/spire/server") == 0 ||
+	if (strcmp(id_path_of(row->parent_id), "/spire/server") == 0 ||
 	    memmem(row->blob.data, row->blob.len, alias_selector, strlen(alias_selector)) != NULL)
 		return CODE_OK;
 	return keyed_entries_add(row, page->entries, err);

@@ -323,6 +323,7 @@ static enum code dry_run(struct call *call, const Pb__CompareAndSet *command, Pb
 
 	TRY(call_view(call, &view));
 	out->revision = view_revision(view);
+	out->trust_domain = call->server->td;
 	return view_compare(view, command, call->arena, out, call->err);
 }
 

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.HistoryChanges and Cluster.HistoryRecords (docs/design/history.md). They work on a single server too. */
+#include "api/changes/svc_history.h"
+
 #include "api/handlers/svc.h"
 #include "base/owner.h"
 #include "base/task.h"
@@ -75,6 +77,16 @@ static enum code fill_page(struct call *call, struct history_scan *scan, Pb__His
 	return CODE_OK;
 }
 
+enum code history_read_changes(struct call *call, const Pb__HistoryChangesRequest *in, Pb__HistoryChanges *out)
+{
+	return fill_page(call, history_scan_changes(in, visibility_of(call), call->arena, out), &out->status);
+}
+
+enum code history_read_records(struct call *call, const Pb__HistoryRecordsRequest *in, Pb__HistoryRecords *out)
+{
+	return fill_page(call, history_scan_records(in, visibility_of(call), call->arena, out), &out->status);
+}
+
 /* Clients that follow the history poll it. A page that shows nothing gets no audit record. */
 static void audit_page(struct call *call, const Pb__HistoryFilter *filter, size_t n)
 {
@@ -89,7 +101,7 @@ enum code cluster_history_changes(struct call *call, const void *request, void *
 	Pb__HistoryChanges *out = reply;
 
 	TRY(check_filter(call, in->filter));
-	TRY(fill_page(call, history_scan_changes(in, visibility_of(call), call->arena, out), &out->status));
+	TRY(history_read_changes(call, in, out));
 	audit_page(call, in->filter, out->n_changes);
 	return CODE_OK;
 }
@@ -100,7 +112,7 @@ enum code cluster_history_records(struct call *call, const void *request, void *
 	Pb__HistoryRecords *out = reply;
 
 	TRY(check_filter(call, in->filter));
-	TRY(fill_page(call, history_scan_records(in, visibility_of(call), call->arena, out), &out->status));
+	TRY(history_read_records(call, in, out));
 	audit_page(call, in->filter, out->n_records);
 	return CODE_OK;
 }

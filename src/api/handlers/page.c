@@ -3,6 +3,7 @@
 
 #include "base/task.h"
 #include "find.pb-c.h"
+#include "grpc/metadata.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
 #include "proto/pb_wire.h"
@@ -47,11 +48,20 @@ enum code page_add_message(struct list_page *page, uint64_t row, const void *ite
 	return page_add(page, row, buf_span(&encoded), err);
 }
 
+/* As in SPIRE, only an empty page ends a list, unless the client wants to save that call. */
+static bool needs_token(const struct list_page *page)
+{
+	const char *wanted = call_metadata(page->call, METADATA_LAST_PAGE) ?: "";
+	bool is_last = page->hides_no_rows && !page->is_full && page->n_rows < page->limit;
+
+	return page->limit > 0 && page->last > 0 && !(is_last && strcmp(wanted, "true") == 0);
+}
+
 enum code page_end(struct list_page *page, enum code rc, const char *what)
 {
 	if (rc != CODE_OK && !page->is_full)
 		return err_wrap(page->call->err, CODE_INTERNAL, "failed to list %s", what);
-	if (page->limit > 0 && page->last > 0)
+	if (needs_token(page))
 		pb_wire_put_text(page->out, FIELD_NEXT_TOKEN, arena_printf(page->call->arena, "%" PRIu64, page->last));
 	return CODE_OK;
 }

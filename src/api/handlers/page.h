@@ -19,6 +19,7 @@ struct list_page {
 	size_t n_rows;
 	struct buf *out;
 	bool is_full;
+	bool hides_no_rows; /* that count against the limit, so a short page is the last one */
 };
 
 /* Needs `call` and `fields`. INTERNAL "could not parse token 'x'": the token is not an unsigned 32-bit decimal. */

@@ -64,11 +64,13 @@ unary_handler cluster_compare_and_set;
 unary_handler cluster_list_authorities, cluster_begin_rotation, cluster_retire_authorities;
 
 /* svc_contacts.c */
-unary_handler cluster_check_parent;
 unary_handler cluster_holders;
 unary_handler cluster_usage;
-unary_handler cluster_find_clashes;
+unary_handler cluster_resolve_name;
 unary_handler cluster_agent_contacts;
+
+/* api/checks */
+unary_handler cluster_check_entries, cluster_broken_entries, cluster_explain, cluster_refused_workloads;
 
 /* svc_diagnostics.c */
 unary_handler cluster_diagnostics;

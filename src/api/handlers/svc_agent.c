@@ -143,7 +143,7 @@ static enum code list_one(const struct agent_record *record, void *ctx, struct e
 enum code agent_list(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__ListAgentsRequest *req = request;
-	struct list_page page = { call, (uint32_t)MASK_ALL };
+	struct list_page page = { call, (uint32_t)MASK_ALL, .hides_no_rows = true };
 	struct listing listing = { &page, .mask = req->output_mask };
 	OWN_STRUCT(view) view = NULL;
 	struct agent_filter filter;
@@ -160,43 +160,22 @@ enum code agent_list(struct call *call, const void *request, void *reply __attri
 			"agents");
 }
 
-static enum code list_by_id(struct listing *listing, const char *id, struct err *err)
+static enum code run_query(struct list_page *page, struct view *view, size_t index, void *ids)
 {
+	const char *id = ((const char **)ids)[index];
 	OWN_STRUCT(arena) arena = arena_new();
+	struct agent_validity validity;
+	struct call *call = page->call;
 	struct agent_record record;
 	enum code rc;
 
-	if (!roles_see(listing->page->call->caller->roles, PERMIT_AGENTS_READ, id))
+	if (!roles_see(call->caller->roles, PERMIT_AGENTS_READ, id))
 		return CODE_OK;
-	rc = view_agent(listing->view, id, arena, &record, err);
+	rc = view_agent(view, id, arena, &record, call->err);
 	if (rc != CODE_OK)
 		return rc == CODE_NOT_FOUND ? CODE_OK : rc;
-	return list_one(&record, listing, err);
-}
-
-static enum code run_query(struct list_page *page, struct view *view, size_t index, void *queries)
-{
-	const Pb__AgentQuery *query = ((Pb__AgentQuery **)queries)[index];
-	Pb__SelectorMatch match = PB__SELECTOR_MATCH__INIT;
-	struct agent_filter filter = AGENT_FILTER_ALL;
-	struct agent_validity validity;
-	struct listing listing = { page, view, .validity = &validity };
-	struct call *call = page->call;
-
 	TRY(view_agent_validity(view, call->server->config->agent_ttl_s, &validity, call->err));
-	if (query->id[0] != '\0')
-		return list_by_id(&listing, query->id, call->err);
-	match.match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUPERSET;
-	match.selectors = query->selectors;
-	match.n_selectors = query->n_selectors;
-	filter.roles = call->caller->roles;
-	if (query->name[0] != '\0')
-		filter.name = query->name;
-	else if (query->n_selectors > 0)
-		filter.selectors = &match;
-	else
-		return err_set(call->err, CODE_INVALID_ARGUMENT, "a query needs an ID, a name or selectors");
-	return view_agents(view, &filter, page->after, page->limit, list_one, &listing, call->err);
+	return list_one(&record, &(struct listing){ page, view, .validity = &validity }, call->err);
 }
 
 enum code agent_find(struct call *call, const void *request, void *reply __attribute__((unused)))
@@ -204,7 +183,7 @@ enum code agent_find(struct call *call, const void *request, void *reply __attri
 	const Pb__FindAgentsRequest *req = request;
 	struct list_page page = { call, (uint32_t)MASK_ALL };
 
-	return page_run_queries(&page, req->n_queries, req->page_token, run_query, req->queries);
+	return page_run_queries(&page, req->n_ids, req->page_token, run_query, req->ids);
 }
 
 /* --- one agent --- */

@@ -69,7 +69,7 @@ static enum code list_one(const struct entry_row *row, void *page, struct err *e
 enum code entry_list(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__ListEntriesRequest *req = request;
-	struct list_page page = { call, mask_of_entry(req->output_mask) };
+	struct list_page page = { call, mask_of_entry(req->output_mask), .hides_no_rows = true };
 	OWN_STRUCT(view) view = NULL;
 	struct entry_filter filter;
 

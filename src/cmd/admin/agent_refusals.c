@@ -1,17 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `agent refusals`: prints the list of cmd/explain/refusals.h. */
+/* `agent refusals`: prints the list of Cluster.RefusedWorkloads. */
 #include "base/duration_text.h"
+#include "base/id.h"
 #include "cli/terminal.h"
-#include "cmd/agent_contacts.h"
 #include "cmd/agent_names.h"
 #include "cmd/commands.h"
-#include "cmd/explain/refusals.h"
-#include "cmd/input/convert.h"
+#include "cmd/explain/explanation.h"
 
 #include <stdio.h>
-#include <stdlib.h>
-
-enum { OFFLINE_NAMED = 5 };
 
 struct options {
 	struct cli_flags cli;
@@ -19,7 +15,7 @@ struct options {
 	int64_t limit;
 };
 
-static void print_refusal(const struct refused_workload *w, struct arena *arena)
+static void print_refusal(const Pb__RefusedWorkload *w, struct arena *arena)
 {
 	const Pb__Refusal *report = w->report;
 
@@ -31,77 +27,52 @@ static void print_refusal(const struct refused_workload *w, struct arena *arena)
 	if (report->selectors_omitted > 0)
 		printf("Not reported  : %u %s\n", report->selectors_omitted,
 		       cli_plural(report->selectors_omitted, "selector", "selectors"));
-	if (w->nearest != NULL)
-		printf("Nearest entry : %s (%s)\n", printable(w->nearest->spiffe_id->path), printable(w->nearest->id));
+	if (w->nearest_entry_id[0] != '\0')
+		printf("Nearest entry : %s (%s)\n", printable(id_path_of(w->nearest_spiffe_id)),
+		       printable(w->nearest_entry_id));
 	printf("Likely cause  : %s\n", printable(w->finding));
-	if (w->remedy != NULL)
+	if (w->remedy[0] != '\0')
 		printf("Remedy        : %s\n", printable(w->remedy));
 }
 
-/* Offline agents come first, the most recently seen at the top. */
-static int by_absence(const void *a, const void *b)
+static void warn_of_offline_agents(const Pb__RefusedWorkloads *refusals)
 {
-	const Pb__AgentContact *left = *(Pb__AgentContact *const *)a, *right = *(Pb__AgentContact *const *)b;
-
-	return left->connected - right->connected
-		       ?: (left->last_call_ms < right->last_call_ms) - (left->last_call_ms > right->last_call_ms);
-}
-
-static void warn_of_offline_agents(struct cli *cli, const char *agent_id)
-{
-	Pb__AgentContactsRequest filter = PB__AGENT_CONTACTS_REQUEST__INIT;
-	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
-	Pb__AgentContacts *all;
-	struct err ignored;
-	Pb__Agent *agent;
-
-	filter.id = agent_id ?: "";
-	if (agent_contacts_query(cli, &filter, &all, &ignored) != CODE_OK || all->n_contacts == 0)
-		return;
-	qsort(all->contacts, all->n_contacts, sizeof *all->contacts, by_absence);
-	for (size_t i = 0; i < all->n_contacts && i <= OFFLINE_NAMED && !all->contacts[i]->connected; i++) {
-		const char *id = all->contacts[i]->id, *name;
-
-		if (i == OFFLINE_NAMED) {
-			terminal_say("Warning: further agents may be offline; see `" NAME " agent list -output table`");
-		} else if (convert_id(id, cli->arena, &request.id, &ignored) == CODE_OK &&
-			   cli_call(cli, RPC(GetAgent, &request, &agent), &ignored) == CODE_OK && !agent->banned) {
-			name = agent_name(cli, agent);
-			terminal_say("Warning: agent %s is not connected, so it cannot report; check that it runs",
-				     printable(name[0] != '\0' ? name : id));
-		}
-	}
+	for (size_t i = 0; i < refusals->n_offline; i++)
+		terminal_say("Warning: agent %s is not connected, so it cannot report; check that it runs",
+			     printable(refusals->offline[i]));
+	if (refusals->has_more_offline)
+		terminal_say("Warning: further agents may be offline; see `" NAME " agent list -output table`");
 }
 
 static enum code run(struct cli *cli, const void *options, struct err *err)
 {
 	const struct options *o = options;
 	const char *agent_id = NULL;
-	struct refusals refusals;
+	const Pb__RefusedWorkloads *refusals;
 	OWN_BUF members = { 0 };
 
 	if (o->limit < 1)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-limit must be at least 1");
 	if (o->name[0] != '\0')
 		TRY(agent_id_of_name(cli, o->name, &agent_id, err));
-	TRY(BUSY(CLI_WAITING, refusals_fetch(cli, agent_id, (size_t)o->limit, &refusals, err)));
-	for (size_t i = 0; i < refusals.contacts->n_silent; i++)
+	TRY(BUSY(CLI_WAITING, refusals_fetch(cli, agent_id, (size_t)o->limit, !cli_json(cli), &refusals, err)));
+	for (size_t i = 0; i < refusals->n_silent; i++)
 		terminal_say("Warning: %s did not report its agents, so their refusals may be missing",
-			     printable(refusals.contacts->silent[i]));
+			     printable(refusals->silent[i]));
 	if (cli_json(cli)) {
-		refusals_put_json(&members, &refusals, cli->arena);
+		refusals_put_json(&members, refusals);
 		print_object(stdout, J_FROM(&members));
 		return CODE_OK;
 	}
-	printf("Found %zu refused %s\n", refusals.total, cli_plural(refusals.total, "workload", "workloads"));
-	for (size_t i = 0; i < refusals.n; i++)
-		print_refusal(&refusals.items[i], cli->arena);
+	printf("Found %zu refused %s\n", refusals->total, cli_plural(refusals->total, "workload", "workloads"));
+	for (size_t i = 0; i < refusals->n_workloads; i++)
+		print_refusal(refusals->workloads[i], cli->arena);
 	fflush(stdout);
-	if (refusals.contacts->n_silent == 0)
-		warn_of_offline_agents(cli, agent_id);
-	if (refusals.n < refusals.total)
-		terminal_say("These are the newest %zu. To see others, pass -name or a higher -limit.", refusals.n);
-	if (refusals.total == 0)
+	warn_of_offline_agents(refusals);
+	if (refusals->n_workloads < refusals->total)
+		terminal_say("These are the newest %zu. To see others, pass -name or a higher -limit.",
+			     refusals->n_workloads);
+	if (refusals->total == 0)
 		terminal_say("A stopped agent and SPIRE's agent report none. To check an entry "
 			     "and its agent, run `" NAME " explain /PATH`.");
 	return CODE_OK;

@@ -11,7 +11,7 @@
 #include "cmd/changes/withdrawal.h"
 #include "cmd/commands.h"
 #include "cmd/explain/federation_warnings.h"
-#include "cmd/explain/widening.h"
+#include "cmd/explain/write_check.h"
 #include "cmd/input/convert.h"
 
 #include "base/gotext.h"
@@ -213,13 +213,16 @@ static enum code parse_mode(const char *word, struct arena *arena, Pb__BatchDele
 static enum code check_entries(struct cli *cli, const struct bundle_options *o, bool deletes, struct err *err)
 {
 	const Pb__ListEntriesResponse *users;
+	struct write_check check = { cli };
 	struct entry_write *writes;
 
 	TRY(withdrawal_check_sets(cli, o->id, &users, err));
 	writes = arena_zalloc(cli->arena, users->n_entries * sizeof *writes);
 	for (size_t i = 0; i < users->n_entries; i++)
-		writes[i] = (struct entry_write){ users->entries[i]->id, users->entries[i] };
-	return deletes ? widening_confirm(cli, writes, users->n_entries, o->yes, err) : CODE_OK;
+		writes[i] = (struct entry_write){ users->entries[i]->id };
+	if (deletes)
+		TRY(write_check_run(&check, writes, users->n_entries, CHECK_ACCESS, err));
+	return write_check_confirm(&check, o->yes, err);
 }
 
 static enum code run_delete(struct cli *cli, const void *options, struct err *err)

@@ -9,11 +9,8 @@
 #include "cmd/admin/print_records.h"
 #include "cmd/batch_message.h"
 #include "cmd/commands.h"
-#include "cmd/explain/default_identity.h"
 #include "cmd/explain/deletion_warnings.h"
-#include "cmd/explain/entry_warnings.h"
-#include "cmd/explain/explain_chain.h"
-#include "cmd/explain/widening.h"
+#include "cmd/explain/write_check.h"
 #include "cmd/input/convert.h"
 #include "cmd/input/entry_input.h"
 #include "cmd/short_forms.h"
@@ -201,7 +198,8 @@ struct writing {
 	size_t total;     /* entries of the file */
 	size_t deleted, failed;
 	struct buf json; /* the unprinted end of the JSON document; empty if none has been begun */
-	struct identity_check identities;
+	struct write_check *check;
+	bool yes;
 	struct entry_write *writes; /* of the current part */
 };
 
@@ -226,21 +224,22 @@ static const char *name_in(const struct entry_part *part, size_t i)
 	return arena_printf(part->arena, "spiffe://%s%s", id->trust_domain, id->path);
 }
 
-static void check_identities(struct writing *w, const struct entry_part *part)
+static enum code check_part(struct writing *w, const struct entry_part *part, unsigned topics, struct err *err)
 {
 	w->writes = arena_zalloc(part->arena, part->n * sizeof *w->writes);
 	for (size_t i = 0; i < part->n; i++) {
 		w->writes[i].after = part->ids == NULL ? part->entries[i] : NULL;
 		w->writes[i].id = part->ids == NULL ? part->entries[i]->id : part->ids[i];
-		w->writes[i].is_creation = strcmp(w->verb, "create") == 0;
+		/* CHECK_PROBLEMS alone comes after the write. */
+		w->writes[i].is_creation = strcmp(w->verb, "create") == 0 && topics != CHECK_PROBLEMS;
 	}
-	identity_check_run(&w->identities, w->writes, part->n);
+	return write_check_run(w->check, w->writes, part->n, topics, err);
 }
 
-static void report_identities(struct writing *w, const struct entry_part *part, size_t i, const Pb__Status *status)
+static void report_warnings(struct writing *w, const struct entry_part *part, size_t i, const Pb__Status *status)
 {
 	if (i < part->n && status != NULL && status->code == CODE_OK)
-		identity_check_report(&w->identities, &w->writes[i]);
+		write_check_report(w->check, &w->writes[i]);
 }
 
 /* One call. If it fails among others, the text says which entries it was about, and that nothing stands in the way of a
@@ -250,10 +249,13 @@ static enum code call_part(struct writing *w, const struct entry_part *part, str
 	bool alone = w->total == part->n;
 	enum code rc;
 
+	TRY(check_part(w, part, alone ? CHECK_ALL : CHECK_DEFAULTS, err));
+	TRY(write_check_confirm(w->check, w->yes, err));
+	if (part->ids != NULL)
+		deletion_warn_entries(w->cli, part->ids, part->n);
 	terminal_busy(CLI_WAITING);
 	if (!alone)
 		terminal_progress("%zu of %zu entries", part->before, w->total);
-	check_identities(w, part);
 	rc = cli_call_in(w->cli, part->arena, rpc, err);
 	terminal_idle();
 	if (rc == CODE_OK || alone)
@@ -282,7 +284,6 @@ static void end_results(struct writing *w)
 	if (w->json.len > 0)
 		print_document(stdout, J_FROM(&w->json), J_END_ARRAY, J_END_OBJECT);
 	buf_done(&w->json);
-	identity_check_end(&w->identities);
 }
 
 /* Completes and prints result `i` of a part. A failed result gets the entry that was sent. */
@@ -295,7 +296,7 @@ static void take_result(struct writing *w, const struct entry_part *part, size_t
 	if (status->code != CODE_OK && i < part->n)
 		*result_entry = part->entries[i];
 	entry = *result_entry;
-	report_identities(w, part, i, status);
+	report_warnings(w, part, i, status);
 	w->failed += batch_has_failed(w->cli, status);
 	if (cli_json(w->cli))
 		return;
@@ -345,43 +346,34 @@ static enum code update_part(void *ctx, const struct entry_part *part, struct er
 	return CODE_OK;
 }
 
-/* --- writes that widen access --- */
+/* --- the checks of a file with several parts --- */
 
-struct all_writes {
-	struct arena *arena;
-	struct entry_write *items;
-	size_t n;
-};
-
-static enum code collect_writes(void *ctx, const struct entry_part *part, struct err *err __attribute__((unused)))
+static enum code check_access(void *ctx, const struct entry_part *part, struct err *err)
 {
-	struct all_writes *all = ctx;
+	struct writing *w = ctx;
 
-	for (size_t i = 0; i < part->n; i++) {
-		struct entry_write write = { 0 };
-
-		if (part->ids != NULL) {
-			write.id = arena_strdup(all->arena, part->ids[i]);
-		} else {
-			write.after = message_copy(part->entries[i], all->arena);
-			write.id = write.after->id;
-		}
-		ARENA_PUSH(all->arena, all->items, all->n, write);
-	}
-	return CODE_OK;
+	return part->n < w->total ? check_part(w, part, CHECK_ACCESS, err) : CODE_OK;
 }
 
 /* Asks once for the whole file, before its first part is written. */
-static enum code confirm_file(struct cli *cli, struct entry_file *file, bool yes, struct err *err)
+static enum code confirm_file(struct writing *w, struct entry_file *file, struct err *err)
 {
-	struct all_writes all = { cli->arena };
-	bool is_possible;
+	if (!flags_are_spires())
+		TRY(entry_file_parts(file, check_access, w, err));
+	return write_check_confirm(w->check, w->yes, err);
+}
 
-	TRY(widening_is_possible(cli, &is_possible, err));
-	if (!is_possible)
+/* After all writes, because a parent can follow its children. */
+static enum code check_problems(void *ctx, const struct entry_part *part, struct err *err)
+{
+	struct writing *w = ctx;
+
+	if (part->n == w->total)
 		return CODE_OK;
-	TRY(entry_file_parts(file, collect_writes, &all, err));
-	return widening_confirm(cli, all.items, all.n, yes, err);
+	TRY(check_part(w, part, CHECK_PROBLEMS, err));
+	for (size_t i = 0; i < part->n; i++)
+		write_check_report(w->check, &w->writes[i]);
+	return CODE_OK;
 }
 
 /* --- flags beside -data, which have no effect --- */
@@ -410,10 +402,14 @@ static bool is_other_id(const Pb__SPIFFEID *id, const char *given, bool is_paren
 static bool lacks_selector(const Pb__Entry *entry, const struct strings *given, struct arena *arena)
 {
 	Pb__Selector **wanted;
-	size_t n;
+	size_t n, found = 0;
 
-	return convert_selectors(given, arena, &wanted, &n, &(struct err){ 0 }) != CODE_OK ||
-	       !selectors_have_all(entry->selectors, entry->n_selectors, wanted, n);
+	if (convert_selectors(given, arena, &wanted, &n, &(struct err){ 0 }) != CODE_OK)
+		return true;
+	for (size_t i = 0; i < n; i++)
+		for (size_t k = 0; k < entry->n_selectors && found == i; k++)
+			found += selector_compare(wanted[i], entry->selectors[k]) == 0;
+	return found < n;
 }
 
 /* The name of a flag that allows less than this entry of the file does, or NULL. */
@@ -484,49 +480,37 @@ static enum code check_ignored_flags(struct ignored_flags *flags, struct entry_f
 
 /* --- entry create and entry update --- */
 
-static enum code check_part(void *warnings, const struct entry_part *part, struct err *err __attribute__((unused)))
-{
-	explain_prepare_clashes(&((struct entry_warnings *)warnings)->lookups, part->entries, part->n);
-	for (size_t i = 0; i < part->n; i++)
-		entry_warnings_check(warnings, part->entries[i]);
-	return CODE_OK;
-}
-
 /* -data wins over everything else. */
 static enum code run_write(struct cli *cli, const struct write_options *o, bool update, struct err *err)
 {
-	struct writing w = { .cli = cli, .verb = update ? "update" : "create", .total = 1, .identities = { cli } };
+	OWN_WRITE_CHECK check = { cli };
+	struct writing w = { cli, update ? "update" : "create", .total = 1, .check = &check, .yes = o->yes };
 	entry_part_fn *run = update ? update_part : create_part;
 	OWN_STRUCT(entry_file) file = NULL;
 	Pb__Entry entry, *entries[] = { &entry };
-	OWN_WARNINGS warnings = { { cli } };
 	enum code rc;
 
 	if (o->data[0] != '\0') {
 		TRY(entry_file_open(cli, o->data, ENTRY_FILE_DATA, &file, err));
 		TRY(check_ignored_flags(&(struct ignored_flags){ cli, o, update }, file, err));
-		if (update)
-			TRY(confirm_file(cli, file, o->yes, err));
 		w.total = entry_file_size(file);
+		if (update)
+			TRY(confirm_file(&w, file, err));
 		rc = entry_file_parts(file, run, &w, err);
 	} else {
 		TRY(update ? check_update(o, err) : check_create(o, err));
 		TRY(check_both(o, err));
 		TRY(from_flags(o, update, cli->arena, &entry, err));
-		if (update) {
+		if (update)
 			TRY(keep_attributes(cli, o, &entry, err));
-			TRY(widening_confirm(cli, &(struct entry_write){ entry.id, .after = &entry }, 1, o->yes, err));
-		}
 		rc = run(&w, &(struct entry_part){ .entries = entries, .n = 1, .arena = cli->arena }, err);
 	}
 	end_results(&w);
 	if (rc == CODE_OK && w.failed > 0)
 		return err_set(err, CODE_UNKNOWN, "failed to %s one or more entries", w.verb);
 	TRY(rc);
-	if (file == NULL)
-		entry_warnings_check(&warnings, &entry);
-	else if (!flags_are_spires()) /* a second pass, because a parent can follow its children */
-		entry_file_parts(file, check_part, &warnings, &(struct err){ 0 });
+	if (file != NULL && !flags_are_spires())
+		entry_file_parts(file, check_problems, &w, &(struct err){ 0 });
 	return CODE_OK;
 }
 
@@ -600,10 +584,9 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 
 	request.ids = part->ids;
 	request.n_ids = part->n;
-	deletion_warn_entries(w->cli, part->ids, part->n);
 	TRY(call_part(w, part, RPC(BatchDeleteEntry, &request, &reply), err));
 	for (size_t i = 0; i < reply->n_results; i++) {
-		report_identities(w, part, i, reply->results[i]->status);
+		report_warnings(w, part, i, reply->results[i]->status);
 		w->failed += batch_has_failed(w->cli, reply->results[i]->status);
 	}
 	if (cli_json(w->cli)) {
@@ -642,7 +625,8 @@ static void print_deleted(const struct writing *w)
 static enum code run_delete(struct cli *cli, const void *options, struct err *err)
 {
 	const struct delete_options *o = options;
-	struct writing w = { .cli = cli, .verb = "delete", .total = 1, .identities = { cli } };
+	OWN_WRITE_CHECK check = { cli };
+	struct writing w = { cli, "delete", .total = 1, .check = &check, .yes = o->yes };
 	OWN_STRUCT(entry_file) file = NULL;
 	const char *id = o->entry_id;
 	Pb__Entry *entry;
@@ -658,14 +642,13 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 		if (id[0] != '\0' && !flags_are_spires())
 			return invalid("pass either an entry ID or -file, not both", err);
 		TRY(entry_file_open(cli, o->file, ENTRY_FILE_IDS, &file, err));
-		TRY(confirm_file(cli, file, o->yes, err));
 		w.total = entry_file_size(file);
+		TRY(confirm_file(&w, file, err));
 		rc = entry_file_parts(file, delete_part, &w, err);
 	} else {
 		if (id[0] == '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT, "an entry ID is required%s",
 				       flags_are_spires() ? "" : "; pass -entryID, or a SPIFFE ID such as /web");
-		TRY(widening_confirm(cli, &(struct entry_write){ id }, 1, o->yes, err));
 		rc = delete_part(&w, &(struct entry_part){ .ids = &id, .n = 1, .arena = cli->arena }, err);
 	}
 	end_results(&w);

@@ -4,11 +4,9 @@
 #include "cli/terminal.h"
 #include "cmd/agent_names.h"
 #include "cmd/changes/plan.h"
-#include "cmd/explain/default_identity.h"
-#include "cmd/explain/entry_warnings.h"
-#include "cmd/explain/widening.h"
-#include "cmd/input/entry_set.h"
+#include "cmd/explain/write_check.h"
 #include "proto/mask.h"
+#include "store/entry_set.h"
 #include "store/object.h"
 
 static enum code find_by_id(struct cli *cli, const char *id, Pb__Entry **out, struct err *err)
@@ -80,17 +78,15 @@ enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values
 	Pb__Entry wanted = **entry;
 	struct plan plan = { .arena = cli->arena };
 	struct plan_step step = { PB__OBJECT_KIND__ENTRY, wanted.id };
-	OWN_WARNINGS warnings = { { cli } };
-	struct identity_check identities = { cli };
-	struct entry_write write = { wanted.id, *entry, &wanted };
+	OWN_WRITE_CHECK check = { cli };
+	struct entry_write write = { wanted.id, &wanted };
 
 	mask_merge(&wanted, values, mask_of_entry(mask));
 	wanted.id = step.name;
 	step.before = object_value(step.kind, *entry, cli->arena);
 	step.after = object_value(step.kind, &wanted, cli->arena);
-	if (mask->spiffe_id)
-		TRY(widening_confirm(cli, &write, 1, yes, err));
-	identity_check_run(&identities, &write, 1);
+	TRY(write_check_run(&check, &write, 1, mask->spiffe_id ? CHECK_ALL : CHECK_PROBLEMS | CHECK_DEFAULTS, err));
+	TRY(write_check_confirm(&check, yes, err));
 	if (mask->additional_attributes) { /* a mask cannot select one attribute, so the write must be conditional */
 		plan_add(&plan, step);
 		TRY(plan_check(cli, &plan, err));
@@ -106,8 +102,6 @@ enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values
 		TRY(cli_print_json(*entry, err));
 	else
 		plan_print_step(stdout, &step, true);
-	identity_check_report(&identities, &write);
-	identity_check_end(&identities);
-	entry_warnings_check(&warnings, *entry);
+	write_check_report(&check, &write);
 	return CODE_OK;
 }

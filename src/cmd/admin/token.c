@@ -2,18 +2,15 @@
 #include "base/clock.h"
 #include "base/foreign_text.h"
 #include "base/rand.h"
-#include "base/string_list.h"
-#include "cli/listing.h"
 #include "cli/reach.h"
 #include "cli/terminal.h"
 #include "cmd/agent_names.h"
 #include "cmd/caller_roles.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
-#include "store/codec.h"
+#include "store/entry_set.h"
 
 #include "agent.pb-c.h"
-#include "entry.pb-c.h"
 
 struct token_options {
 	struct cli_flags cli;
@@ -21,41 +18,27 @@ struct token_options {
 	const char *spiffe_id;
 };
 
-/* Lists the agents, because GetAgent for each parent would put unused tokens into the server's log. */
 void token_note_holders(struct cli *cli, Pb__SPIFFEID *alias)
 {
 	enum { NOTED_AGENTS = 10 };
-	Pb__ListAgentsRequest all = PB__LIST_AGENTS_REQUEST__INIT;
-	Pb__ListEntriesResponse *found;
-	Pb__ListAgentsResponse *page;
-	struct list_reader agents = { cli, RPC(ListAgents, &all, &page) };
 	const struct roles *roles;
 	struct err ignored = { 0 };
-	const char **parents;
+	Pb__NamedAgents *found;
 
 	fflush(stdout);
 	if (alias == NULL || caller_roles_fetch(cli, &roles, &ignored) != CODE_OK ||
-	    !caller_may(roles, PERMIT_AGENTS_READ))
+	    !caller_may(roles, PERMIT_AGENTS_READ) || agents_named(cli, alias->path, &found, &ignored) != CODE_OK)
 		return;
-	if (entries_with_spiffe_id(cli, spiffe_id_text(alias, cli->arena), &found, &ignored) != CODE_OK ||
-	    found->n_entries < 2)
-		return; /* one entry is that of the new token */
-	parents = arena_alloc(cli->arena, found->n_entries * sizeof *parents);
-	for (size_t i = 0; i < found->n_entries; i++)
-		parents[i] = spiffe_id_text(found->entries[i]->parent_id, cli->arena);
-	strings_sort(parents, found->n_entries);
-	for (size_t noted = 0; noted < NOTED_AGENTS && listing_next(&agents, &ignored);) {
-		const Pb__Agent *agent = page->agents[agents.index];
-		const char *id = spiffe_id_text(agent->id, agents.scratch);
+	for (size_t i = 0, noted = 0; i < found->n_agents && noted < NOTED_AGENTS; i++) {
+		const Pb__NamedAgent *agent = found->agents[i];
 
-		if (agent->banned || agent->x509svid_expires_at <= clock_wall_s() ||
-		    !strings_sorted_have(parents, found->n_entries, id))
+		if (agent->banned || agent->valid_until <= clock_wall_s() || strstr(agent->id, JOIN_TOKEN_PATH) == NULL)
 			continue;
 		if (noted++ == 0)
 			terminal_say("Warning: this name is in use, and all agents with it get the same entries.");
-		terminal_say("If you are replacing an earlier agent, run `" NAME " agent evict -spiffeID %s`", id);
+		terminal_say("If you are replacing an earlier agent, run `" NAME " agent evict -spiffeID %s`",
+			     agent->id);
 	}
-	listing_end(&agents);
 }
 
 enum code token_create(struct cli *cli, Pb__SPIFFEID *alias, int32_t ttl_s, const Pb__JoinToken **out, struct err *err)

@@ -8,9 +8,7 @@
 #include "cmd/changes/apply_plan.h"
 #include "cmd/changes/batch_write.h"
 #include "cmd/commands.h"
-#include "cmd/explain/entry_warnings.h"
-#include "cmd/explain/explain_chain.h"
-#include "cmd/input/entry_set.h"
+#include "store/entry_set.h"
 #include "store/role.h"
 
 #include "caller.pb-c.h"
@@ -112,12 +110,12 @@ static enum code make_plan(struct job *job, struct err *err)
 	struct cli *cli = job->cli;
 
 	TRY(check_flags(job, err));
-	TRY(cli_trust_domain(cli, &job->td, err));
-	TRY(read_files(job, err));
-	memory_for_input("the plan for these files");
 	job->plan = (struct plan){ .arena = cli->arena, .set = job->o->set };
 	job->planned_ms = clock_boot_ms();
 	TRY(probe_server(job, err));
+	TRY(cli_trust_domain(cli, &job->td, err));
+	TRY(read_files(job, err));
+	memory_for_input("the plan for these files");
 	TRY(BUSY("Comparing with the server",
 		 apply_plan(cli, &job->desired, &job->o->rules, &job->plan, &job->counts, err)));
 	if (job->server == SERVER_ATOMIC)
@@ -159,32 +157,11 @@ static enum code refuse_mass_deletion(const struct job *job, struct err *err)
 		       what, all);
 }
 
-static const Pb__Entry *pending_entry(const struct plan_step *step, const Pb__ObjectValue *value)
-{
-	return step->state == STEP_PENDING && value != NULL ? value->entry : NULL;
-}
-
-static void warn_of_entries(const struct job *job)
-{
-	const struct plan_step *steps = job->plan.steps;
-	OWN_WARNINGS warnings = { { job->cli } };
-	const Pb__Entry **written = arena_alloc(job->cli->arena, job->plan.n * sizeof *written);
-
-	for (size_t i = 0; i < job->plan.n; i++) {
-		written[i] = pending_entry(&steps[i], steps[i].after);
-		lookups_plan(&warnings.lookups, pending_entry(&steps[i], steps[i].before), written[i]);
-	}
-	explain_prepare_clashes(&warnings.lookups, (Pb__Entry *const *)written, job->plan.n);
-	for (size_t i = 0; i < job->plan.n; i++)
-		entry_warnings_check(&warnings, written[i]);
-}
-
 static enum code refuse(struct job *job, struct err *err)
 {
 	plan_print_skipped(&job->plan);
 	TRY(plan_refuse_problems(&job->plan, err));
 	TRY(refuse_mass_deletion(job, err));
-	warn_of_entries(job);
 	return plan_warn_of_workloads(job->cli, &job->plan, err);
 }
 
@@ -203,12 +180,11 @@ static void print_json_plan(const struct job *job, enum code rc, const struct er
 /* Every step of a caller who may only read is denied. That says nothing about the files, so diff ignores it. */
 static enum code ignore_denials_of_reader(struct job *job, struct err *err)
 {
-	const Pb__CallerRolesRequest request = PB__CALLER_ROLES_REQUEST__INIT;
 	const Pb__CallerRoles *own;
 
 	if (job->server != SERVER_ATOMIC || plan_count(&job->plan, STEP_PROBLEM) == 0)
 		return CODE_OK;
-	TRY(cli_call(job->cli, RPC(CallerRoles, &request, &own), err));
+	TRY(cli_caller(job->cli, &own, err));
 	if (own->n_roles == 0 ||
 	    roles_have(&(struct roles){ own->roles, own->n_roles }, PERMIT_ENTRIES_WRITE | PERMIT_FEDERATION_WRITE))
 		return CODE_OK;

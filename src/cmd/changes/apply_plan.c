@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A plan needs the entries of its set, and the other entries that are similar to its new ones. The server finds both.
- * If it cannot, all entries are read page by page, and only those are kept. The reads are no snapshot. That is safe,
- * because each write names the content that it expects. */
+/* A plan needs the entries of its set, and the other entries that are similar to those of its files. The server finds
+ * both. If it cannot, all entries are read page by page, and only those are kept. The reads are no snapshot. That is
+ * safe, because each write names the content that it expects. */
 #include "cmd/changes/apply_plan.h"
 
 #include "base/clock.h"
@@ -14,9 +14,9 @@
 #include "cmd/changes/withdrawal.h"
 #include "cmd/explain/federation_warnings.h"
 #include "cmd/find.h"
-#include "cmd/input/entry_set.h"
 #include "grpc/metadata.h"
 #include "store/codec.h"
+#include "store/entry_set.h"
 #include "store/object.h"
 
 #include "bundle.pb-c.h"
@@ -107,13 +107,12 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 	struct arena *arena = c->plan->arena;
 	struct extra_entry extra;
 
-	c->count->stored += owned;
 	if (owned && strings_sorted_have(c->paths.items, c->paths.n, entry->spiffe_id->path))
 		c->count->any_remains = true;
 	if (wanted != NULL) {
 		struct match *match = &c->matches[wanted - c->desired->entries];
 
-		c->count->stored -= match->exists; /* it was on an earlier page too */
+		c->count->stored += !match->exists; /* a listing can have an entry twice */
 		*match = (struct match){ .exists = true };
 		if (!same_content(PB__OBJECT_KIND__ENTRY, entry, wanted->entry, list->scratch))
 			match->differing = message_copy(entry, arena);
@@ -136,24 +135,19 @@ static bool takes_new_place(const struct comparison *c, const struct desired_ent
 	return match->differing != NULL && !entries_are_similar(match->differing, wanted->entry);
 }
 
-enum owner_filter { ANY_OWNER, IN_SET, OUTSIDE_SET };
-
-static enum code compare_list(struct cli *cli, struct comparison *c, struct rpc rpc, enum owner_filter only,
-			      struct err *err)
+static enum code compare_list(struct cli *cli, struct comparison *c, struct rpc rpc, struct err *err)
 {
 	struct list_reader list = { cli, rpc, "Comparing with the server", confirmed_read, "entries" };
 	Pb__ListEntriesResponse *page;
 
 	list.rpc.reply = &page;
-	while (listing_next(&list, err)) {
-		const Pb__Entry *entry = page->entries[list.index];
-
-		if (only == ANY_OWNER || (only == IN_SET) == (set_entry_name(c->plan->set, entry->id) != NULL))
-			compare_stored(c, entry, &list);
-	}
+	while (listing_next(&list, err))
+		compare_stored(c, page->entries[list.index], &list);
 	TRY(listing_end(&list));
-	for (size_t i = 0; i < list.n_kept; i++)
-		ARENA_PUSH(c->plan->arena, c->extras, c->n_extras, list.kept[i]);
+	c->extras = (struct extra_entry **)list.kept;
+	c->n_extras = list.n_kept;
+	for (size_t i = 0; i < c->n_extras; i++)
+		c->count->stored += c->extras[i]->owned;
 	return CODE_OK;
 }
 
@@ -162,38 +156,35 @@ static int by_path(const void *a, const void *b)
 	return strcmp((*(Pb__Entry *const *)a)->spiffe_id->path, (*(Pb__Entry *const *)b)->spiffe_id->path);
 }
 
-/* A query costs as much as its SPIFFE ID has entries, so new entries with one SPIFFE ID share a query. */
+/* A query costs as much as its SPIFFE ID has entries, so entries with one SPIFFE ID share a query. */
 static void add_similar_queries(const struct comparison *c, Pb__FindEntriesRequest *request, struct arena *arena)
 {
-	const Pb__Entry **new = arena_alloc(arena, c->desired->n_entries * sizeof *new);
+	const Pb__Entry **sorted = arena_alloc(arena, c->desired->n_entries * sizeof *sorted);
 	Pb__ListEntriesRequest__Filter *filter = NULL;
-	size_t n = 0;
+	size_t n = c->desired->n_entries;
 
-	for (size_t i = 0; i < c->desired->n_entries; i++)
-		if (takes_new_place(c, &c->desired->entries[i]))
-			new[n++] = c->desired->entries[i].entry;
-	qsort(new, n, sizeof *new, by_path);
+	for (size_t i = 0; i < n; i++)
+		sorted[i] = c->desired->entries[i].entry;
+	qsort(sorted, n, sizeof *sorted, by_path);
 	for (size_t i = 0; i < n; i++) {
-		if (i > 0 && by_path(&new[i - 1], &new[i]) == 0) {
+		if (i > 0 && by_path(&sorted[i - 1], &sorted[i]) == 0) {
 			filter->by_parent_id = NULL;
 			continue;
 		}
 		filter = find_add_entry_query(request, arena)->filter;
-		filter->by_spiffe_id = new[i]->spiffe_id;
-		filter->by_parent_id = new[i]->parent_id;
+		filter->by_spiffe_id = sorted[i]->spiffe_id;
+		filter->by_parent_id = sorted[i]->parent_id;
 	}
 }
 
 static enum code find_entries(struct cli *cli, struct comparison *c, struct err *err)
 {
-	Pb__FindEntriesRequest set = PB__FIND_ENTRIES_REQUEST__INIT, similar = PB__FIND_ENTRIES_REQUEST__INIT;
+	Pb__FindEntriesRequest request = PB__FIND_ENTRIES_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 
-	find_add_entry_query(&set, arena)->id_prefix = set_entry_id(c->plan->set, "", arena);
-	TRY(compare_list(cli, c, RPC(FindEntries, &set, NULL), IN_SET, err));
-	add_similar_queries(c, &similar, arena);
-	return similar.n_queries > 0 ? compare_list(cli, c, RPC(FindEntries, &similar, NULL), OUTSIDE_SET, err)
-				     : CODE_OK;
+	find_add_entry_query(&request, arena)->id_prefix = set_entry_id(c->plan->set, "", arena);
+	add_similar_queries(c, &request, arena);
+	return compare_list(cli, c, RPC(FindEntries, &request, NULL), err);
 }
 
 static enum code read_entries(struct cli *cli, struct comparison *c, struct err *err)
@@ -203,17 +194,15 @@ static enum code read_entries(struct cli *cli, struct comparison *c, struct err 
 	for (size_t i = 0; i < c->desired->n_entries && c->rules->prune; i++)
 		ARENA_PUSH(c->plan->arena, c->paths.items, c->paths.n, c->desired->entries[i].entry->spiffe_id->path);
 	c->paths.n = strings_sort_unique(c->paths.items, c->paths.n);
-	if (c->desired->n_entries <= FIND_MAX) {
+	if (c->desired->n_entries < FIND_MAX) {
 		enum code rc = find_entries(cli, c, err);
 
 		if (!find_is_refused(rc))
 			return rc;
 		memset(c->matches, 0, c->desired->n_entries * sizeof *c->matches);
 		*c->count = (struct prune_count){ 0 };
-		c->n_extras = 0;
-		c->extras = NULL;
 	}
-	return compare_list(cli, c, RPC(ListEntries, &all, NULL), ANY_OWNER, err);
+	return compare_list(cli, c, RPC(ListEntries, &all, NULL), err);
 }
 
 static const char *conflict_text(const struct comparison *c, const Pb__Entry *similar)

@@ -7,9 +7,8 @@
 #include "cli/print_json.h"
 #include "cli/terminal.h"
 #include "cmd/changes/field_diff.h"
-#include "cmd/explain/default_identity.h"
 #include "cmd/explain/deletion_warnings.h"
-#include "cmd/explain/widening.h"
+#include "cmd/explain/write_check.h"
 #include "store/codec.h"
 #include "store/object.h"
 
@@ -324,21 +323,19 @@ static void warn_of_deletions(struct cli *cli, const struct plan *plan)
 enum code plan_warn_of_workloads(struct cli *cli, struct plan *plan, struct err *err)
 {
 	struct entry_write *writes = arena_alloc(cli->arena, plan->n * sizeof *writes);
-	struct identity_check identities = { cli };
+	OWN_WRITE_CHECK check = { cli };
 	const char *risk;
 	size_t n = 0;
 
 	warn_of_deletions(cli, plan);
 	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++)
 		if (step->state == STEP_PENDING && step->kind == PB__OBJECT_KIND__ENTRY)
-			writes[n++] =
-				(struct entry_write){ step->name, object_message(step->kind, step->before),
-						      object_message(step->kind, step->after), step->before == NULL };
-	identity_check_run(&identities, writes, n);
+			writes[n++] = (struct entry_write){ step->name, object_message(step->kind, step->after),
+							    step->before == NULL };
+	TRY(write_check_run(&check, writes, n, CHECK_ALL, err));
 	for (size_t i = 0; i < n; i++)
-		identity_check_report(&identities, &writes[i]);
-	identity_check_end(&identities);
-	TRY(widening_find(cli, writes, n, &risk, err));
+		write_check_report(&check, &writes[i]);
+	risk = write_check_risk(&check);
 	if (risk != NULL)
 		plan_add_risk(plan, risk);
 	return CODE_OK;

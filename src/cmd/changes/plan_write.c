@@ -88,6 +88,8 @@ enum code plan_begin(struct cli *cli, struct plan *plan, struct err *err)
 	request.dry_run = true;
 	TRY(cli_call(cli, RPC(CompareAndSet, &request, &result), err));
 	plan->planned_at = result->revision;
+	if (result->trust_domain[0] != '\0') /* saves a call */
+		cli->trust_domain = arena_strdup(cli->arena, result->trust_domain);
 	return CODE_OK;
 }
 

@@ -8,8 +8,8 @@
 #include "cmd/history_client.h"
 #include "cmd/history_net.h"
 #include "cmd/history_point.h"
-#include "cmd/input/entry_set.h"
 #include "store/codec.h"
+#include "store/entry_set.h"
 #include "store/store.h"
 
 #include <inttypes.h>
@@ -43,9 +43,10 @@ static enum code read_token_agents(const struct undo *u, Pb__ListAgentsResponse 
 		const Pb__ObjectValue *restored = u->objects.items[i].first->before;
 
 		if (is_token_alias(restored))
-			find_add_agent_query(&of_aliases, u->plan->arena)->id = restored->entry->selectors[0]->value;
+			ARENA_PUSH(u->plan->arena, of_aliases.ids, of_aliases.n_ids,
+				   restored->entry->selectors[0]->value);
 	}
-	if (of_aliases.n_queries <= FIND_MAX) {
+	if (of_aliases.n_ids <= FIND_MAX) {
 		enum code rc = listing_read(u->cli, RPC(FindAgents, &of_aliases, out), err);
 
 		if (!find_is_refused(rc))

@@ -6,8 +6,8 @@
 #include "cli/terminal.h"
 #include "cmd/changes/batch_write.h"
 #include "cmd/explain/federation_warnings.h"
-#include "cmd/input/entry_set.h"
 #include "proto/pb.h"
+#include "store/entry_set.h"
 #include "store/object.h"
 
 #include "bundle.pb-c.h"

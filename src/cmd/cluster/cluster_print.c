@@ -141,23 +141,24 @@ static void print_cluster(const struct page *page)
 		print_reattestable(page);
 }
 
-static void print_survey_count(const struct page *page)
+static void print_broken_count(const struct page *page)
 {
-	const struct entry_survey *survey = page->report->survey;
-	enum terminal_style style = survey != NULL && survey->n_broken > 0 ? STYLE_WARNING : STYLE_PLAIN;
+	const Pb__EntryProblems *count = page->report->broken;
+	OWN_BUF text = { 0 };
 
-	if (survey == NULL || (survey->n_broken == 0 && survey->n_hidden == 0 && survey->incomplete == NULL))
+	if (count == NULL || (count->n_broken == 0 && count->n_hidden == 0 && count->next_page == 0))
 		return;
-	if (survey->incomplete == NULL && survey->n_hidden > 0)
-		field(page, "Broken entries", style, "%zu; not checked: %zu whose parents your roles hide",
-		      survey->n_broken, survey->n_hidden);
-	else if (survey->incomplete == NULL)
-		field(page, "Broken entries", style, "%zu, see below", survey->n_broken);
-	else if (survey->n_checked == 0)
-		field(page, "Broken entries", style, "not checked: %s", survey->incomplete);
-	else
-		field(page, "Broken entries", style, "%zu of the oldest %zu; the others were not checked: %s",
-		      survey->n_broken, survey->n_checked, survey->incomplete);
+	buf_printf(&text, "%" PRIu64, count->n_broken);
+	if (count->next_page != 0)
+		buf_printf(&text, " of the oldest %" PRIu64, count->n_checked);
+	if (count->is_old)
+		buf_printf(&text, " (counted %s ago)",
+			   duration_rounded(MAX(page->report->now_s - count->checked_at, 0), page->arena));
+	if (count->n_problems > 0)
+		buf_puts(&text, ", see below");
+	if (count->n_hidden > 0)
+		buf_printf(&text, "; not checked: %" PRIu64 " whose parents your roles hide", count->n_hidden);
+	field(page, "Broken entries", count->n_broken > 0 ? STYLE_WARNING : STYLE_PLAIN, "%s", buf_text(&text));
 }
 
 static void print_totals(const struct page *page)
@@ -168,7 +169,7 @@ static void print_totals(const struct page *page)
 
 	if (totals != NULL)
 		field(page, "Entries", STYLE_PLAIN, "%" PRIu64, totals->entries);
-	print_survey_count(page);
+	print_broken_count(page);
 	if (totals != NULL)
 		field(page, "Agents", STYLE_PLAIN, "%" PRIu64, totals->agents);
 	if (totals != NULL && totals->agents_awaited > 0)
@@ -315,25 +316,25 @@ static void print_problems(const struct page *page)
 }
 
 /* These are notes, because they are no problems of the servers. */
-static void print_broken_entries(const struct page *page, const struct entry_survey *survey)
+static void print_broken_entries(const struct page *page, const Pb__EntryProblems *count)
 {
-	size_t rest = survey->n_broken;
+	uint64_t rest = count->n_broken;
 
-	for (size_t i = 0; i < survey->n_causes; i++) {
-		const struct survey_cause *cause = &survey->causes[i];
+	for (size_t i = 0; i < count->n_problems; i++) {
+		const Pb__EntryProblem *cause = count->problems[i];
 		OWN_BUF text = { 0 };
 
-		buf_printf(&text, "entry %s", cause->first->spiffe_id->path);
+		buf_printf(&text, "entry %s", cause->path);
 		if (cause->count > 1)
-			buf_printf(&text, " and %zu more", cause->count - 1);
-		buf_printf(&text, " cannot work: %s", cause->step.finding);
+			buf_printf(&text, " and %" PRIu64 " more", cause->count - 1);
+		buf_printf(&text, " cannot work: %s", cause->step->finding);
 		print_labeled(page->out, "Note: ", STYLE_WARNING, buf_text(&text), STYLE_PLAIN);
-		if (cause->step.remedy != NULL) /* not print_remedy, because a quoted value must not start a line */
-			print_labeled(page->out, "  Remedy: ", STYLE_PLAIN, cause->step.remedy, STYLE_PLAIN);
+		if (cause->step->remedy[0] != '\0') /* not print_remedy, because a quoted value must not start a line */
+			print_labeled(page->out, "  Remedy: ", STYLE_PLAIN, cause->step->remedy, STYLE_PLAIN);
 		rest -= cause->count;
 	}
-	if (rest > 0)
-		fprintf(page->out, "Note: %zu more %s cannot work; `" NAME " console` lists all\n", rest,
+	if (rest > 0 && count->n_problems > 0)
+		fprintf(page->out, "Note: %" PRIu64 " more %s cannot work; `" NAME " console` lists all\n", rest,
 			cli_plural(rest, "entry", "entries"));
 }
 
@@ -359,6 +360,6 @@ void cluster_print_status(FILE *out, const struct status_report *report, enum st
 	if (detail != STATUS_BRIEF)
 		backup_print_table(out, status);
 	print_problems(&page);
-	if (report->survey != NULL)
-		print_broken_entries(&page, report->survey);
+	if (report->broken != NULL)
+		print_broken_entries(&page, report->broken);
 }

@@ -78,9 +78,7 @@ static enum code show(struct cli *cli, const struct status_options *options, sta
 	if (options->watch)
 		return status_watch(cli, collect, detail, options->interval_ns / MILLISECOND, err);
 	TRY(collect(cli, &report, err));
-	/* The survey's calls are audited, so the forms that programs repeat omit it. */
-	if (collect == status_report_collect && !options->check && !options->strict && !cli_json(cli))
-		report.survey = entry_survey_run(cli, report.status, report.contacts);
+	status_report_add_broken(cli, false, &report);
 	if (cli_json(cli)) {
 		status_report_put_json(&json, &report);
 		print_document(stdout, J_FROM(&json));

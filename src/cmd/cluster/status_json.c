@@ -50,6 +50,23 @@ static void put_waiting(struct buf *out, const Pb__WaitingAuthority *waiting)
 			  J_STR("ripe_at", time_or_empty(waiting->ripe_at, time)));
 }
 
+static void put_broken_entries(struct buf *out, const Pb__EntryProblems *count)
+{
+	char time[GO_TIME_MAX];
+
+	json_write(out, J_BEGIN_OBJECT("broken_entries"), J_NUM("count", count->n_broken),
+		   J_NUM("checked", count->n_checked - count->n_hidden), J_NUM("hidden", count->n_hidden),
+		   J_BOOL("complete", count->next_page == 0),
+		   J_STR("counted_at", time_or_empty(count->checked_at, time)), J_BEGIN_ARRAY("causes"));
+	for (size_t i = 0; i < count->n_problems; i++) {
+		const Pb__EntryProblem *cause = count->problems[i];
+
+		json_write_object(out, J_STR("path", cause->path), J_NUM("count", cause->count),
+				  J_STR("finding", cause->step->finding), J_STR("remedy", cause->step->remedy));
+	}
+	json_write(out, J_END_ARRAY, J_END_OBJECT);
+}
+
 static void put_totals(struct buf *out, const struct status_report *report)
 {
 	const Pb__StateTotals *totals = report->status->totals;
@@ -57,6 +74,8 @@ static void put_totals(struct buf *out, const struct status_report *report)
 
 	if (totals != NULL)
 		json_write(out, J_NUM("entries", totals->entries), J_NUM("agents", totals->agents));
+	if (report->broken != NULL && report->broken->checked_at != 0)
+		put_broken_entries(out, report->broken);
 	if (totals != NULL && totals->agents_awaited > 0)
 		json_write(out, J_NUM("agents_returned", totals->agents_returned),
 			   J_NUM("agents_awaited", totals->agents_awaited));

@@ -41,6 +41,14 @@ enum code status_report_collect_cluster(struct cli *cli, struct status_report *o
 	return collect(cli, false, out, err);
 }
 
+void status_report_add_broken(struct cli *cli, bool accepts_old, struct status_report *report)
+{
+	Pb__BrokenEntriesRequest request = PB__BROKEN_ENTRIES_REQUEST__INIT;
+
+	request.accepts_old = accepts_old;
+	cli_call(cli, RPC(BrokenEntries, &request, &report->broken), &(struct err){ 0 });
+}
+
 const char *status_ca_state(const Pb__NodeCa *ca, int64_t now_s)
 {
 	if (ca->authority_id[0] == '\0')

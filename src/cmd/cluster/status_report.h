@@ -4,8 +4,8 @@
 
 #include "api/status/cluster_decode.h"
 #include "cli/cli.h"
-#include "cmd/explain/entry_survey.h"
 #include "contacts.pb-c.h"
+#include "entry_checks.pb-c.h"
 
 /* What `status` reports. The functions print nothing, and call servers only through cli_call. */
 struct status_report {
@@ -14,13 +14,15 @@ struct status_report {
 	Pb__ClusterStatus *status;
 	const Pb__AgentContacts *contacts; /* only the counts; NULL: unknown */
 	int64_t now_s;
-	const struct entry_survey *survey; /* NULL: not requested; the functions below do not set it */
+	const Pb__EntryProblems *broken; /* NULL: unknown, or not requested */
 };
 
 /* For a member or a single server. The report lives in cli->replies if that is set, and otherwise in cli->arena. */
 enum code status_report_collect(struct cli *cli, struct status_report *out, struct err *err);
 /* The same, but a single server answers FAILED_PRECONDITION. */
 enum code status_report_collect_cluster(struct cli *cli, struct status_report *out, struct err *err);
+/* Adds the count of broken entries. A command that repeats the call accepts the server's last count. */
+void status_report_add_broken(struct cli *cli, bool accepts_old, struct status_report *report);
 
 static inline bool status_is_single(const Pb__ClusterStatus *status)
 {

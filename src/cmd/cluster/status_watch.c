@@ -104,6 +104,8 @@ enum code status_watch(struct cli *cli, status_collect_fn *collect, enum status_
 
 		cli->replies = arena;
 		rc = collect(cli, &frame.report, &why);
+		if (rc == CODE_OK)
+			status_report_add_broken(cli, true, &frame.report);
 		cli->replies = NULL;
 		if (is_refusal(rc) && last_answer[0] == '\0')
 			return err_set(err, rc, "%s", why.text);

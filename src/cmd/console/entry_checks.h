@@ -3,15 +3,19 @@
 #define CMD_CONSOLE_ENTRY_CHECKS_H
 
 #include "cmd/console/listing.h"
-#include "cmd/explain/explain_chain.h"
 
-/* The results of explain_entry for all entries. Entries with the same finding and remedy share one problem. */
+/* The server's findings for all entries. Entries with the same finding and remedy share one problem. */
 struct entry_problem {
-	enum explain_link link; /* LINK_UNKNOWN: the entries could not be checked */
+	const char *link; /* "broken", "note", or "unknown" if the entries could not be checked */
 	const char *label, *finding, *remedy;
 	const struct row *first;
 	size_t count;
 };
+
+static inline bool problem_is(const struct entry_problem *problem, const char *link)
+{
+	return strcmp(problem->link, link) == 0;
+}
 
 enum { CAUSES_SHOWN = 5 };
 

@@ -5,13 +5,13 @@
 #include "cmd/console/join_tokens.h"
 #include "cmd/console/listing.h"
 #include "cmd/console/queries.h"
-#include "cmd/explain/explain_chain.h"
+#include "cmd/explain/explanation.h"
 #include "cmd/short_forms.h"
 
 enum { SELECTORS_MAX = 64, CHAINS_SHOWN = 50 };
 
 struct attested {
-	const struct explanation *explanation;
+	const Pb__Explanation *explanation;
 	const struct listing *agents; /* NULL: not listed yet */
 };
 
@@ -20,9 +20,10 @@ static bool is_attested(const void *ctx, const char *path)
 	const struct attested *attested = ctx;
 
 	for (size_t i = 0; i < attested->explanation->n_chains; i++) {
-		const struct explain_chain *chain = &attested->explanation->chains[i];
+		const Pb__CheckChain *chain = attested->explanation->chains[i];
 
-		for (const struct explain_step *step = chain->steps; step < chain->steps + chain->n_steps; step++) {
+		for (size_t k = 0; k < chain->n_steps; k++) {
+			const Pb__CheckStep *step = chain->steps[k];
 			const char *text = step->subject[0] != '\0' ? step->subject : step->finding;
 
 			if (step->is_attested && strstr(text, path) != NULL)
@@ -36,22 +37,18 @@ static void put_text(struct buf *out, const char *key, const char *text, const s
 {
 	OWN_BUF visible = { 0 };
 
-	join_tokens_hide(&visible, text != NULL ? text : "", is_attested, attested);
+	join_tokens_hide(&visible, text, is_attested, attested);
 	json_write(out, J_STR(key, buf_text(&visible)));
 }
 
-static void put_chain(struct buf *out, const struct explain_chain *chain, const struct attested *attested)
+static void put_chain(struct buf *out, const Pb__CheckChain *chain, const struct attested *attested)
 {
-	static const char *const parts[] = {
-		[EXPLAIN_ENTRY] = "entry",   [EXPLAIN_PARENT] = "parent",     [EXPLAIN_ALIAS] = "alias",
-		[EXPLAIN_AGENT] = "agent",   [EXPLAIN_WORKLOAD] = "workload", [EXPLAIN_BUNDLE] = "bundle",
-		[EXPLAIN_SERVER] = "server",
-	};
-
 	json_write(out, J_BEGIN_ARRAY(NULL));
-	for (const struct explain_step *step = chain->steps; step < chain->steps + chain->n_steps; step++) {
-		json_write(out, J_BEGIN_OBJECT(NULL), J_STR("link", explain_link_name(step->link)),
-			   J_STR("part", parts[step->part]), J_OPT("entry_id", step->entry_id));
+	for (size_t i = 0; i < chain->n_steps; i++) {
+		const Pb__CheckStep *step = chain->steps[i];
+
+		json_write(out, J_BEGIN_OBJECT(NULL), J_STR("link", step->link), J_STR("part", step->part),
+			   J_OPT("entry_id", step->entry_id));
 		put_text(out, "subject", step->subject, attested);
 		put_text(out, "finding", step->finding, attested);
 		put_text(out, "remedy", step->remedy, attested);
@@ -68,24 +65,24 @@ static void put_chain(struct buf *out, const struct explain_chain *chain, const 
 
 static void put_explanation(struct buf *out, const struct attested *attested)
 {
-	static const enum explain_link order[] = { LINK_OK, LINK_UNKNOWN, LINK_BROKEN };
-	const struct explanation *result = attested->explanation;
+	static const char *const order[] = { "ok", "unknown", "broken" };
+	const Pb__Explanation *result = attested->explanation;
 	OWN_BUF chains = { 0 }, pods = { 0 };
 	size_t shown = 0;
 
 	/* The chains that decide the verdict come first. */
 	for (size_t k = 0; k < sizeof order / sizeof order[0]; k++)
 		for (size_t i = 0; i < result->n_chains; i++)
-			if (explain_verdict(&result->chains[i]) == order[k] && shown++ < CHAINS_SHOWN)
-				put_chain(&chains, &result->chains[i], attested);
+			if (strcmp(result->chains[i]->verdict, order[k]) == 0 && shown++ < CHAINS_SHOWN)
+				put_chain(&chains, result->chains[i], attested);
 	for (size_t i = 0; result->pods != NULL && i < result->pods->n_pods; i++) {
 		const Pb__ClusterPod *pod = result->pods->pods[i];
 
 		json_write_object(&pods, J_STR("cluster", pod->cluster), J_STR("namespace", pod->namespace_),
 				  J_STR("pod", pod->name), J_STR("reason", pod->reason), J_STR("remedy", pod->remedy));
 	}
-	json_write(out, J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", result->issued),
-		   J_BOOL("unknown", result->unknown), J_NUM("total", result->n_chains),
+	json_write(out, J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", is_issued(result)),
+		   J_BOOL("unknown", may_be_issued(result)), J_NUM("total", result->n_chains),
 		   J_ARRAY("chains", J_FROM(&chains)), J_ARRAY("pods", J_FROM(&pods)));
 }
 
@@ -106,13 +103,13 @@ enum code query_explain(const struct console *console, struct cli *cli, const ch
 {
 	struct explain_question question;
 	OWN_READING agents = { 0 };
-	struct explanation result;
+	Pb__Explanation *result;
 
 	read_question(query, cli->arena, &question);
 	TRY(short_form_expand(cli, FORM_ID, "SPIFFE ID", &question.spiffe_id, err));
 	TRY(short_form_expand(cli, FORM_PARENT, "agent", &question.agent, err));
 	TRY(explain(cli, &question, &result, err));
 	feed_read(console->agents, &agents);
-	put_explanation(out, &(struct attested){ &result, feed_data(&agents) });
+	put_explanation(out, &(struct attested){ result, feed_data(&agents) });
 	return CODE_OK;
 }

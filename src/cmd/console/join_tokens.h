@@ -3,7 +3,7 @@
 #define CMD_CONSOLE_JOIN_TOKENS_H
 
 #include "base/buf.h"
-#include "cmd/input/entry_set.h"
+#include "store/entry_set.h"
 
 #include <stdbool.h>
 

@@ -194,7 +194,7 @@ static int has_path(const void *path, const void *element)
 {
 	const struct row *row = *(const struct row *const *)element;
 
-	return strcmp(path, id_path(row->texts));
+	return strcmp(path, id_path_of(row->texts));
 }
 
 const struct row *listing_find_agent(const struct listing *agents, const char *path)

@@ -2,6 +2,7 @@
 #ifndef CMD_CONSOLE_LISTING_H
 #define CMD_CONSOLE_LISTING_H
 
+#include "base/id.h"
 #include "cmd/console/feed.h"
 
 #include <string.h>
@@ -41,10 +42,5 @@ const char *row_text(const struct row *row, size_t index);
 /* Both accept a NULL listing, and return NULL if there is no such row. */
 const struct row *listing_find_agent(const struct listing *agents, const char *path);
 const struct row *listing_agent_alias(const struct listing *entries, const char *agent_id);
-
-static inline const char *id_path(const char *id)
-{
-	return strchrnul(id + strlen("spiffe://"), '/');
-}
 
 #endif

@@ -134,14 +134,14 @@ static bool entry_passes(const struct row *row, const char *filter)
 
 static bool is_mistake(const struct entry_problem *problem)
 {
-	return problem != NULL && problem->link != LINK_UNKNOWN;
+	return problem != NULL && !problem_is(problem, "unknown");
 }
 
 static bool entry_matches(const struct row *row, const struct entry_problem *problem, const struct search *search)
 {
 	if (search->id[0] != '\0')
 		return strcmp(row_text(row, ENTRY_ID), search->id) == 0;
-	if (search->path[0] != '\0' && strncmp(id_path(row->texts), search->path, strlen(search->path)) != 0)
+	if (search->path[0] != '\0' && strncmp(id_path_of(row->texts), search->path, strlen(search->path)) != 0)
 		return false;
 	for (size_t i = 0; i < search->n_words; i++)
 		if (!row_has_word(row, search->words[i]))
@@ -154,9 +154,8 @@ static bool entry_matches(const struct row *row, const struct entry_problem *pro
 static void put_problem(struct buf *out, const struct entry_problem *problem)
 {
 	if (problem != NULL)
-		json_write(out, J_OBJECT("problem", J_STR("link", explain_link_name(problem->link)),
-					 J_STR("label", problem->label), J_STR("finding", problem->finding),
-					 J_STR("remedy", problem->remedy)));
+		json_write(out, J_OBJECT("problem", J_STR("link", problem->link), J_STR("label", problem->label),
+					 J_STR("finding", problem->finding), J_STR("remedy", problem->remedy)));
 }
 
 static void put_entry_fields(struct buf *out, const struct row *row)
@@ -267,14 +266,15 @@ void query_entries(const struct console *console, const char *query, struct buf 
 		if (omitted || !entry_matches(&row, problem, &search))
 			continue;
 		matching_aliases += row.is_token_alias;
-		count_in_folder(&folders, search.path, id_path(listing->rows[i]->texts), is_mistake(problem));
+		count_in_folder(&folders, search.path, id_path_of(listing->rows[i]->texts), is_mistake(problem));
 		if (!is_on_page(&search, matches++))
 			continue;
 		parent = row_text(&row, ENTRY_PARENT_ID);
-		json_write(&rows, J_BEGIN_OBJECT(NULL), J_BOOL("checked", checks != NULL && !row.is_token_alias),
-			   J_OPT("set", set_of_id(row_text(&row, ENTRY_ID), arena)),
-			   J_OPT("parent_name", name_of_agent(listing_find_agent(feed_data(&agents), id_path(parent)),
-							      listing_agent_alias(listing, parent))));
+		json_write(
+			&rows, J_BEGIN_OBJECT(NULL), J_BOOL("checked", checks != NULL && !row.is_token_alias),
+			J_OPT("set", set_of_id(row_text(&row, ENTRY_ID), arena)),
+			J_OPT("parent_name", name_of_agent(listing_find_agent(feed_data(&agents), id_path_of(parent)),
+							   listing_agent_alias(listing, parent))));
 		put_entry_fields(&rows, &row);
 		put_problem(&rows, problem);
 		json_write(&rows, J_END_OBJECT);

@@ -11,7 +11,7 @@
 #include "cmd/console/queries.h"
 #include "cmd/doctor/doctor.h"
 #include "cmd/doctor/report.h"
-#include "cmd/explain/refusals.h"
+#include "cmd/explain/explanation.h"
 
 #include "changes.pb-c.h"
 #include "entry_checks.pb-c.h"
@@ -25,10 +25,10 @@ enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 6000, RELIST_MS = 30 * 1000, REFUSAL
  * that needs that right, and that the audit log omits. */
 static bool may_still_list(struct session *session)
 {
-	const Pb__FindClashesRequest request = PB__FIND_CLASHES_REQUEST__INIT;
+	const Pb__CheckEntriesRequest request = PB__CHECK_ENTRIES_REQUEST__INIT;
 
 	return reach_spiffe_id(session->reach) == NULL || servers_has_roles(session->servers) ||
-	       cli_call(&session->cli, RPC(FindClashes, &request, NULL), &(struct err){ 0 }) != CODE_PERMISSION_DENIED;
+	       cli_call(&session->cli, RPC(CheckEntries, &request, NULL), &(struct err){ 0 }) != CODE_PERMISSION_DENIED;
 }
 
 enum code source_check_changes(struct session *session, enum source_part part, const struct feed_copy *last,
@@ -253,10 +253,10 @@ const struct feed_source doctor_source = { fetch_doctor, 30 * 1000, 2 * TIMEOUT_
 
 static enum code put_refusals(struct cli *cli, const char *agent_id, struct buf *out, struct err *err)
 {
-	struct refusals refusals;
+	const Pb__RefusedWorkloads *refusals;
 
-	TRY(refusals_fetch(cli, agent_id, REFUSALS_SHOWN, &refusals, err));
-	refusals_put_json(out, &refusals, cli->arena);
+	TRY(refusals_fetch(cli, agent_id, REFUSALS_SHOWN, false, &refusals, err));
+	refusals_put_json(out, refusals);
 	return CODE_OK;
 }
 

@@ -7,9 +7,9 @@
 #include "base/text_hint.h"
 #include "base/utf8.h"
 #include "base/yaml.h"
-#include "cmd/input/entry_set.h"
 #include "cmd/input/reader.h"
 #include "store/codec.h"
+#include "store/entry_set.h"
 
 #include <fnmatch.h>
 #include <stdio.h>

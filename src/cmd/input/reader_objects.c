@@ -13,8 +13,8 @@
 #include "bundle/bundle_conv.h"
 #include "ca/crypto.h"
 #include "cli/suspect.h"
-#include "cmd/input/entry_set.h"
 #include "store/codec.h"
+#include "store/entry_set.h"
 #include "store/store.h"
 
 #include <string.h>

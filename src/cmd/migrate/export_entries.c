@@ -9,9 +9,9 @@
 #include "cmd/commands.h"
 #include "cmd/find.h"
 #include "cmd/input/entry_json.h"
-#include "cmd/input/entry_set.h"
 #include "cmd/migrate/entry_yaml.h"
 #include "store/codec.h"
+#include "store/entry_set.h"
 #include "store/snapshot_token.h"
 #include "store/store.h"
 

@@ -11,10 +11,10 @@ EVERYBODY = "socket login admin operator workload anonymous"
 ALLOWED = {
     EVERYBODY: "Led LoginHello LoginRedeem",
     "socket login admin operator": "Status ApiAddresses AgentContacts ChangeCounts ListAuthorities Wait "
-                                   "Federation Pods CallerRoles",
+                                   "Federation Pods CallerRoles BrokenEntries",
     "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords RoleSet "
-                          "RoleDelete RoleList RoleCheck ExplainToken FindClashes Usage Holders CheckParent "
-                          "CheckEndpoint FindEntries FindAgents",
+                          "RoleDelete RoleList RoleCheck ExplainToken CheckEntries Usage Holders Explain "
+                          "CheckEndpoint FindEntries FindAgents RefusedWorkloads ResolveName",
     "socket login operator": "Diagnostics Token Remove Leave Promote Demote Replace PauseAutopilot Transfer Tasks "
                              "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke Settings "
                              "SettingsChange Isolate",

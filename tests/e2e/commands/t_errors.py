@@ -71,12 +71,12 @@ settings set server.ca_ttl=48h, settings show, snapshot backup, snapshot save FI
 
 @test("errors-at-spire", cli=True)
 def at_spire(w):
-    """Each command that needs Trefoil's own API gives the same message."""
+    """Each command that needs Trefoil's own API names the same cause."""
     s, wrong = w.server(binary=STOCK_SERVER).start(60), []
     for command in TREFOIL_ONLY.split(","):
         words = command.replace("FILE", w.dir + "/state.snap").split()
         status, _, err = run([SERVER, *words, "-socketPath", s.sock])
-        if status == 0 or err.count("it is SPIRE's server, or is more than one release older") != 1:
+        if status == 0 or err.count("it is SPIRE's server, or is ") != 1:
             wrong.append((command, status, err))
     same("other results", wrong, [])
 

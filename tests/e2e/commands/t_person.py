@@ -45,6 +45,7 @@ def mistypes(w):
     s = w.server().start()
     status = json.loads(s.cli("status", "-output", "json"))
     same("the CAs in the status", len(status.pop("cas")), 1)
+    same("the broken entries", status.pop("broken_entries")["count"], 0)
     same("status", status, {"health": "healthy", "problems": [], "cluster_id": "", "trust_domain": TD, "entries": 0,
                             "agents": 0, "agents_connected": 0})
     same("healthcheck", json.loads(s.cli("healthcheck", "-output", "json")), {"healthy": True})

@@ -178,7 +178,7 @@ def explained_federation_in_a_cluster(w):
 
 @test("explain-circular-parents")
 def circular_parents(w):
-    """Each level has several entries, so a search without limits would make millions of calls."""
+    """Each level has several entries, so a search without limits would follow millions of paths."""
     s = w.server().start()
 
     def create(*levels):
@@ -188,4 +188,4 @@ def circular_parents(w):
     create(("/a", "/b"), ("/b", "/a"))
     has("a circle", s.cli("explain", "-spiffeID", "spiffe://example.org/a", code=None)[1], "is circular")
     create(*[("/level%d" % i, "/level%d" % (i + 1)) for i in range(15)])
-    has("many chains", s.cli("explain", "-spiffeID", "spiffe://example.org/level0", code=None)[2], "more than 2000 chains")
+    has("many chains", s.cli("explain", "/level0", code=1), "the parent ID spiffe://example.org/level15 is not")

@@ -16,9 +16,8 @@ from roles import role_caller
 
 SCHEMA = {
     "f.EntryQuery": "1 filter entry.ListEntriesRequest.Filter; 2 id_prefix string",
-    "f.AgentQuery": "1 id string; 2 name string; 3 selectors []Selector",
     "f.Entries": "1 queries []f.EntryQuery; 2 page_token string",
-    "f.Agents": "1 queries []f.AgentQuery; 2 page_token string",
+    "f.Agents": "1 queries []string; 2 page_token string",
 }
 for message, fields in SCHEMA.items():
     wire.MESSAGES[message] = [(int(n), name, kind) for n, name, kind in map(str.split, fields.split(";"))]
@@ -73,7 +72,7 @@ def pages(w):
     with contextlib.closing(s.link()) as link:
         for what, request in (("Entries", {"queries": [{}] * 5001}), ("Entries", {"page_token": "x"}),
                               ("Entries", {"queries": [by("by_spiffe_id", "no slash")]}),
-                              ("Agents", {"queries": [{}]})):
+                              ("Agents", {"queries": [""] * 5001})):
             same("an invalid request", wire.CODES[link.call("Find." + what, [request])[1]], "InvalidArgument")
 
 
@@ -92,9 +91,8 @@ def with_roles(w):
     same("the role's entries",
          find(s, "Entries", {"id_prefix": "set.s."}, by("by_spiffe_id", "/b/x"), unused, who=team.identity),
          ["set.s.a"])
-    queries = {"id": pop}, {"name": "db1"}, {"selectors": [{"type": "x509pop", "value": "subject:cn:db1"}]}
-    queries += {"id": joined}, {"id": ID + "/spire/agent/join_token/" + token}
-    same("the admin's agents", find(s, "Agents", *queries), [pop, pop, pop, joined])
+    queries = pop, joined, ID + "/spire/agent/join_token/" + token
+    same("the admin's agents", find(s, "Agents", *queries), [pop, joined])
     same("the role's agents", find(s, "Agents", *queries, who=team.identity), [joined])
     check(token not in s.log(), "the log has the unused token")
 

@@ -249,15 +249,13 @@ def many_aliases(s: SizedServer, n: int) -> State:
 
 
 @shape("parents in a chain", 10, 5,
-       (*WITH_WALK, "sync of the new entry", "sync of the deletion", "X509-SVID"))  # the entry adds a parent
+       (*WITH_WALK, "explain", "sync of the new entry", "sync of the deletion", "X509-SVID"))  # the entry adds a parent
 def chain(s: SizedServer, n: int) -> State:
     s.start()
     machine = s.attest_node("m0")
     paths = [machine.path] + ["/link%d" % i for i in range(n)]
     s.create(entry(path, parent, "unix:gid:%d" % i) for i, (parent, path) in enumerate(itertools.pairwise(paths)))
-    operations = everyday(s, machine, paths[-1])
-    del operations["explain"]  # it follows at most 16 parents
-    return State(operations, machine)
+    return State(everyday(s, machine, paths[-1]), machine)
 
 
 @shape("agents with 100 selectors", 100, 60)  # a search counts at most 100 agents for each selector

@@ -118,7 +118,7 @@ def cluster(w):
     until("no quorum", lambda: status(n1)["health"] == "no quorum" and codes(n1).count("unreachable") == 3, 30)
     text = n1.cli("status")
     check("cluster remove" not in text and "Entries          : 1" in text, text)
-    has("the entries", text, "Broken entries   : not checked: there is no quorum")
+    has("the entries", text, "Broken entries   : 1, see below")
     same("the first problem", codes(n1)[0], "no_quorum")
     n2.kill()
 

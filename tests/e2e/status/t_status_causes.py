@@ -3,11 +3,13 @@
 import json
 import shutil
 
+import metrics
 from crowd import NO_LIMITS, at, load
 from entry_mistakes import ID, create, plant_mistakes
-from lib import OUR_AGENT, ROOT, SERVER, TD, Fail, Process, check, has, same, test, until
+from lib import OUR_AGENT, ROOT, SERVER, TD, Fail, Process, check, free_port, has, same, test, until
 from machine import Machine, Network, needs_machines
 from page_enroll import new_token
+from registrar import TELEMETRY
 from roles import role_caller
 
 
@@ -39,55 +41,43 @@ def entries(w):
     for name, flags, expected in (("reader", ("-allow", "read"), "Broken entries   : 6, see below"),
                                   ("shop", ("-allow", "cluster:read,entries:read", "-path", "/shop/"),
                                    "entry /shop/api cannot work"),
-                                  ("monitor", ("-allow", "cluster:read"), "not checked: your roles cannot read")):
-        text = role_caller(w, server, name, *flags).cli("status")
-        has(name, text, expected)
-        check(name == "reader" or "/early" not in text, text)
+                                  ("monitor", ("-allow", "cluster:read"), "Broken entries   : 6 (counted ")):
+        caller = role_caller(w, server, name, *flags)
+        text = until(name, lambda: expected in (text := caller.cli("status")) and text, 30)
+        check(name == "reader" or "/early" not in text + caller.cli("status", "-output", "json"), text)
+    broken = json.loads(server.cli("status", "-output", "json"))["broken_entries"]
+    same("the JSON", (broken["count"], broken["complete"], broken["causes"][0]["path"]), (6, True, "/early"))
 
 
-@test("status-entries-bounded", slow=True)
-def bounded(w):
-    """Monitors cause no audit records, and too many entries are not checked, unless a role sees few."""
-    server = w.server(server="audit_log_enabled = true").start()
-
-    def add(first, last):
+@test("status-entries-many", slow=True)
+def many_entries(w):
+    """The count covers any number of entries, also in the gauge, and causes no audit record."""
+    port = free_port()
+    server = w.server(server="audit_log_enabled = true", top=TELEMETRY % port).start()
+    for first in range(0, 10500, 500):
         server.call("Entry.BatchCreateEntry", {"entries": [
             {"spiffe_id": {"trust_domain": TD, "path": "/w%d" % i}, "selectors": [{"type": "a", "value": "b"}],
-             "parent_id": {"trust_domain": TD, "path": "/p%d" % i}} for i in range(first, last)]})
-    add(0, 1)
+             "parent_id": {"trust_domain": TD, "path": "/p%d" % (i % 700)}} for i in range(first, first + 500)]})
     before = audit_records(server)
+    text = until("the count", lambda: "Broken entries   : 10500 (counted " in (text := server.cli("status")) and text,
+                 60)
+    has("the text", text, "Health           : healthy", "entry /w0 and 14 more cannot work", "10455 more entries")
+    same("the JSON", json.loads(server.cli("status", "-output", "json"))["broken_entries"]["count"], 10500)
+    same("the gauge", [n for (name, _), n in metrics.scrape(port).items() if name == "trefoil_entries_broken"], [10500])
     watch = Process(w, "watch", [SERVER, "status", "-watch", "-interval", "100ms", "-socketPath", server.sock]).spawn()
-    until("two updates", lambda: watch.log().count("Health") >= 2, 20)
+    until("two updates", lambda: watch.log().count("Broken entries   : 10500") >= 2, 20)
     watch.kill()
-    server.cli("status", "-check")
-    server.cli("status", "-output", "json")
     server.cli("status", "-strict")
-    same("audit records", audit_records(server), before)
-
-    for first in range(1, 10500, 500):
-        add(first, first + 500)
-    before = audit_records(server)
-    has("the text", server.cli("status"), "Broken entries   : not checked: ", "Health           : healthy")
     same("audit records", audit_records(server), before)
     shop = role_caller(w, server, "shop", "-allow", "cluster:read,entries:read", "-path", "/shop/")
     create(server, "/shop/cart", "/host/web1", "unix:usr:www-data")
-    has("a role with few entries", shop.cli("status"), "entry /shop/cart cannot work")
+    has("a role with few entries", shop.cli("status"), "Broken entries   : 1, see", "entry /shop/cart cannot work")
 
 
 @test("status-entries-many-agents", needs="load", slow=True)
 def many_agents(w):
-    """With too many agents for a complete list, only the parents are looked up."""
-    server = w.server(server=NO_LIMITS + " audit_log_enabled = true").start()
+    server = w.server(server=NO_LIMITS).start()
     load("attest", *at(server), "-n", 10000, "-c", 16)
-    finds_wrong_parent(server)
-    load("seed", *at(server), "-parents", 300, "-n", 300)
-    before = audit_records(server)
-    has("many parents", server.cli("status"), "the others were not checked")
-    check(audit_records(server) <= before + 100, "too many audit records")
-    same("pages of agents", server.log().count("ListAgents"), 0)
-
-
-def finds_wrong_parent(server):
     create(server, "/web", "/host/web01", "unix:uid:1")
     has("the text", server.cli("status"), "Broken entries   : 1, see below", "entry /web cannot work")
 
