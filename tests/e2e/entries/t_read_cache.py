@@ -108,10 +108,12 @@ def _(w):
 @test("cache-agent-expires")
 def _(w):
     s = w.server(server=NO_LIMITS + '\n agent_ttl = "8s"').start()
-    agent = Connected(w, s, "agent")
-    expires = int(s.call("Agent.ListAgents")["agents"][0]["x509svid_expires_at"])
-    until("the agent's SVID expires", lambda: time.time() > expires + 0.1, 20)
-    same("after the expiry", agent.state(), (DENIED, DENIED, DENIED))
+    # The server ends a connection after the first denial, so each call needs its own.
+    x509, jwt, sync = (Connected(w, s, name) for name in ("x509", "jwt", "sync"))
+    expires = max(int(agent["x509svid_expires_at"]) for agent in s.call("Agent.ListAgents")["agents"])
+    until("the agents' SVIDs expire", lambda: time.time() > expires + 0.1, 20)
+    same("after the expiry", (x509.x509(), jwt.jwt()[1], sync.link.call("Entry.SyncAuthorizedEntries", [{}])[1]),
+         (DENIED, DENIED, DENIED))
 
 
 @test("cache-without-a-leader", slow=True)
