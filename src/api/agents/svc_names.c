@@ -39,7 +39,7 @@ static enum code read_aliases(struct name_search *s, const char *id, size_t max)
 	return view_entries(s->view, &filter, 0, max, add_alias, s, s->call->err);
 }
 
-/* OUT_OF_RANGE ends the search. */
+/* OUT_OF_RANGE stops the search. */
 static enum code add_agent(const struct agent_record *record, void *ctx, struct err *)
 {
 	struct name_search *s = ctx;

@@ -174,7 +174,7 @@ enum code checker_agent(struct checker *checker, const char *id, const struct kn
 	return CODE_OK;
 }
 
-/* OUT_OF_RANGE ends the listing. */
+/* OUT_OF_RANGE stops the listing. */
 static enum code add_agent(const struct agent_record *record, void *ctx, struct err *)
 {
 	struct agent_reader *reader = ctx;

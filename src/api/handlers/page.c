@@ -48,7 +48,7 @@ enum code page_add_message(struct list_page *page, uint64_t row, const void *ite
 	return page_add(page, row, buf_span(&encoded), err);
 }
 
-/* As in SPIRE, only an empty page ends a list, unless the client wants to save that call. */
+/* As in SPIRE, a list is complete only after an empty page, unless the client wants to save that call. */
 static bool needs_token(const struct list_page *page)
 {
 	const char *wanted = call_metadata(page->call, METADATA_LAST_PAGE) ?: "";

@@ -108,7 +108,7 @@ def _(w):
 @test("cache-agent-expires")
 def _(w):
     s = w.server(server=NO_LIMITS + '\n agent_ttl = "8s"').start()
-    # The server ends a connection after the first denial, so each call needs its own.
+    # The server closes a connection after the first denial, so each call needs its own.
     x509, jwt, sync = (Connected(w, s, name) for name in ("x509", "jwt", "sync"))
     expires = max(int(agent["x509svid_expires_at"]) for agent in s.call("Agent.ListAgents")["agents"])
     until("the agents' SVIDs expire", lambda: time.time() > expires + 0.1, 20)

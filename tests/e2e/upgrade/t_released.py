@@ -289,5 +289,7 @@ def program(w):
     p.seen["snapshot inspect FILE"] = ["exit code %d" % inspected[0]] + sorted(shape(json.loads(inspected[1])))
     compare("output", p.seen)
 
+    for method in "ExplainToken", "HistoryChanges", "Pods", "Usage":  # a method has metrics after its first call
+        n.link().call("Cluster." + method, [{}])
     read_metrics(metrics, ports["n1"], ports["n2"])
     compare("metrics", {series: sorted(parts) for series, parts in sorted(metrics.items())})
