@@ -469,7 +469,7 @@ static uint64_t cost_with(int n)
 
 TEST(the_size_of_a_group_does_not_change_the_work_for_one_agent)
 {
-	uint64_t small = cost_with(10);
+	uint64_t small = cost_with(30); /* more than the upward walk reads at once */
 
 	CHECK(small > 0);
 	CHECK_NUM(cost_with(200), small);

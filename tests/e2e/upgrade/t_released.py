@@ -9,6 +9,7 @@ from released import check_digests
 import history_api
 import urllib.request
 import uuid
+import wire
 
 
 @for_each_release(test, "released-data", limit=300)
@@ -290,6 +291,7 @@ def program(w):
     compare("output", p.seen)
 
     for method in "ExplainToken", "HistoryChanges", "Pods", "Usage":  # a method has metrics after its first call
-        n.link().call("Cluster." + method, [{}])
+        wire.METHODS["Empty." + method] = "trefoil.cluster.v1.Cluster/" + method, "Removed", "Removed"
+        n.link().call("Empty." + method, [{}])
     read_metrics(metrics, ports["n1"], ports["n2"])
     compare("metrics", {series: sorted(parts) for series, parts in sorted(metrics.items())})
