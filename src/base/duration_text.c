@@ -2,6 +2,7 @@
 #include "base/duration_text.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { MINUTE_S = 60, HOUR_S = 60 * MINUTE_S, DAY_S = 24 * HOUR_S };
@@ -32,4 +33,13 @@ const char *duration_exact(int64_t ns, struct arena *arena)
 	if (ns != 0 && ns % (MINUTE_S * GO_SECOND) == 0)
 		len -= strlen(ns % (HOUR_S * GO_SECOND) == 0 ? "0m0s" : "0s");
 	return arena_strndup(arena, text, len);
+}
+
+bool duration_parse(const char *text, int64_t *ns)
+{
+	size_t digits = strspn(text, "0123456789");
+
+	if (digits == 0 || strcmp(text + digits, "d") != 0)
+		return go_parse_duration(text, ns, NULL) == CODE_OK;
+	return !__builtin_mul_overflow(strtoll(text, NULL, 10), DAY_S * GO_SECOND, ns);
 }

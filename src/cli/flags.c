@@ -76,8 +76,7 @@ bool flag_parse_seconds(const char *text, int64_t *out)
 {
 	int64_t ns;
 
-	if (go_parse_duration(text, &ns, NULL) != CODE_OK || ns < 0 || ns % GO_SECOND != 0 ||
-	    ns / GO_SECOND > INT32_MAX)
+	if (!duration_parse(text, &ns) || ns < 0 || ns % GO_SECOND != 0 || ns / GO_SECOND > INT32_MAX)
 		return false;
 	*out = ns / GO_SECOND;
 	return true;
@@ -119,7 +118,7 @@ static enum code set_value(const struct flag *flag, void *options, const char *t
 	case FLAG_TYPE_INT:
 		return set_int(flag->form, field, text, err);
 	case FLAG_TYPE_DURATION:
-		if (go_parse_duration(text, field, NULL) != CODE_OK)
+		if (as_spire ? go_parse_duration(text, field, NULL) != CODE_OK : !duration_parse(text, field))
 			return err_set(err, CODE_INVALID_ARGUMENT, "parse error");
 		if (*(int64_t *)field < 0 && (!as_spire || flag->ours))
 			return err_set(err, CODE_INVALID_ARGUMENT, "a duration must not be negative");

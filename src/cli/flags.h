@@ -32,7 +32,7 @@ enum flag_type {
 	FLAG_TYPE_STRING,   /* const char *; never NULL */
 	FLAG_TYPE_BOOL,     /* bool: -x, -x=false; takes no argument of its own */
 	FLAG_TYPE_INT,      /* int64_t; 0x10, 0b1, 0o7, 1_000 */
-	FLAG_TYPE_DURATION, /* int64_t, nanoseconds; Go's text: 1h30m */
+	FLAG_TYPE_DURATION, /* int64_t, nanoseconds; Go's text, such as 1h30m, or days (not under SPIRE's names) */
 	FLAG_TYPE_STRINGS,  /* struct strings (config/config.h): each use adds one */
 	FLAG_TYPE_VALUE,    /* whatever `set` writes; called once for each use */
 };

@@ -2,6 +2,7 @@
 #include "cmd/history_point.h"
 
 #include "base/clock.h"
+#include "base/duration_text.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "cli/terminal.h"
@@ -14,22 +15,16 @@
 
 #define DIGITS "0123456789"
 
-enum { DAY_MS = 24 * 3600 * 1000, DATE_LEN = sizeof "2026-12-25" - 1 };
+enum { DATE_LEN = sizeof "2026-12-25" - 1 };
 enum { CLOCK_TOLERANCE_MS = 60 * 1000 }; /* a timestamp may be this far ahead of the cluster's time (V13) */
 
 /* --- parsing --- */
 
 static bool parse_ago(const char *text, int64_t *ms)
 {
-	size_t digits = strspn(text, DIGITS);
-	struct err ignored;
 	int64_t ns;
 
-	if (digits > 0 && digits < 6 && strcmp(text + digits, "d") == 0) {
-		*ms = strtoll(text, NULL, 10) * DAY_MS;
-		return true;
-	}
-	if (digits == 0 || go_parse_duration(text, &ns, &ignored) != CODE_OK)
+	if (strspn(text, DIGITS) == 0 || !duration_parse(text, &ns))
 		return false;
 	*ms = ns / 1000000;
 	return true;

@@ -22,7 +22,8 @@ enum {
 	METADATA_MS = 2 * 1000, /* of this machine: it answers at once, or is not there */
 };
 
-#define NO_PROFILES                                                                                                    \
+#define SEARCH_ADVICE                                                                                                  \
+	"each line of " SETTINGS_ENVIRONMENT " must be NAME=VALUE, without `export`; "                                 \
 	"AWS_PROFILE and ~/.aws are not read; to use a profile in a shell, run "                                       \
 	"`eval \"$(aws configure export-credentials --format env)\"`"
 
@@ -296,12 +297,12 @@ enum code aws_credentials(struct fetcher *fetcher, const struct aws_credentials 
 		return CODE_OK;
 	if (is_true(setting("AWS_EC2_METADATA_DISABLED")))
 		return err_set(err, CODE_UNAVAILABLE,
-			       "no AWS credentials found in the configuration or the environment (" NO_PROFILES ")");
+			       "no AWS credentials found in the configuration or the environment (" SEARCH_ADVICE ")");
 	if (by_instance(fetcher, arena, out, err) != CODE_OK)
 		return err_wrap(
 			err, CODE_UNAVAILABLE,
 			"no AWS credentials found in the configuration, the environment or the instance metadata "
-			"(" NO_PROFILES ")");
+			"(" SEARCH_ADVICE ")");
 	return CODE_OK;
 }
 

@@ -60,6 +60,22 @@ static enum code read_words(const char *const *words, struct options *options, s
 }
 #define READ(...) read_words((const char *const[]){ __VA_ARGS__ __VA_OPT__(, ) NULL }, &o, arena, &rest, &err)
 
+TEST(a_duration_can_be_a_number_of_days)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	static const char *const wrong[] = { "d", "-1d", "1.5d", "1d1h", "106752d", "99999999999999999999d" };
+	struct options options;
+	struct err err;
+	int64_t seconds;
+
+	CHECK_CODE(read_words((const char *[]){ "-keep", "7d", NULL }, &options, arena, NULL, &err), CODE_OK);
+	CHECK_NUM(options.keep_ns, 7 * 24 * 3600 * GO_SECOND);
+	CHECK(flag_parse_seconds("1d", &seconds) && seconds == 24 * 3600);
+	for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++)
+		CHECK_CODE(read_words((const char *[]){ "-keep", wrong[i], NULL }, &options, arena, NULL, &err),
+			   CODE_INVALID_ARGUMENT);
+}
+
 TEST(defaults_are_written_and_values_are_left_alone)
 {
 	OWN_STRUCT(arena) arena = arena_new();

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `upstreamauthority init` and `renew`: the files for UpstreamAuthority "disk". Neither command needs a server. */
+#include "base/duration_text.h"
 #include "base/file_access.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
@@ -108,16 +109,10 @@ static enum code issue_and_write(struct cli *cli, struct creation *c, struct err
 
 /* --- flags --- */
 
-/* Accepts days, such as 365d, and Go's durations. */
 static enum code parse_ttl(const char *flag, const char *text, int64_t *out_s, struct err *err)
 {
-	size_t digits = strspn(text, "0123456789");
-	int64_t ns, ttl_s = 0;
+	int64_t ns, ttl_s = duration_parse(text, &ns) ? ns / GO_SECOND : 0;
 
-	if (digits > 0 && digits < 10 && strcmp(text + digits, "d") == 0)
-		ttl_s = strtoll(text, NULL, 10) * DAY_S;
-	else if (go_parse_duration(text, &ns, NULL) == CODE_OK)
-		ttl_s = ns / GO_SECOND;
 	if (ttl_s < TTL_MIN_S || ttl_s > (int64_t)TTL_MAX_DAYS * DAY_S)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "invalid value \"%s\" for -%s: give a lifetime from 1m to %dd, such as 365d or 720h",

@@ -175,6 +175,8 @@ static void print_totals(const struct page *page)
 	if (totals != NULL && totals->agents_awaited > 0)
 		field(page, "Agents returned", STYLE_WARNING, "%" PRIu64 " of %" PRIu64 " since the restore",
 		      totals->agents_returned, totals->agents_returned + totals->agents_awaited);
+	if (page->report->hides_contacts)
+		return;
 	if (contacts == NULL) {
 		field(page, "Agents connected", STYLE_PLAIN, "unknown: this node did not report its agents");
 		return;

@@ -25,9 +25,9 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 	TRY(rc);
 	if (cluster_health_of(status) == 0)
 		return client_unsupported(err);
-	if (agent_contacts_count(cli, &contacts, &ignored) != CODE_OK)
-		contacts = NULL;
-	*out = (struct status_report){ status, contacts, clock_wall_s() };
+	rc = agent_contacts_count(cli, &contacts, &ignored);
+	*out = (struct status_report){ status, rc == CODE_OK ? contacts : NULL, clock_wall_s(),
+				       .hides_contacts = rc == CODE_PERMISSION_DENIED };
 	return CODE_OK;
 }
 

@@ -15,6 +15,7 @@ struct status_report {
 	const Pb__AgentContacts *contacts; /* only the counts; NULL: unknown */
 	int64_t now_s;
 	const Pb__EntryProblems *broken; /* NULL: unknown, or not requested */
+	bool hides_contacts;             /* the caller's roles do */
 };
 
 /* For a member or a single server. The report lives in cli->replies if that is set, and otherwise in cli->arena. */

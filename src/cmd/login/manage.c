@@ -37,17 +37,12 @@ struct token_options {
 	int64_t lifetime_s, ttl_ns;
 };
 
-/* A duration, or a number of days such as "30d". */
 static enum code set_lifetime(void *field, const char *text, struct arena *arena __attribute__((unused)),
 			      struct err *err)
 {
-	size_t digits = strspn(text, "0123456789");
 	int64_t *seconds = field, ns = 0;
 
-	if (digits > 0 && digits < 7 && strcmp(text + digits, "d") == 0)
-		*seconds = strtoll(text, NULL, 10) * DAY_S;
-	else
-		*seconds = go_parse_duration(text, &ns, err) == CODE_OK ? ns / GO_SECOND : 0;
+	*seconds = duration_parse(text, &ns) ? ns / GO_SECOND : 0;
 	return *seconds > 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "expected a duration such as 30d or 8h");
 }
 

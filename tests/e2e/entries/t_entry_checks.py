@@ -9,6 +9,7 @@ from apply_files import ID, entries_file, entry, many
 from default_identities import REPLACES, gets, quiet
 from entry_mistakes import named_agent
 from holders import becomes, holders, warnings
+from installation import Installation
 from lib import OWN_UID, TD, answer, check, free_port, has, same, test, until
 from logins import Laptop
 from registrar import TELEMETRY
@@ -206,3 +207,28 @@ def alias(w):
     uses("nightly-job", "shop")
     has("a deletion", warnings(s, "entry", "delete", "/jobs"), restores)
     uses("shop")
+
+
+@test("group-of-named-machines", slow=True)
+def named_group(w):
+    """The recipe of docs/use/workloads.md."""
+    fleet = Installation(w)
+    inside, outside = fleet.enroll("web1"), fleet.enroll("db1")
+    group = "/group/web"
+    made = fleet.cli("entry", "create", "-parentID", "web1", "-spiffeID", group, "-selector", "group:web",
+                     "-output", "json")
+    fleet.cli("entry", "create", "-parentID", group, "-spiffeID", "/shop", "-selector", OWN_UID)
+    until("the member serves the service", lambda: "/shop" in fleet.fetch(inside)[1], 30)
+    check(group not in fleet.fetch(inside)[1], "a workload has the group's ID")
+    check("/shop" not in fleet.fetch(outside)[1], "another machine serves the service")
+    check("Broken entries" not in fleet.cli("status"), fleet.cli("status"))
+    fleet.cli("entry", "delete", "-entryID", json.loads(made)["results"][0]["entry"]["id"])
+    until("the former member stops", lambda: "/shop" not in fleet.fetch(inside)[1], 30)
+
+
+@test("status-omits-what-a-role-hides")
+def status_of_role(w):
+    s = w.server().start()
+    shown = role_caller(w, s, "monitor", "-allow", "cluster:read").cli("status")
+    check("Entries" in shown and "Agents connected" not in shown, shown)
+    has("an administrator's status", s.cli("status"), "Agents connected")
