@@ -48,7 +48,8 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	void *options = arena_zalloc(arena, command->options_size);
-	struct cli cli = { .arena = arena, .flags = options };
+	struct cli_flags *flags = options;
+	struct cli cli = { .arena = arena, .flags = flags };
 	struct err err = { 0 }, broken = { 0 };
 	enum code rc, written;
 	const char *advice;
@@ -57,7 +58,8 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	if (!flags_parse(&command->flags, options, arena, argc, argv, &cli.rest, &status))
 		return status;
 	if (command->scope != SCOPE_CLUSTER)
-		((struct cli_flags *)options)->scope = command->scope;
+		flags->scope = command->scope;
+	flags->retry_ns = strings_have(&cli.rest.given, "timeout") ? flags->timeout_ns : CLI_TIMEOUT_NS;
 	suspect_flags(&command->flags, options, arena);
 	log_to_standard_error();
 	rc = expand_and_run(command, &cli, options, &err);

@@ -55,6 +55,7 @@ struct cli_flags { /* the first member of every command's options, by the name o
 	const char *context;             /* or a login (cli/context.h) */
 	const char *note;                /* of CLI_NOTE_FLAG; NULL or empty: none */
 	int64_t timeout_ns;              /* of a whole call */
+	int64_t retry_ns;                /* how much of that may go to finding a server that answers; 0: all */
 	enum output output;
 	enum cli_scope scope; /* of the command */
 };
@@ -130,7 +131,7 @@ flag_set_fn cli_set_output, cli_set_table_output, cli_set_note;
 		.set = cli_set_table_output, .help = "Output format: pretty (the default), table or json",             \
 		.spire_help = CLI_OUTPUT_HELP                                                                          \
 	}
-/* A command that carries a whole file. */
+/* A command that carries a whole file, or waits for restarts. It still finds a server within CLI_TIMEOUT_NS. */
 #define CLI_LONG_TIMEOUT_NS (600 * INT64_C(1000000000))
 #define CLI_LONG_FLAGS(options)                                                                                        \
 	FLAG_STRING(options, cli.socket_path, "socketPath", cli_default_socket, CLI_SOCKET_HELP),                      \

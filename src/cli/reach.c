@@ -45,7 +45,7 @@ struct reach {
 	bool restores;         /* see reach_advise_restore */
 	size_t n, at;
 	size_t attempts; /* of the current call, including the current one */
-	int64_t timeout_ms;
+	int64_t timeout_ms, retry_ms; /* as in struct cli_flags */
 	char request_keep[24]; /* for how many seconds a write may be sent again */
 	char change[17];       /* makes all calls of the command one change in the history */
 	const char *note;      /* percent-encoded; NULL: none */
@@ -211,6 +211,7 @@ static enum code allocate(const struct cli_flags *flags, struct arena *arena, st
 	reach->timeout_ms = flags->timeout_ns / 1000000;
 	if (reach->timeout_ms <= 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-timeout must be at least 1ms");
+	reach->retry_ms = flags->retry_ns > 0 ? MIN(flags->retry_ns / 1000000, reach->timeout_ms) : reach->timeout_ms;
 	snprintf(reach->request_keep, sizeof reach->request_keep, "%" PRId64, (reach->timeout_ms + 999) / 1000);
 	snprintf(reach->change, sizeof reach->change, "%016" PRIx64, rand_u64());
 	if (flags->note != NULL && flags->note[0] != '\0')
@@ -387,7 +388,7 @@ const char *reach_advice(const struct reach *reach, struct arena *arena)
 
 void reach_set_timeout(struct reach *reach, int64_t ms)
 {
-	reach->timeout_ms = ms;
+	reach->timeout_ms = reach->retry_ms = ms;
 }
 
 /* --- connecting --- */
@@ -503,14 +504,14 @@ static int64_t connect_ms(const struct reach *reach, int64_t end_ms)
 }
 
 static enum code attempt(struct reach *reach, struct client **client, struct reach_call *call, const char *request_id,
-			 int64_t end_ms, struct err *err)
+			 int64_t began_ms, struct err *err)
 {
-	int64_t timeout_ms = attempt_ms(reach, end_ms);
+	int64_t timeout_ms = attempt_ms(reach, began_ms + reach->timeout_ms);
 	bool limits_keep = request_id != NULL && !call->transfer && reach->timeout_ms <= KEEP_MAX_MS;
 	enum code rc;
 
 	if (*client == NULL)
-		TRY(open_client(reach, connect_ms(reach, end_ms), client, err));
+		TRY(open_client(reach, connect_ms(reach, began_ms + reach->retry_ms), client, err));
 	client_metadata(*client, METADATA_REQUEST_ID, request_id);
 	/* With this the server holds few request IDs at a time, even for a script with many writes. */
 	client_metadata(*client, METADATA_REQUEST_KEEP, limits_keep ? reach->request_keep : NULL);
@@ -564,7 +565,7 @@ static enum code give_up(struct reach *reach, const struct failures *failures, b
 
 enum code reach_call(struct reach *reach, struct client **client, struct reach_call *call, struct err *err)
 {
-	int64_t began_ms = clock_mono_ms(), end_ms = began_ms + reach->timeout_ms, backoff_ms = PAUSE_MS;
+	int64_t began_ms = clock_mono_ms(), end_ms = began_ms + reach->retry_ms, backoff_ms = PAUSE_MS;
 	bool has_id = reach->n > 0 && !is_read(call->method), quiet = call->transfer;
 	struct failures failures = { 0 };
 	size_t refusals = 0; /* in a row; another server may accept the credentials, if an address has a new owner */
@@ -574,7 +575,7 @@ enum code reach_call(struct reach *reach, struct client **client, struct reach_c
 	if (has_id)
 		rand_uuid4(request_id);
 	for (reach->attempts = 1;; reach->attempts++) {
-		enum code rc = attempt(reach, client, call, has_id ? request_id : NULL, end_ms, err);
+		enum code rc = attempt(reach, client, call, has_id ? request_id : NULL, began_ms, err);
 		bool refused = rc == CODE_PERMISSION_DENIED && *client == NULL;
 		bool retryable = refused || rc == CODE_UNAVAILABLE || (rc == CODE_DEADLINE_EXCEEDED && !call->transfer);
 		int64_t pause_ms;
@@ -585,7 +586,8 @@ enum code reach_call(struct reach *reach, struct client **client, struct reach_c
 		note_failure(&failures, *client, rc, err);
 		client_close(TAKE(*client));
 		if (!quiet && clock_mono_ms() - began_ms > NOTICE_MS) {
-			terminal_say("No server has answered yet; retrying until -timeout expires: %s",
+			terminal_say("No server has answered yet; retrying for up to %s in all: %s",
+				     duration_exact(reach->retry_ms * 1000000, reach->arena),
 				     printable(plain_error(failures.best.text)));
 			quiet = true;
 		}
