@@ -98,8 +98,7 @@ static void add_readers(Pb__AuthorityNode *out, const struct config *config, str
 	out->bundle_delay_s = config->cluster.enabled ? config->cluster.authority_spread_s : SINGLE_SPREAD_S;
 	if (config->bundle_endpoint.enabled)
 		add_reader(out, "clients of the bundle endpoint", config->bundle_endpoint.refresh_hint_s);
-	out->links_revoked_cas =
-		config->bundle_endpoint.enabled && config->bundle_endpoint.profile == ENDPOINT_HTTPS_SPIFFE;
+	out->links_revoked_cas = config->bundle_endpoint.ports[ENDPOINT_HTTPS_SPIFFE].is_served;
 	if (config->exchange != NULL)
 		out->exchange_ttl_s = config->default_x509_svid_ttl_s;
 	if (config->places != NULL)

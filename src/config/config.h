@@ -49,14 +49,21 @@ struct config_plugin {
 	const char *text;     /* plugin_data as it is written, without its braces; NULL: none */
 };
 
+#define ENDPOINT_KEY "server.federation.bundle_endpoint"
+
 enum config_endpoint_profile { ENDPOINT_HTTPS_SPIFFE, ENDPOINT_HTTPS_WEB };
+enum { ENDPOINT_PROFILES = ENDPOINT_HTTPS_WEB + 1 };
+const char *config_profile_name(enum config_endpoint_profile profile);
 
 struct config_bundle_endpoint {
 	bool enabled;
 	const char *address; /* an IP literal; NULL: all interfaces */
-	int port;
+	struct config_endpoint_port {
+		bool is_served;
+		int number;
+		const char *key; /* that sets the number */
+	} ports[ENDPOINT_PROFILES];
 	int64_t refresh_hint_s;
-	enum config_endpoint_profile profile;
 	const char *oidc_host; /* of jwt_issuer; NULL without oidc_discovery */
 	const char *oidc_path; /* of the issuer's URL: "" or "/a"; NULL: no discovery */
 	/* https_web has one of the two */

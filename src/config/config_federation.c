@@ -90,23 +90,31 @@ enum code check_federation_urls(struct check *c, struct err *err)
 	return CODE_OK;
 }
 
-/* The one profile in `node`. */
-static enum code read_profile(struct check *c, const struct raw_node *node, const char *path, struct raw_profile *out,
-			      struct err *err)
+const char *config_profile_name(enum config_endpoint_profile profile)
 {
+	return profile == ENDPOINT_HTTPS_WEB ? "https_web" : "https_spiffe";
+}
+
+/* `node` must have one profile. With `allows_both`, it may have one of each kind. */
+static enum code read_profile(struct check *c, const struct raw_node *node, const char *path, bool allows_both,
+			      struct raw_profile *out, struct err *err)
+{
+	size_t n = 0;
+
 	if (node->literal != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "malformed configuration");
-	if (node->items == NULL || node->items->next != NULL)
-		return err_set(err, CODE_INVALID_ARGUMENT, "exactly one bundle endpoint profile is expected");
+	for (const struct hcl_item *item = node->items; item != NULL; item = item->next)
+		n++;
 	if (decode_items(&c->decoder, &section_profile, path, node->items, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to decode configuration");
+	if (n != (allows_both && out->https_web.there && out->https_spiffe.there ? 2 : 1))
+		return err_set(err, CODE_INVALID_ARGUMENT, "exactly one bundle endpoint profile is expected");
 	apply_initial(&section_profile, out);
 	return CODE_OK;
 }
 
 static void use_acme(const struct raw_acme *acme, struct config_bundle_endpoint *out)
 {
-	out->profile = ENDPOINT_HTTPS_WEB;
 	out->acme = true;
 	out->acme_directory_url = acme->directory_url;
 	out->acme_domain_name = acme->domain_name;
@@ -125,7 +133,6 @@ static enum code use_web(const struct raw_web_profile *web, struct config_bundle
 	if (!file->there)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "malformed https_web profile configuration: 'acme' or 'serving_cert_file' is required");
-	out->profile = ENDPOINT_HTTPS_WEB;
 	out->cert_file_path = file->cert_file_path;
 	out->key_file_path = file->key_file_path;
 	if (file->cert_file_path == NULL || file->key_file_path == NULL)
@@ -136,6 +143,41 @@ static enum code use_web(const struct raw_web_profile *web, struct config_bundle
 	if (out->file_sync_interval_s == 0)
 		out->file_sync_interval_s = 3600;
 	return CODE_OK;
+}
+
+#define PROFILE_KEY ENDPOINT_KEY ".profile"
+
+static enum code check_port_number(const char *key, long long port, struct err *err)
+{
+	if (port < 0 || port > 65535)
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s: expected a port from 0 to 65535, got %lld", key, port);
+	return CODE_OK;
+}
+
+/* `own_port` is 0 if the profile's block sets none. */
+static enum code serve_profile(struct check *c, enum config_endpoint_profile profile, int64_t own_port, struct err *err)
+{
+	struct config_endpoint_port *port = &c->out->bundle_endpoint.ports[profile];
+
+	port->key = own_port != 0 ? arena_printf(c->arena, PROFILE_KEY ".%s.port", config_profile_name(profile))
+				  : ENDPOINT_KEY ".port";
+	TRY(check_port_number(port->key, own_port, err));
+	port->number = (int)(own_port != 0 ? own_port : c->raw->server.federation.bundle_endpoint.port);
+	port->is_served = true;
+	return CODE_OK;
+}
+
+/* One port cannot serve both, because a partner and a web client may ask for the same host name. */
+static enum code check_ports_differ(const struct config_endpoint_port *ports, struct err *err)
+{
+	const struct config_endpoint_port *spiffe = &ports[ENDPOINT_HTTPS_SPIFFE], *web = &ports[ENDPOINT_HTTPS_WEB];
+
+	if (!spiffe->is_served || !web->is_served || spiffe->number != web->number)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "the profiles https_spiffe and https_web cannot both use port %d; give the new one another "
+		       "port with " PROFILE_KEY ".https_spiffe.port or " PROFILE_KEY ".https_web.port",
+		       web->number);
 }
 
 static enum code check_endpoint_profile(struct check *c, struct err *err)
@@ -151,20 +193,24 @@ static enum code check_endpoint_profile(struct check *c, struct err *err)
 		NOTE(c, LOG_WARN,
 		     "ACME configuration within the bundle_endpoint is deprecated. Please use ACME configuration as part of the https_web profile instead.");
 		use_acme(&raw->acme, out);
-		return CODE_OK;
+		return serve_profile(c, ENDPOINT_HTTPS_WEB, 0, err);
 	}
 	if (!raw->profile.there) {
 		NOTE(c, LOG_WARN,
 		     "Bundle endpoint is configured but has no profile set, using https_spiffe as default; please configure a profile explicitly. This will be fatal in a future release.");
-		return CODE_OK;
+		return serve_profile(c, ENDPOINT_HTTPS_SPIFFE, 0, err);
 	}
-	TRY(read_profile(c, &raw->profile, "server.federation.bundle_endpoint.profile", &profile, err));
-	if (profile.https_web.there)
-		return use_web(&profile.https_web, out, err);
-	if (!profile.https_spiffe.there)
+	TRY(read_profile(c, &raw->profile, PROFILE_KEY, true, &profile, err));
+	if (!profile.https_spiffe.there && !profile.https_web.there)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "unknown bundle endpoint profile configured; current supported profiles are \"https_spiffe\" and 'https_web\"");
-	return CODE_OK;
+	if (profile.https_spiffe.there)
+		TRY(serve_profile(c, ENDPOINT_HTTPS_SPIFFE, profile.https_spiffe.port, err));
+	if (profile.https_web.there) {
+		TRY(use_web(&profile.https_web, out, err));
+		TRY(serve_profile(c, ENDPOINT_HTTPS_WEB, profile.https_web.port, err));
+	}
+	return check_ports_differ(out->ports, err);
 }
 
 /* Who reads the documents looks for them below the issuer that tokens name. */
@@ -190,7 +236,6 @@ static enum code check_endpoint(struct check *c, struct err *err)
 {
 	const struct raw_bundle_endpoint *raw = &c->raw->server.federation.bundle_endpoint;
 	struct config_bundle_endpoint *out = &c->out->bundle_endpoint;
-	long long port = raw->port;
 	struct in6_addr address;
 
 	out->enabled = raw->there;
@@ -204,10 +249,7 @@ static enum code check_endpoint(struct check *c, struct err *err)
 	else if (raw->address != NULL)
 		NOTE(c, LOG_WARN, "Bundle endpoint address is not an IP address; listening on all interfaces",
 		     KV("address", raw->address));
-	if (port < 0 || port > 65535)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "federation.bundle_endpoint.port: expected a port from 0 to 65535, got %lld", port);
-	out->port = (int)port;
+	TRY(check_port_number("federation.bundle_endpoint.port", raw->port, err));
 	TRY(read_seconds(
 		arena_printf(c->arena, "could not parse refresh_hint %s", go_quoted(c->arena, raw->refresh_hint)),
 		raw->refresh_hint, &out->refresh_hint_s, err));
@@ -229,7 +271,7 @@ static enum code check_other_endpoint(struct check *c, const struct raw_federate
 	TRY(read_profile(
 		c, &raw->bundle_endpoint_profile,
 		arena_printf(c->arena, "server.federation.federates_with.%s.bundle_endpoint_profile", raw->label),
-		&profile, err));
+		false, &profile, err));
 	out->profile = ENDPOINT_HTTPS_WEB;
 	if (profile.https_web.there)
 		return CODE_OK;

@@ -261,7 +261,7 @@ enum code check_exchange(struct check *c, struct err *err)
 	if (check_issuers(c, "exchange.issuer", &block.issuers, err) != CODE_OK ||
 	    check_templates(&block.issuers, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "exchange");
-	if (!c->out->bundle_endpoint.enabled || c->out->bundle_endpoint.profile != ENDPOINT_HTTPS_WEB)
+	if (!c->out->bundle_endpoint.ports[ENDPOINT_HTTPS_WEB].is_served)
 		return INVALID(err, "exchange needs server.federation.bundle_endpoint with the profile https_web");
 	c->out->exchange = arena_memdup(c->arena, &block, sizeof block);
 	return CODE_OK;

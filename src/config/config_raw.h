@@ -31,12 +31,14 @@ struct raw_serving_cert_file {
 
 struct raw_web_profile {
 	bool there;
+	int64_t port;
 	struct raw_acme acme;
 	struct raw_serving_cert_file serving_cert_file;
 };
 
 struct raw_spiffe_profile {
 	bool there;
+	int64_t port;
 	const char *endpoint_spiffe_id;
 };
 

@@ -76,7 +76,10 @@ static const struct option serving_cert_file_options[] = {
 static const struct section section_serving_cert_file = { NULL, 0, sizeof(struct raw_serving_cert_file),
 							  serving_cert_file_options };
 
+#define PROFILE_PORT_HELP "TCP port of this profile. Default: `port` of `bundle_endpoint`. Applies only there"
+
 static const struct option web_options[] = {
+	OPT(INT, raw_web_profile, port, "port", NULL, PROFILE_PORT_HELP),
 	BLOCK(BLOCK, raw_web_profile, acme, "acme", &section_acme,
 	      "Get the certificate from an ACME server. Applies only in `bundle_endpoint`"),
 	BLOCK(BLOCK, raw_web_profile, serving_cert_file, "serving_cert_file", &section_serving_cert_file,
@@ -86,6 +89,7 @@ static const struct option web_options[] = {
 static const struct section section_web = { NULL, 0, sizeof(struct raw_web_profile), web_options };
 
 static const struct option spiffe_options[] = {
+	OPT(INT, raw_spiffe_profile, port, "port", NULL, PROFILE_PORT_HELP),
 	OPT(STRING, raw_spiffe_profile, endpoint_spiffe_id, "endpoint_spiffe_id", NULL,
 	    "SPIFFE ID that the remote bundle endpoint must present. Required in `federates_with`; unused in "
 	    "`bundle_endpoint`"),
@@ -106,7 +110,7 @@ static const struct option endpoint_options[] = {
 	RESTRICTION(STRING, raw_bundle_endpoint, address, "address", NULL,
 		    "the bundle endpoint listens on all interfaces",
 		    "IP address to listen on. Default, and for a value that is not an IP address: all interfaces"),
-	OPT(INT, raw_bundle_endpoint, port, "port", NULL, "TCP port to listen on"),
+	OPT(INT, raw_bundle_endpoint, port, "port", NULL, "TCP port to listen on, for a profile that sets none"),
 	OPT(STRING, raw_bundle_endpoint, refresh_hint, "refresh_hint", "5m",
 	    "How often other trust domains should poll the bundle (its `spiffe_refresh_hint`). The server warns "
 	    "about values below 1m, and of 24h or more"),
@@ -117,7 +121,7 @@ static const struct option endpoint_options[] = {
 	      "Deprecated: use `acme` in `profile \"https_web\"`"),
 	BLOCK(NODE, raw_bundle_endpoint, profile, "profile", &section_profile,
 	      "How the endpoint authenticates itself: `profile \"https_web\" { ... }` or `profile \"https_spiffe\" "
-	      "{}`. Default: https_spiffe, with a warning"),
+	      "{}`. It can serve both on different ports. Default: https_spiffe, with a warning"),
 	END,
 };
 static const struct section section_endpoint = { "bundle endpoint", ORDER_ENDPOINT, sizeof(struct raw_bundle_endpoint),

@@ -134,7 +134,7 @@ static enum code check_endpoint(struct preflight *preflight, struct err *err)
 {
 	const struct config_bundle_endpoint *endpoint = &preflight->config->bundle_endpoint;
 
-	if (!endpoint->enabled || endpoint->profile != ENDPOINT_HTTPS_WEB || endpoint->acme)
+	if (!endpoint->ports[ENDPOINT_HTTPS_WEB].is_served || endpoint->acme)
 		return CODE_OK;
 	return preflight_feature(preflight, ENDPOINT_KEY,
 				 preflight_key_pair(preflight, "bundle endpoint", endpoint->cert_file_path,

@@ -93,7 +93,7 @@ struct run {
 	struct loop *loop;
 	struct serve *serve;
 	struct pages *pages;
-	struct endpoint *endpoint;
+	struct endpoint *endpoints[ENDPOINT_PROFILES]; /* NULL: the profile is not served */
 	struct deputy *deputy;
 	struct pod *pod;
 	struct reloader *reloader;
@@ -227,6 +227,19 @@ static enum code open_keys(struct run *run)
 	return plugin->open(&run->config, plugin->keys, &run->keys, &run->err);
 }
 
+static enum code bind_endpoint(struct run *run, struct preflight *preflight, enum config_endpoint_profile profile)
+{
+	const struct config_endpoint_port *port = &run->config.bundle_endpoint.ports[profile];
+	enum code rc;
+
+	if (!port->is_served)
+		return CODE_OK;
+	rc = endpoint_bind(&run->server, profile, &run->endpoints[profile], &run->err);
+	if (port->number == run->config.bind_port) /* a retry could take the closed API port */
+		return rc;
+	return run->endpoints[profile] != NULL ? preflight_feature(preflight, ENDPOINT_KEY, rc, &run->err) : rc;
+}
+
 /* What can be wrong without our having written anything: another server's port, keys that cannot be read, bad options.
  */
 static enum code check(struct run *run)
@@ -234,7 +247,6 @@ static enum code check(struct run *run)
 	struct preflight preflight = { PREFLIGHT_RUN, &run->config, run->arena, .skips_features = true,
 				       .old_settings = run->handover.old_settings };
 	struct rlimit core;
-	enum code rc;
 
 	config_notes_log(&run->plugin_notes);
 	TRY(run->code); /* of the steps before the first thread */
@@ -255,10 +267,8 @@ static enum code check(struct run *run)
 	if (run->config.exchange != NULL)
 		run->server.exchange = oidc_new(&run->config.exchange->issuers, "exchange");
 	TRY(serve_bind(&run->server, run->loop, &run->serve, &run->err));
-	rc = run->config.bundle_endpoint.enabled ? endpoint_bind(&run->server, &run->endpoint, &run->err) : CODE_OK;
-	if (run->config.bundle_endpoint.port == run->config.bind_port) /* a retry could take the closed API port */
-		return rc;
-	return run->endpoint != NULL ? preflight_feature(&preflight, ENDPOINT_KEY, rc, &run->err) : rc;
+	TRY(bind_endpoint(run, &preflight, ENDPOINT_HTTPS_SPIFFE));
+	return bind_endpoint(run, &preflight, ENDPOINT_HTTPS_WEB);
 }
 
 static enum code build(struct run *run)
@@ -365,8 +375,9 @@ static bool set_port(void *ctx, bool open)
 	struct run *run = ctx;
 	struct err err = { 0 };
 
-	if (run->endpoint != NULL)
-		endpoint_set_port(run->endpoint, open);
+	for (size_t i = 0; i < ENDPOINT_PROFILES; i++)
+		if (run->endpoints[i] != NULL)
+			endpoint_set_port(run->endpoints[i], open);
 	if (serve_tcp(run->serve, open, &err) == CODE_OK) {
 		if (open)
 			say_ready(run);
@@ -437,8 +448,13 @@ static enum code serve_until_stopped(struct run *run)
 	TRY(initial_entries_write(server, run->initial_entries, &run->err));
 	oidc_run(server->exchange, run->loop);
 	TRY(serve_start(run->serve, &run->err));
-	if (run->endpoint != NULL)
-		TRY(endpoint_start(run->endpoint, run->keys, server->exchange ? &exchange_service : NULL, &run->err));
+	for (size_t i = 0; i < ENDPOINT_PROFILES; i++) {
+		bool exchanges = i == ENDPOINT_HTTPS_WEB && server->exchange != NULL;
+
+		if (run->endpoints[i] != NULL)
+			TRY(endpoint_start(run->endpoints[i], run->keys, exchanges ? &exchange_service : NULL,
+					   &run->err));
+	}
 	refresher_start(server->refresher);
 	registrar_start(server->registrar);
 	pod_certificates_start(server->pod_certificates);
@@ -495,7 +511,8 @@ static void live(void *arg)
 	registrar_stop(run->server.registrar);
 	pod_certificates_stop(run->server.pod_certificates);
 	refresher_stop(run->server.refresher); /* answers who waits for it, while they are there */
-	endpoint_stop(run->endpoint);
+	for (size_t i = 0; i < ENDPOINT_PROFILES; i++)
+		endpoint_stop(run->endpoints[i]);
 	serve_stop(run->serve);
 	pages_stop(run->pages);
 	control_close(run->control);
@@ -508,7 +525,8 @@ static void take_down(struct run *run)
 	struct server *server = &run->server;
 
 	deputy_close(run->deputy); /* not in a task: its loop stops here */
-	endpoint_free(run->endpoint);
+	for (size_t i = 0; i < ENDPOINT_PROFILES; i++)
+		endpoint_free(run->endpoints[i]);
 	external_unserve();
 	upstream_close(&run->config);
 	rotation_free(server->rotation);

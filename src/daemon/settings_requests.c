@@ -71,6 +71,28 @@ static enum code only_parse(const struct settings_task *task, const char *text, 
 	return CODE_OK;
 }
 
+/* The check reports settings that do not parse. */
+static void list_closed_endpoints(const struct settings_task *task, const char *text, struct arena *arena,
+				  Pb__SettingsChecked *out)
+{
+	const struct config_endpoint_port *ports = task->server->config->bundle_endpoint.ports;
+	OWN_STRUCT(arena) scratch = arena_new();
+	const struct config *next;
+
+	if (!task->server->config->bundle_endpoint.enabled ||
+	    !settings_differ_in(task->server->config->settings, text, ENDPOINT_KEY) ||
+	    reloader_parse_settings(task->reloader, text, scratch, &next, &(struct err){ 0 }) != CODE_OK)
+		return;
+	for (size_t i = 0; i < ENDPOINT_PROFILES; i++) {
+		const struct config_endpoint_port *after = &next->bundle_endpoint.ports[i];
+
+		if (ports[i].is_served && ports[i].number != 0 &&
+		    (!after->is_served || after->number != ports[i].number))
+			ARENA_PUSH(arena, out->closed_endpoints, out->n_closed_endpoints,
+				   arena_printf(arena, "%s on port %d", config_profile_name(i), ports[i].number));
+	}
+}
+
 enum code settings_handle(void *arg, const Pb__SettingsCheckRequest *request, struct arena *arena,
 			  Pb__SettingsChecked *out, struct err *err)
 {
@@ -83,6 +105,7 @@ enum code settings_handle(void *arg, const Pb__SettingsCheckRequest *request, st
 		compare(task, text, (struct strings){ request->keys, request->n_keys }, arena, out);
 		return CODE_OK;
 	}
+	list_closed_endpoints(task, text, arena, out);
 	if (request->only_parse)
 		return only_parse(task, text, arena, out, err);
 	if (!request->retry)

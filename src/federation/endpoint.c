@@ -53,6 +53,7 @@ enum {
 
 struct endpoint {
 	struct server *server;
+	const char *subject; /* in a problem */
 	struct loop *loop;
 	struct listener *listener;
 	struct reader *reader;
@@ -459,10 +460,12 @@ static void watch_webcert(struct endpoint *e)
 				      .fields = { KV("of", "bundle endpoint"), KV("subsystem_name", "endpoints") } });
 }
 
-enum code endpoint_bind(struct server *server, struct endpoint **out, struct err *err)
+enum code endpoint_bind(struct server *server, enum config_endpoint_profile profile, struct endpoint **out,
+			struct err *err)
 {
 	const struct config_bundle_endpoint *config = &server->config->bundle_endpoint;
 	struct tls_options tls = { .alpn = TLS_ALPN_H2, .also_http11 = true };
+	bool is_second = profile == ENDPOINT_HTTPS_WEB && config->ports[ENDPOINT_HTTPS_SPIFFE].is_served;
 	OWN_STRUCT(endpoint) e = xcalloc(1, sizeof *e);
 	enum code rc = CODE_OK;
 
@@ -472,15 +475,16 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 	list_init(&e->h2);
 	if (config->oidc_path != NULL)
 		write_discovery(server->config, &e->discovery);
-	e->loop = loop_new("bundle endpoint");
+	e->loop = loop_new(is_second ? "web endpoint" : "bundle endpoint");
+	e->subject = is_second ? "the bundle endpoint's profile https_web" : "the bundle endpoint";
 	tls.identity = shown_identity;
 	tls.ctx = &e->shown;
-	if (config->acme) {
+	if (profile == ENDPOINT_HTTPS_WEB && config->acme) {
 		e->webacme = webacme_new(server);
 		tls.identity = webacme_identity;
 		tls.acme = webacme_challenge;
 		tls.ctx = e->webacme;
-	} else if (config->profile == ENDPOINT_HTTPS_WEB) {
+	} else if (profile == ENDPOINT_HTTPS_WEB) {
 		rc = webcert_open("bundle endpoint", config->oidc_host, config->cert_file_path, config->key_file_path,
 				  &e->webcert, err);
 		tls.identity = webcert_shown;
@@ -491,8 +495,8 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 	TRY(tls_context_new(&tls, &e->tls, err));
 	e->lacks_webcert = rc != CODE_OK;
 	e->want_open = !server->config->cluster.enabled;
-	e->number = config->port;
-	rc = rc ?: listener_tcp(e->loop, config->address ?: "", config->port, &e->listener, err);
+	e->number = config->ports[profile].number;
+	rc = rc ?: listener_tcp(e->loop, config->address ?: "", e->number, &e->listener, err);
 	if (rc == CODE_OK) {
 		snprintf(e->address, sizeof e->address, "%s", listener_address(e->listener));
 		e->number = listener_port(e->listener);
@@ -577,7 +581,7 @@ enum code endpoint_start(struct endpoint *e, struct key_manager *keys, const str
 	uv_timer_start(&e->sweep, sweep, SWEEP_MS, SWEEP_MS);
 	if (e->webacme != NULL)
 		TRY(webacme_start(e->webacme, e->loop, keys, is_open, e, err));
-	job_start(e->loop, &(struct job_plan){ PROBLEM_FEATURE_OFF, "the bundle endpoint", keep_open, e, WEBCERT_MS });
+	job_start(e->loop, &(struct job_plan){ PROBLEM_FEATURE_OFF, e->subject, keep_open, e, WEBCERT_MS });
 	if (e->webcert != NULL)
 		watch_webcert(e);
 	e->started = true;

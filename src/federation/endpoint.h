@@ -13,9 +13,10 @@
 struct endpoint;
 struct endpoint_service;
 
-/* Takes the port and reads the files of https_web, before anything is written. Errors name the file or the key of the
- * configuration. *out is set even then, and endpoint_start keeps retrying. */
-enum code endpoint_bind(struct server *server, struct endpoint **out, struct err *err);
+/* Each profile has its own endpoint. This takes its port and reads the files of https_web, before anything is written.
+ * Errors name the file or the key of the configuration. *out is set even then, and endpoint_start keeps retrying. */
+enum code endpoint_bind(struct server *server, enum config_endpoint_profile profile, struct endpoint **out,
+			struct err *err);
 
 /* Serves from here on. The state must be there. `keys`: for a certificate by ACME; stays until endpoint_free.
  * Unless `service` is NULL, the endpoint also serves its paths and `/bundle.pem`. */

@@ -2,6 +2,7 @@
 #include "preflight/ports.h"
 
 #include "base/resolve.h"
+#include "base/span_text.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -9,7 +10,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { PORTS_MAX = 5 };
+enum { PORTS_MAX = 4 + ENDPOINT_PROFILES };
 
 struct port {
 	const char *key, *address; /* NULL: all */
@@ -126,8 +127,9 @@ static size_t ports_of(const struct config *config, struct port ports[PORTS_MAX]
 
 	if (config->agent == NULL)
 		ports[n++] = (struct port){ "server.bind_port", config->bind_address, config->bind_port, false };
-	if (endpoint->enabled)
-		ports[n++] = (struct port){ ENDPOINT_KEY ".port", endpoint->address, endpoint->port, false };
+	for (const struct config_endpoint_port *at = endpoint->ports; at < endpoint->ports + ENDPOINT_PROFILES; at++)
+		if (at->is_served)
+			ports[n++] = (struct port){ at->key, endpoint->address, at->number, false };
 	if (config->cluster.enabled)
 		ports[n++] = (struct port){ "cluster.bind_port", config->cluster.bind_address,
 					    config->cluster.bind_port, false };
@@ -154,7 +156,7 @@ static enum code check_ports(struct preflight *preflight, bool must_be_free, str
 			rc = err_set(&why, CODE_UNAVAILABLE,
 				     "%s: port %d is in use; stop the process that listens there, which may be SPIRE",
 				     ports[i].key, ports[i].number);
-		if (strcmp(ports[i].key, ENDPOINT_KEY ".port") == 0 && ports[i].number != config->bind_port)
+		if (text_after(ports[i].key, ENDPOINT_KEY) != NULL && ports[i].number != config->bind_port)
 			rc = preflight_feature(preflight, ENDPOINT_KEY, rc, &why);
 		if (rc == CODE_OK)
 			continue;

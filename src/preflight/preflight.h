@@ -49,8 +49,6 @@ enum code preflight_run(struct preflight *preflight, const struct preflight_step
  * server starts without the feature, which refuses its requests, reports the problem, and keeps retrying. */
 enum code preflight_feature(struct preflight *preflight, const char *key, enum code rc, const struct err *err);
 
-#define ENDPOINT_KEY "server.federation.bundle_endpoint"
-
 /* Logs and records a warning. `key` and `name` identify its subject. They and `cause` may be NULL. */
 void preflight_warn(struct preflight *preflight, enum preflight_impact impact, const char *msg, const char *key,
 		    const char *name, const char *cause);

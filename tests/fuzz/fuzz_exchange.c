@@ -69,7 +69,6 @@ static void open_server(void)
 		   CODE_OK);
 	h->config->exchange = config.exchange;
 	h->config->audit_log_enabled = true;
-	h->config->bundle_endpoint.profile = ENDPOINT_HTTPS_SPIFFE;
 	limiters_free(h->server->limiters);
 	h->server->limiters = limiters_new(false, false);
 	add_rule("/main", "ref:main");
@@ -77,7 +76,7 @@ static void open_server(void)
 	h->server->exchange = oidc_new(&config.exchange->issuers, "exchange");
 	for (size_t i = 0; i < config.exchange->issuers.n; i++)
 		CHECK_CODE(oidc_read_files(h->server->exchange, i, &err), CODE_OK);
-	CHECK_CODE(endpoint_bind(h->server, &endpoint, &err), CODE_OK);
+	CHECK_CODE(endpoint_bind(h->server, ENDPOINT_HTTPS_SPIFFE, &endpoint, &err), CODE_OK);
 	CHECK_CODE(endpoint_start(endpoint, NULL, &exchange_service, &err), CODE_OK);
 	atexit(close_server);
 }

@@ -48,8 +48,7 @@ static void open_server(void)
 	harness_authorities(server);
 	server->config->jwt_issuer = "https://example.org/oidc";
 	server->config->bundle_endpoint.oidc_path = "/oidc";
-	server->config->bundle_endpoint.profile = ENDPOINT_HTTPS_SPIFFE;
-	CHECK_CODE(endpoint_bind(server->server, &endpoint, &err), CODE_OK);
+	CHECK_CODE(endpoint_bind(server->server, ENDPOINT_HTTPS_SPIFFE, &endpoint, &err), CODE_OK);
 	CHECK_CODE(endpoint_start(endpoint, NULL, NULL, &err), CODE_OK);
 	CHECK_CODE(harness_run(server, harness_local(), open_console, NULL, &err), CODE_OK);
 	atexit(close_server);

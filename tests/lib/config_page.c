@@ -97,7 +97,8 @@ static void add_row(const struct config_option *option, void *ctx)
 	OWN_BUF cells = { 0 };
 
 	/* The parser shares this block with bundle_endpoint, but its keys have no effect in federates_with. */
-	if (strstr(option->path, "bundle_endpoint_profile.https_web.") != NULL)
+	if (strstr(option->path, "bundle_endpoint_profile.https_web.") != NULL ||
+	    strstr(option->path, "bundle_endpoint_profile.https_spiffe.port") != NULL)
 		return;
 	buf_printf(&cells, "%s | ", strcmp(option->type, "labelled blocks") == 0 ? "labeled blocks" : option->type);
 	if (option->initial != NULL)

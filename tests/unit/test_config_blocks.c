@@ -9,6 +9,23 @@
 #define OTHER(label, body) SERVER("federation { federates_with \"" label "\" { " body " } }")
 #define URL "bundle_endpoint_url = \"https://x/\" "
 
+#define SERVES(profile) config.bundle_endpoint.ports[ENDPOINT_HTTPS_##profile].is_served
+#define WEB_FILES "serving_cert_file { cert_file_path = \"c\" key_file_path = \"k\" }"
+
+TEST(each_profile_has_its_own_port)
+{
+	const struct config_endpoint_port *ports = config.bundle_endpoint.ports;
+
+	CHECK_CODE(
+		load(ENDPOINT("port = 1 profile \"https_spiffe\" {} profile \"https_web\" { port = 2 " WEB_FILES " }")),
+		CODE_OK);
+	CHECK(SERVES(SPIFFE) && SERVES(WEB) && notes.n == 0);
+	CHECK(ports[ENDPOINT_HTTPS_SPIFFE].number == 1 && ports[ENDPOINT_HTTPS_WEB].number == 2);
+	CHECK_CODE(load(ENDPOINT("port = 1 profile { https_web { " WEB_FILES " } https_spiffe { port = 3 } }")),
+		   CODE_OK);
+	CHECK(ports[ENDPOINT_HTTPS_SPIFFE].number == 3 && ports[ENDPOINT_HTTPS_WEB].number == 1);
+}
+
 TEST(the_bundle_endpoint)
 {
 	CHECK_CODE(load(ENDPOINT(
@@ -16,9 +33,9 @@ TEST(the_bundle_endpoint)
 		   CODE_OK);
 	CHECK(config.bundle_endpoint.enabled && !config.bundle_endpoint.acme);
 	CHECK_STR(config.bundle_endpoint.address, "127.0.0.1");
-	CHECK_NUM(config.bundle_endpoint.port, 8443);
+	CHECK_NUM(config.bundle_endpoint.ports[ENDPOINT_HTTPS_SPIFFE].number, 8443);
 	CHECK_NUM(config.bundle_endpoint.refresh_hint_s, 600);
-	CHECK_NUM(config.bundle_endpoint.profile, ENDPOINT_HTTPS_SPIFFE);
+	CHECK(SERVES(SPIFFE) && !SERVES(WEB));
 	CHECK_NUM(notes.n, 0);
 	CHECK_CODE(load(ENDPOINT("port = \"8443\"")), CODE_OK);
 	CHECK(config.bundle_endpoint.address == NULL);
@@ -30,7 +47,7 @@ TEST(the_bundle_endpoint)
 		   CODE_OK);
 	CHECK(config.bundle_endpoint.address == NULL && config.bundle_endpoint.acme &&
 	      config.bundle_endpoint.acme_tos_accepted);
-	CHECK_NUM(config.bundle_endpoint.profile, ENDPOINT_HTTPS_WEB);
+	CHECK(SERVES(WEB) && !SERVES(SPIFFE));
 	CHECK_STR(config.bundle_endpoint.acme_domain_name, "d");
 	CHECK_STR(config.bundle_endpoint.acme_directory_url, "https://acme-v02.api.letsencrypt.org/directory");
 	CHECK(find_note("refresh hint set to a high value") != NULL && find_note("not an IP address") != NULL);
@@ -55,8 +72,11 @@ TEST(mistakes_of_the_bundle_endpoint)
 		  "federation.bundle_endpoint.acme.email must be configured" },
 		{ ENDPOINT("acme { domain_name = \"d\" email = \"e\" } profile \"https_spiffe\" {}"),
 		  "either bundle endpoint 'acme' or 'profile' can be set, but not both" },
-		{ ENDPOINT("profile \"https_spiffe\" {} profile \"https_web\" {}"),
+		{ ENDPOINT("port = 1 profile \"https_spiffe\" {} profile \"https_web\" { " WEB_FILES " }"),
+		  "the profiles https_spiffe and https_web cannot both use port 1" },
+		{ ENDPOINT("profile \"https_spiffe\" {} profile \"https_spiffe\" {}"),
 		  "exactly one bundle endpoint profile is expected" },
+		{ ENDPOINT("profile \"https_spiffe\" { port = -1 }"), "https_spiffe.port: expected a port from 0" },
 		{ ENDPOINT("profile {}"), "exactly one bundle endpoint profile is expected" },
 		{ ENDPOINT("profile = 1"), "malformed configuration" },
 		{ ENDPOINT("profile \"x\" {}"),

@@ -47,9 +47,8 @@ static void begin(struct fixture *f)
 	config = &f->h->config->bundle_endpoint;
 	config->enabled = true;
 	config->address = "127.0.0.1";
-	config->port = free_port();
+	config->ports[ENDPOINT_HTTPS_WEB] = (struct config_endpoint_port){ true, free_port() };
 	config->refresh_hint_s = 300;
-	config->profile = ENDPOINT_HTTPS_WEB;
 	config->cert_file_path = f->cert;
 	config->key_file_path = f->key;
 	config->file_sync_interval_s = 1;
@@ -58,7 +57,7 @@ static void begin(struct fixture *f)
 static void start(struct fixture *f)
 {
 	begin(f);
-	CHECK_CODE(endpoint_bind(f->h->server, &f->endpoint, &err), CODE_OK);
+	CHECK_CODE(endpoint_bind(f->h->server, ENDPOINT_HTTPS_WEB, &f->endpoint, &err), CODE_OK);
 	CHECK_CODE(endpoint_start(f->endpoint, NULL, NULL, &err), CODE_OK);
 }
 
@@ -77,7 +76,8 @@ static BIO *dial(const struct fixture *f, const char *alpn)
 	BIO *bio;
 	SSL *ssl;
 
-	snprintf(address, sizeof address, "127.0.0.1:%d", f->h->config->bundle_endpoint.port);
+	snprintf(address, sizeof address, "127.0.0.1:%d",
+		 f->h->config->bundle_endpoint.ports[ENDPOINT_HTTPS_WEB].number);
 	if (alpn != NULL)
 		SSL_CTX_set_alpn_protos(context, (const unsigned char *)alpn, (unsigned)strlen(alpn));
 	bio = BIO_new_ssl_connect(context);
@@ -154,7 +154,8 @@ TEST(who_speaks_without_tls_is_told)
 	BIO *bio;
 
 	start(&f);
-	snprintf(address, sizeof address, "127.0.0.1:%d", f.h->config->bundle_endpoint.port);
+	snprintf(address, sizeof address, "127.0.0.1:%d",
+		 f.h->config->bundle_endpoint.ports[ENDPOINT_HTTPS_WEB].number);
 	bio = BIO_new_connect(address);
 	put(bio, "GET / HTTP/1.1\r\nHost: x\r\n\r\n");
 	CHECK_STR(read_until(bio, NULL), "HTTP/1.0 400 Bad Request\r\n\r\n"
@@ -230,11 +231,11 @@ TEST(what_cannot_be_served_is_refused_by_name)
 	file = fopen(f.key, "w");
 	fputs("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n", file);
 	fclose(file);
-	CHECK_CODE(endpoint_bind(f.h->server, &f.endpoint, &err), CODE_INVALID_ARGUMENT);
+	CHECK_CODE(endpoint_bind(f.h->server, ENDPOINT_HTTPS_WEB, &f.endpoint, &err), CODE_INVALID_ARGUMENT);
 	CHECK(strstr(err.text, f.key) != NULL);
 	endpoint_free(f.endpoint);
 	unlink(f.cert);
-	CHECK_CODE(endpoint_bind(f.h->server, &f.endpoint, &err), CODE_INVALID_ARGUMENT);
+	CHECK_CODE(endpoint_bind(f.h->server, ENDPOINT_HTTPS_WEB, &f.endpoint, &err), CODE_INVALID_ARGUMENT);
 	CHECK(strstr(err.text, f.cert) != NULL);
 	endpoint_free(f.endpoint);
 	harness_close(f.h);
@@ -296,7 +297,7 @@ TEST(http2_sends_a_body_of_two_bytes)
 	BIO *bio;
 
 	begin(&f);
-	CHECK_CODE(endpoint_bind(f.h->server, &f.endpoint, &err), CODE_OK);
+	CHECK_CODE(endpoint_bind(f.h->server, ENDPOINT_HTTPS_WEB, &f.endpoint, &err), CODE_OK);
 	CHECK_CODE(endpoint_start(f.endpoint, NULL, &service, &err), CODE_OK);
 	bio = dial(&f, "\2h2");
 	CHECK_NUM(BIO_write(bio, request, sizeof request - 1), sizeof request - 1);

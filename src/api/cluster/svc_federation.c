@@ -17,28 +17,35 @@
 
 enum { ASK_MS = 1000 };
 
-static void add_own_endpoint(const struct config *config, struct arena *arena, Pb__ClusterFederation *out)
+static void add_own_endpoint(const struct config *config, enum config_endpoint_profile profile, struct arena *arena,
+			     Pb__ClusterFederation *out)
 {
 	Pb__ClusterBundleEndpoint *endpoint = pb_new(&pb__cluster_bundle_endpoint__descriptor, arena);
 	const struct slot ca = { .not_after_s = config->ca_ttl_s };
 
-	out->is_list = true;
-	if (!config->bundle_endpoint.enabled)
+	if (!config->bundle_endpoint.ports[profile].is_served)
 		return;
 	endpoint->member = config->cluster.enabled ? config->cluster.name : "";
-	endpoint->port = (uint32_t)config->bundle_endpoint.port;
-	endpoint->is_web = config->bundle_endpoint.acme || config->bundle_endpoint.profile == ENDPOINT_HTTPS_WEB;
+	endpoint->port = (uint32_t)config->bundle_endpoint.ports[profile].number;
+	endpoint->is_web = profile == ENDPOINT_HTTPS_WEB;
 	endpoint->refresh_hint_s = config->bundle_endpoint.refresh_hint_s;
 	if (!endpoint->is_web && config->upstream == NULL)
 		endpoint->bundle_lasts_s = slot_activate_after_s(&ca) - slot_prepare_after_s(&ca);
 	ARENA_PUSH(arena, out->endpoints, out->n_endpoints, endpoint);
 }
 
+static void add_own_endpoints(const struct config *config, struct arena *arena, Pb__ClusterFederation *out)
+{
+	out->is_list = true;
+	add_own_endpoint(config, ENDPOINT_HTTPS_SPIFFE, arena, out);
+	add_own_endpoint(config, ENDPOINT_HTTPS_WEB, arena, out);
+}
+
 static void list_fetches(const struct server *server, struct arena *arena, Pb__ClusterFederation *out)
 {
 	const struct strings names = refresher_names(server->refresher, arena);
 
-	add_own_endpoint(server->config, arena, out);
+	add_own_endpoints(server->config, arena, out);
 	for (size_t i = 0; i < names.n; i++) {
 		Pb__ClusterFederation *domain = pb_new(&pb__cluster_federation__descriptor, arena);
 
@@ -104,8 +111,8 @@ static enum code add_members(struct call *call, const Pb__ClusterFederationReque
 
 		if (!only_leader && !members[i].self && (one == NULL || one->is_list != in->all))
 			ARENA_PUSH(call->arena, all->silent, all->n_silent, members[i].name);
-		if (one != NULL && one->n_endpoints > 0)
-			ARENA_PUSH(call->arena, all->endpoints, all->n_endpoints, one->endpoints[0]);
+		for (size_t k = 0; one != NULL && k < MIN(one->n_endpoints, ENDPOINT_PROFILES); k++)
+			ARENA_PUSH(call->arena, all->endpoints, all->n_endpoints, one->endpoints[k]);
 		if (one == NULL || members[i].id != now.leader)
 			continue;
 		take_fetches(all, one);
@@ -125,7 +132,7 @@ static enum code read_own(struct call *call, const char *only, bool with_entries
 {
 	OWN_STRUCT(view) view = NULL;
 
-	add_own_endpoint(call->server->config, call->arena, all);
+	add_own_endpoints(call->server->config, call->arena, all);
 	TRY(view_open(call->api->reader, &view, call->err));
 	TRY(federation_list(call->server, view, only, call->arena, all, call->err));
 	for (size_t i = 0; with_entries && i < all->n_domains; i++)

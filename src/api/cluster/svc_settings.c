@@ -171,6 +171,8 @@ static void add_warnings(struct call *call, const Pb__SettingsChecked *checked, 
 {
 	for (size_t i = 0; i < checked->n_warnings; i++)
 		ARENA_PUSH(call->arena, out->warnings, out->n_warnings, checked->warnings[i]);
+	for (size_t i = 0; i < checked->n_closed_endpoints; i++)
+		ARENA_PUSH(call->arena, out->closed_endpoints, out->n_closed_endpoints, checked->closed_endpoints[i]);
 }
 
 /* Different files would put a second root into the trust bundle. */
@@ -221,6 +223,7 @@ static enum code check_everywhere(struct call *call, const Pb__SettingsCheckRequ
 	if (!is_accepted)
 		return refuse(call, &round->members[round->self], own->code, own->error);
 	out->n_warnings = strings_sort_unique(out->warnings, out->n_warnings);
+	out->n_closed_endpoints = strings_sort_unique(out->closed_endpoints, out->n_closed_endpoints);
 	return compare_roots(call, round->members, answers, round->n);
 }
 
@@ -323,7 +326,9 @@ enum code cluster_settings_change(struct call *call, const void *request, void *
 	/* A repeated command may find a member restarting. Its check still makes a member that has failed try again. */
 	if (check_everywhere(call, &check, &round, out) != CODE_OK && out->n_changes > 0)
 		return call->err->code;
-	if (in->dry_run || out->n_changes == 0)
+	if (!settings_differ_in(set->expected, set->text, ENDPOINT_KEY)) /* an earlier change closes them */
+		out->n_closed_endpoints = 0;
+	if (in->dry_run || out->n_changes == 0 || (in->keep_endpoints && out->n_closed_endpoints > 0))
 		return CODE_OK;
 	TRY(call_propose(call, command, &outcome));
 	CALL_LOG(call, LOG_INFO, "Shared settings changed", KV_NUM("keys", (int64_t)out->n_changes));

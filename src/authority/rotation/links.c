@@ -25,9 +25,7 @@ static const char *file_of(const struct rotation *r, struct arena *arena)
 
 static bool needs_links(const struct rotation *r)
 {
-	const struct config_bundle_endpoint *endpoint = &r->server->config->bundle_endpoint;
-
-	return endpoint->enabled && endpoint->profile == ENDPOINT_HTTPS_SPIFFE && !endpoint->acme;
+	return r->server->config->bundle_endpoint.ports[ENDPOINT_HTTPS_SPIFFE].is_served;
 }
 
 void rotate_load_links(struct rotation *r)

@@ -74,7 +74,7 @@ void drill_watch_endpoint(struct drill *drill)
 		const Pb__ClusterMember *member = drill_find_member(drill->cluster, all->endpoints[i]->member);
 		const char *colon = member != NULL && member->voter ? strrchr(member->api_address, ':') : NULL;
 
-		if (colon != NULL)
+		if (colon != NULL && all->endpoints[i]->is_web == all->endpoints[0]->is_web)
 			ARENA_PUSH(drill->arena, e->urls.items, e->urls.n,
 				   arena_printf(drill->arena, "https://%.*s:%u/", (int)(colon - member->api_address),
 						member->api_address, all->endpoints[i]->port));

@@ -2,6 +2,7 @@
 /* Writes SPIRE's formats, so that the partner need not run Trefoil. */
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "base/host_name.h"
 #include "base/string_list.h"
 #include "base/url.h"
 #include "bundle/jwks.h"
@@ -12,8 +13,11 @@
 
 #include "bundle.pb-c.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+
+enum { HTTPS_PORT = 443 };
 
 struct export_options {
 	struct cli_flags cli;
@@ -66,6 +70,23 @@ static void warn_of_single_member(struct cli *cli, const struct url *url)
 			     "down. Use a name for all voters, or a load balancer.");
 }
 
+/* A member that serves both profiles lists https_spiffe first. A load balancer may change the port, so an unknown port
+ * means https_spiffe, unless it is that of the web. */
+static const Pb__ClusterBundleEndpoint *choose_endpoint(const Pb__ClusterFederation *all, const struct url *url,
+							struct arena *arena)
+{
+	unsigned long port = strtoul(host_port(url_address(url, arena)) ?: "", NULL, 10);
+	const Pb__ClusterBundleEndpoint *spiffe = all->endpoints[0], *web, *chosen;
+
+	if (all->n_endpoints == 1 || strcmp(all->endpoints[1]->member, spiffe->member) != 0)
+		return spiffe;
+	web = all->endpoints[1];
+	chosen = port != spiffe->port && (port == web->port || port == HTTPS_PORT) ? web : spiffe;
+	terminal_say("The file is for the profile %s, so the URL must lead to port %u of the servers.",
+		     config_profile_name(chosen == web ? ENDPOINT_HTTPS_WEB : ENDPOINT_HTTPS_SPIFFE), chosen->port);
+	return chosen;
+}
+
 static enum code run_export(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
@@ -91,7 +112,7 @@ static enum code run_export(struct cli *cli, const void *options, struct err *er
 			       "the server has no bundle endpoint; enable it with `" NAME
 			       " settings set server.federation.bundle_endpoint.port=8443 "
 			       "server.federation.bundle_endpoint.profile.https_spiffe={}`");
-	endpoint = all->endpoints[0];
+	endpoint = choose_endpoint(all, &url, cli->arena);
 	TRY(cli_call(cli, RPC(GetBundle, &request, &bundle), err));
 	bundle->refresh_hint = endpoint->refresh_hint_s;
 	TRY(jwks_write_compact(bundle, JWKS_SPIRE, &keys, err));

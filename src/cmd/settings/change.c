@@ -68,18 +68,40 @@ static void print_changes(const Pb__SettingsChanged *changed)
 		printf("The cluster already has these settings.\n");
 }
 
+static enum code send_change(struct cli *cli, const Pb__SettingsChangeRequest *request, Pb__SettingsChanged **out,
+			     struct err *err)
+{
+	enum code rc = call(cli, RPC(SettingsChange, request, out), err);
+
+	if (rc == CODE_OK || !cli->lost || request->dry_run)
+		return rc;
+	cli->exit_code = EXIT_NOT_APPLIED;
+	return err_set(err, rc, "%s\nThe outcome is unknown. You can safely run the command again",
+		       arena_strdup(cli->arena, err->text));
+}
+
+static void warn_of_closed_endpoints(const Pb__SettingsChanged *changed)
+{
+	for (size_t i = 0; i < changed->n_closed_endpoints; i++)
+		terminal_say("Warning: with this change, the bundle endpoint no longer serves %s, so its partners and "
+			     "other clients need a new file or URL. To add a profile instead, see "
+			     "docs/use/federation.md#serve-both-profiles",
+			     printable(changed->closed_endpoints[i]));
+}
+
 enum code change_run(struct cli *cli, const struct change_options *options, Pb__SettingsChangeRequest request,
 		     const char *next, struct err *err)
 {
 	Pb__SettingsChanged *changed;
 
 	request.dry_run = options->dry_run;
-	if (call(cli, RPC(SettingsChange, &request, &changed), err) != CODE_OK) {
-		if (!cli->lost || options->dry_run)
-			return err->code;
-		cli->exit_code = EXIT_NOT_APPLIED;
-		return err_set(err, err->code, "%s\nThe outcome is unknown. You can safely run the command again",
-			       arena_strdup(cli->arena, err->text));
+	request.keep_endpoints = !options->yes;
+	TRY(send_change(cli, &request, &changed, err));
+	warn_of_closed_endpoints(changed);
+	if (changed->n_closed_endpoints > 0 && request.keep_endpoints && !request.dry_run) {
+		TRY(cli_confirm(cli, "This change cuts off clients of the bundle endpoint.", err));
+		request.keep_endpoints = false;
+		TRY(send_change(cli, &request, &changed, err));
 	}
 	if (cli_json(cli))
 		TRY(cli_print_json(changed, err));

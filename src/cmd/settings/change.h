@@ -12,7 +12,7 @@ enum { EXIT_NOT_APPLIED = 2 };
 
 struct change_options {
 	struct cli_flags cli;
-	bool dry_run;
+	bool dry_run, yes;
 };
 
 /* For options that begin with a struct change_options. */
@@ -20,6 +20,10 @@ struct change_options {
 	CLI_LONG_FLAGS(struct change_options), CLI_NOTE_FLAG(struct change_options),                                   \
 		FLAG_BOOL(struct change_options, dry_run, "dry-run",                                                   \
 			  "Check the change on every member and show it, but change nothing")
+
+/* For a command that can change the bundle endpoint. */
+#define CHANGE_YES_FLAG                                                                                                \
+	FLAG_BOOL(struct change_options, yes, "yes", "Do not ask before cutting off clients of the bundle endpoint")
 
 /* A request that replaces the blocks which `settings` has. */
 Pb__SettingsChangeRequest change_request(const struct settings *settings);

@@ -178,6 +178,7 @@ static enum code report(struct cli *cli, const Pb__SettingsChangeRequest *reques
 			const char *next, struct err *err)
 {
 	const struct question question = question_of(request, cli->arena);
+	bool is_unmatched = changed->n_unmatched > 0 && changed->n_changes == 0;
 	struct summary summary = { 0 };
 	const char *remedy;
 	Pb__Settings *settings;
@@ -200,9 +201,13 @@ static enum code report(struct cli *cli, const Pb__SettingsChangeRequest *reques
 			       "the access is unchanged on %s, because the configuration files have the last word\n%s",
 			       strings_join(cli->arena, summary.keep_access.items, summary.keep_access.n, ", "),
 			       remedy);
+	if (summary.has_difference && summary.n_applied == 0 && !is_unmatched)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the change is stored, but no node applies it, because their files override it\n%s",
+			       remedy);
 	if (summary.has_difference)
 		terminal_say("%s.", remedy);
-	if (cli_json(cli) || (changed->n_unmatched > 0 && changed->n_changes == 0))
+	if (cli_json(cli) || is_unmatched)
 		return CODE_OK;
 	printf("Applied on %s%zu %s.\n%s",
 	       summary.n_applied < settings->n_members ? arena_printf(cli->arena, "%zu of ", summary.n_applied) : "",

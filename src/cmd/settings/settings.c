@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-static const struct flag change_flags[] = { CHANGE_FLAGS, FLAG_END };
+static const struct flag change_flags[] = { CHANGE_FLAGS, CHANGE_YES_FLAG, FLAG_END };
 
 static enum code run_show(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
 {
@@ -116,6 +116,7 @@ static enum code run_import(struct cli *cli, const void *arg, struct err *err)
 
 static const struct flag import_flags[] = {
 	CHANGE_FLAGS,
+	CHANGE_YES_FLAG,
 	FLAG_STRING(struct import_options, config, "config", "/etc/" NAME "/server.conf",
 		    "Path of the configuration file"),
 	FLAG_BOOL(struct import_options, expand_env, "expandEnv",
@@ -141,6 +142,7 @@ static enum code run_use_upstream(struct cli *cli, const void *options, struct e
 			  err);
 }
 
-const struct cli_command cmd_upstreamauthority_use = { { "upstreamauthority use", change_flags, "DIR" },
+static const struct flag use_flags[] = { CHANGE_FLAGS, FLAG_END };
+const struct cli_command cmd_upstreamauthority_use = { { "upstreamauthority use", use_flags, "DIR" },
 						       sizeof(struct change_options),
 						       run_use_upstream };

@@ -22,8 +22,8 @@ manual pages. For how to connect to a server and write scripts, see [Using the C
   [environment variables](#agent-environment-variables)
 
 Flags follow the command, as `-flag value` or `-flag=value`. A flag without a type is a switch; turn it off with
-`-flag=false`. Durations are written like `90s` or `1h30m`. `-h` prints a command's help on standard error, and
-`-help-all` adds the connection flags. `--version` prints the version.
+`-flag=false`. Durations are written like `90s`, `1h30m` or `7d`. `-h` prints a command's help on standard error,
+and `-help-all` adds the connection flags. `--version` prints the version.
 
 Under the names `spire-server` and `spire-agent`, the programs have only SPIRE's commands, and print help in SPIRE's
 format. `trefoil agent run`, `validate`, `healthcheck` and `api` start `trefoil-agent`, which must be in the same

@@ -53,6 +53,13 @@ def taken_port(taken):
             "server.federation.bundle_endpoint.port=%d" % taken.getsockname()[1]]
 
 
+@test("settings-applied-nowhere")
+def applied_nowhere(w):
+    s = w.server(server='ca_ttl = "12h"').start()
+    has("set", refused(s, "settings", "set", "server.ca_ttl=48h", code=2), "no node applies it", s.conf)
+    has("the file's value", s.cli("settings", "set", "server.ca_ttl=12h"), "Applied on 1 node")
+
+
 @test("settings-import-and-unset", slow=True)
 def import_and_unset(w):
     issuer = Issuer(w)

@@ -84,7 +84,7 @@ def others_are_refused(host):
 
 def vault(host, page):
     host.run("ln -sf %s /usr/local/bin/vault; systemd-run -u vault -E HOME=/root "
-             "-E SSL_CERT_FILE=/etc/trefoil/endpoint.crt vault server -dev" % peer_tool("vault"))
+             "-E SSL_CERT_FILE=/etc/trefoil/web.crt vault server -dev" % peer_tool("vault"))
     until("Vault runs", lambda: "Root Token" in host.run("journalctl -u vault"), 60)
     host.type("export HOME=/root VAULT_ADDR=http://127.0.0.1:8200")
     page.type(host, "Log in to Vault")
@@ -123,16 +123,21 @@ def starts_after_the_files(host):
     until("nginx serves", lambda: serial(host, "web"), 60)
 
 
+OIDC = """jwt_issuer = "%s" jwt_key_type = "rsa-2048"
+federation { bundle_endpoint { port = 8443 oidc_discovery = true profile "https_web" {
+  serving_cert_file { cert_file_path = "/etc/trefoil/web.crt" key_file_path = "/etc/trefoil/web.key" } } } }
+"""
+
+
 @types("docs-files", PAGE, needs="nginx postgresql vault moto", limit=700)
 def recipes(room, page):
     host = installed(room.boot(1))
     host.type("trefoil init -trustDomain example.org -address 10.0.0.1;" + WEB_CERTIFICATE)
     # nginx has port 443 of this machine.
     issuer = room.fill["https://spire.example.org"] = "https://spire.example.org:8443"
-    oidc = Page("docs/use/integrations.md").samples["OpenID Connect"][0].replace("https://spire.example.org", issuer)
     add(host, SHORT, "server")
     host.run("cp /etc/trefoil/server.conf /root/without-oidc")
-    add(host, oidc, "server")
+    add(host, OIDC % issuer, "server")
     host.type("systemctl restart trefoil; trefoil agent token -name web1 | trefoil-agent enroll -")
     set_up_servers(room, host, page)
     host.write("/etc/cron.d/report", page.samples[CRON][1])

@@ -46,9 +46,7 @@ def workloads(room, page, integrations, holders):
 
     # curl stands in for the Web PKI and for the load balancer at port 443.
     host.type(WEB_CERTIFICATE)
-    add(host, integrations.samples["OpenID Connect"][0], "server")
-    host.type("systemctl restart trefoil")
-    room.fill["curl"] = "curl --cacert /etc/trefoil/endpoint.crt --connect-to :443:localhost:8443"
+    room.fill["curl"] = "curl --cacert /etc/trefoil/web.crt --connect-to :443:localhost:8444"
     integrations.type(host, "OpenID Connect")
     host.type("trefoil localauthority jwt prepare")
     host.type("curl -sS https://spire.example.org/keys", '"alg": "RS256"...')  # what Azure accepts

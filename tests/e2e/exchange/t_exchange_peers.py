@@ -284,7 +284,7 @@ def manual(w):
     s.web_port = port
     audience, (certificate, key) = web_url(s), web_files(w)[1]
     shell = Shell(s, {"https://token.actions.githubusercontent.com": github.url, "https://gitlab.com": gitlab.url,
-                      "/etc/trefoil/web.crt": certificate, "/etc/trefoil/web.key": key, "=8443": "=%d" % port,
+                      "/etc/trefoil/web.crt": certificate, "/etc/trefoil/web.key": key, "=8444": "=%d" % port,
                       AUDIENCE: audience, "spire.example.org:8081": "127.0.0.1:%d" % s.port})
     token = github.token(aud=audience)
     os.chmod(w.write("token", token + "\n"), 0o600)

@@ -104,8 +104,8 @@ def is_served(agent, node, name):
 
 CONF = "/etc/trefoil/server.conf"
 WEB_CERTIFICATE = ("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=spire.example.org "
-                   "-addext subjectAltName=DNS:spire.example.org -out /etc/trefoil/endpoint.crt "
-                   "-keyout /etc/trefoil/endpoint.key; chmod 644 /etc/trefoil/endpoint.key")
+                   "-addext subjectAltName=DNS:spire.example.org -out /etc/trefoil/web.crt "
+                   "-keyout /etc/trefoil/web.key; chmod 644 /etc/trefoil/web.key")
 
 
 def add(host, sample, block, path=CONF):

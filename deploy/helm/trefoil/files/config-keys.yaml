@@ -18,11 +18,11 @@ server:
   "server.federation.bundle_endpoint": [address, port, refresh_hint, oidc_discovery, acme, profile]
   "server.federation.bundle_endpoint.acme": [directory_url, domain_name, email, tos_accepted]
   "server.federation.bundle_endpoint.profile": [https_web, https_spiffe]
-  "server.federation.bundle_endpoint.profile.https_web": [acme, serving_cert_file]
+  "server.federation.bundle_endpoint.profile.https_web": [port, acme, serving_cert_file]
   "server.federation.bundle_endpoint.profile.https_web.acme": [directory_url, domain_name, email, tos_accepted]
   "server.federation.bundle_endpoint.profile.https_web.serving_cert_file": [cert_file_path, key_file_path,
     file_sync_interval]
-  "server.federation.bundle_endpoint.profile.https_spiffe": [endpoint_spiffe_id]
+  "server.federation.bundle_endpoint.profile.https_spiffe": [port, endpoint_spiffe_id]
   "server.federation.federates_with": [bundle_endpoint_url, bundle_endpoint_profile, bootstrap_bundle_path,
     bootstrap_bundle_format, follow_redirects]
   "server.federation.federates_with.bundle_endpoint_profile": [https_web, https_spiffe]
