@@ -179,7 +179,7 @@ static enum code check_token(struct span token, const char *name, size_t line, s
 	return CODE_OK;
 }
 
-static enum code text_token(struct span text, const char *name, struct arena *arena, const char **out, struct err *err)
+enum code text_token(struct span text, const char *name, struct arena *arena, const char **out, struct err *err)
 {
 	const char *format = text_foreign_format(text);
 	struct span token = { 0 };

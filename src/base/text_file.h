@@ -30,5 +30,7 @@ enum code text_decode(struct span bytes, const char *name, size_t max, struct ar
  * the output of a command that prints "Token: VALUE", the token is VALUE. An empty file, JSON and an invisible
  * character in the token are errors. Further lines draw a warning. */
 enum code text_file_read_token(const char *path, struct arena *arena, const char **out, struct err *err);
+/* The same for text that has been read. INVALID_ARGUMENT. */
+enum code text_token(struct span text, const char *name, struct arena *arena, const char **out, struct err *err);
 
 #endif

@@ -4,6 +4,7 @@
 #include "cmd/login/token_exchange.h"
 
 #include "base/clock.h"
+#include "base/gojson.h"
 #include "base/task.h"
 #include "base/text_file.h"
 #include "base/token_text.h"
@@ -63,6 +64,22 @@ static enum code read_endpoints(struct job *job, struct err *err)
 	return CODE_OK;
 }
 
+/* GitHub Actions answers a request for a token with {"value": TOKEN}, which jobs pipe to the command. */
+static enum code read_token_file(const char *path, struct arena *arena, const char **out, struct err *err)
+{
+	const struct json *response, *value = NULL;
+	struct span text;
+
+	TRY(text_file_read_secret(path, TEXT_FILE_MAX, arena, &text, err));
+	if (json_parse((const char *)text.data, text.len, arena, &response, &(struct err){ 0 }) == CODE_OK &&
+	    response->kind == JSON_OBJECT)
+		value = json_get(response, "value");
+	if (value == NULL || value->kind != JSON_STRING)
+		return text_token(text, path, arena, out, err);
+	*out = value->text;
+	return CODE_OK;
+}
+
 /* Errors appear in the job's log, so none may quote the token, not even a token in the wrong variable. */
 static enum code read_token(struct job *job, struct err *err)
 {
@@ -71,7 +88,7 @@ static enum code read_token(struct job *job, struct err *err)
 	if ((token[0] == '\0') == (file[0] == '\0') || strncmp(file, "eyJ", 3) == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "set either " TOKEN_VARIABLE " to the OIDC token, or " FILE_VARIABLE " to its path");
-	if (file[0] != '\0' && text_file_read_token(input_name(file), job->arena, &token, err) != CODE_OK)
+	if (file[0] != '\0' && read_token_file(input_name(file), job->arena, &token, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, FILE_VARIABLE);
 	token = token_trim_jwt(token, job->arena);
 	if (token == NULL)

@@ -33,6 +33,7 @@ def commands(w):
     token, stdin = job.env[TOKEN], {TOKEN: "", FILE: "-"}
     for env in {}, {TOKEN: token + "\n"}, {TOKEN: "", FILE: w.write("token", token)}, stdin, {"TREFOIL_SVID": "/none"}:
         has("whoami", job.cli("whoami", env=env, stdin=token), JOB, "payments")
+    has("GitHub's response", job.cli("whoami", env=stdin, stdin='{"count": 1, "value": "%s"}' % token), JOB)
     same("with closed streams", run(["sh", "-c", '"$0" whoami <&- 2>&-', SERVER], env=job.env)[0], 0)
     apply = "apply", "-f", "-", "-set", "payments", "-yes", "-prune"
     job.cli(*apply, stdin=entry_file("/ns/payments/web"))
@@ -70,6 +71,7 @@ def errors(w):
         ({TOKEN: "", FILE: token}, "set either"),
         ({TOKEN: "", FILE: w.dir + "/none"}, FILE, "no such file"),
         ({TOKEN: "", FILE: "-"}, FILE, "empty"),
+        ({TOKEN: "", FILE: w.write("denial", '{"message": "denied"}')}, FILE, "is JSON"),
         ({TOKEN: "null"}, "holds no JWT"),
         ({TOKEN: token + "\r\nHost: a"}, "holds no JWT"),
         ({TOKEN: issuer.token(aud="other")}, "401", "audience"),

@@ -283,7 +283,10 @@ def manual(w):
     s = w.server(env={"SSL_CERT_FILE": web_files(w)[0]}).start()
     s.web_port = port
     audience, (certificate, key) = web_url(s), web_files(w)[1]
-    shell = Shell(s, {"https://token.actions.githubusercontent.com": github.url, "https://gitlab.com": gitlab.url,
+    # The server knows the real issuers' customer claims by their URLs.
+    shell = Shell(s, {"https://token.actions.githubusercontent.com":
+                      github.url + " exchange.issuer.github.customer_claim=repository_owner_id",
+                      "https://gitlab.com": gitlab.url + " exchange.issuer.gitlab.customer_claim=namespace_id",
                       "/etc/trefoil/web.crt": certificate, "/etc/trefoil/web.key": key, "=8444": "=%d" % port,
                       AUDIENCE: audience, "spire.example.org:8081": "127.0.0.1:%d" % s.port})
     token = github.token(aud=audience)
