@@ -23,9 +23,9 @@ enum {
 };
 
 #define SEARCH_ADVICE                                                                                                  \
-	"each line of " SETTINGS_ENVIRONMENT " must be NAME=VALUE, without `export`; "                                 \
 	"AWS_PROFILE and ~/.aws are not read; to use a profile in a shell, run "                                       \
-	"`eval \"$(aws configure export-credentials --format env)\"`"
+	"`eval \"$(aws configure export-credentials --format env)\"`; "                                                \
+	"each line of " SETTINGS_ENVIRONMENT " must be NAME=VALUE, without `export`"
 
 static const char *setting(const char *name) /* NULL: not set */
 {

@@ -108,10 +108,27 @@ static enum code await_members(struct cli *cli, const struct question *question,
 /* --- the result --- */
 
 struct summary {
-	size_t n_applied;
+	size_t n_applied, n_using;  /* of the members: with all that was asked for, and with any of the change */
 	struct strings keep_access; /* members */
 	bool has_difference, needs_restart;
 };
+
+static bool differs_in(const Pb__MemberSettings *member, const char *key)
+{
+	for (size_t i = 0; i < member->n_differences; i++)
+		if (strcmp(member->differences[i]->key, key) == 0)
+			return true;
+	return false;
+}
+
+/* The removal of a block also reports the block's other keys in the file, which the change does not concern. */
+static bool uses_change(const Pb__MemberSettings *member, const Pb__SettingsChanged *changed)
+{
+	for (size_t i = 0; i < changed->n_changes; i++)
+		if (!differs_in(member, changed->changes[i]->key))
+			return true;
+	return member->n_differences == 0;
+}
 
 static void add_member(const Pb__Settings *settings, const Pb__MemberSettings *member, struct arena *arena,
 		       struct summary *summary)
@@ -191,8 +208,10 @@ static enum code report(struct cli *cli, const Pb__SettingsChangeRequest *reques
 				       : "The members continue when a restart is safe; `" NAME
 					 " status` shows what they wait for");
 	TRY(check_still_stored(changed, settings, err));
-	for (size_t i = 0; i < settings->n_members; i++)
+	for (size_t i = 0; i < settings->n_members; i++) {
 		add_member(settings, settings->members[i], cli->arena, &summary);
+		summary.n_using += !settings->members[i]->absent && uses_change(settings->members[i], changed);
+	}
 	remedy = arena_printf(cli->arena,
 			      "Delete the setting or its block from those files, and run `" NAME " %s` on those nodes",
 			      summary.needs_restart ? "restart" : "reload");
@@ -201,7 +220,7 @@ static enum code report(struct cli *cli, const Pb__SettingsChangeRequest *reques
 			       "the access is unchanged on %s, because the configuration files have the last word\n%s",
 			       strings_join(cli->arena, summary.keep_access.items, summary.keep_access.n, ", "),
 			       remedy);
-	if (summary.has_difference && summary.n_applied == 0 && !is_unmatched)
+	if (summary.has_difference && summary.n_using == 0 && !is_unmatched)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the change is stored, but no node applies it, because their files override it\n%s",
 			       remedy);

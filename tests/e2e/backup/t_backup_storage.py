@@ -471,7 +471,7 @@ def aws_unsupported(w):
         server = w.server(disabled, home=disabled, top=block(w, s3.block(credentials="")), env=env,
                           plugins=publishers % s3.url).start()
         has("snapshot list", list_command(server.conf, env=env)[2], places + " (AWS_PROFILE and ~/.aws are not read",
-            "aws configure export-credentials")
+            "aws configure export-credentials", "server.env must be NAME=VALUE")
         for user in "Backup failed", "=aws_s3", "=aws_rolesanywhere_trustanchor":
             until(user + " names the limit", lambda: re.search(user + ".*AWS_PROFILE", server.log()), 60)
     config = w.server(top=block(w, s3.block())).conf

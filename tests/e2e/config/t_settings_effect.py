@@ -56,7 +56,9 @@ def taken_port(taken):
 @test("settings-applied-nowhere")
 def applied_nowhere(w):
     s = w.server(server='ca_ttl = "12h"').start()
-    has("set", refused(s, "settings", "set", "server.ca_ttl=48h", code=2), "no node applies it", s.conf)
+    for attempt in "the first attempt", "a repetition":
+        has(attempt, refused(s, "settings", "set", "server.ca_ttl=48h", code=2), "no node applies it", s.conf)
+    s.cli("settings", "set", "server.ca_ttl=72h", "history.keep=48h")  # one of the two takes effect
     has("the file's value", s.cli("settings", "set", "server.ca_ttl=12h"), "Applied on 1 node")
 
 
