@@ -9,7 +9,7 @@ import time
 
 from agent_routes import Proxy
 from lib import OUR_AGENT, TD, answer, check, free_port, run, same, test, until
-from metrics import scrape
+from metrics import NO_ENTRY_COUNT, scrape
 from news import SYNC
 from workloads import Caller, create, entry, joined, names, values
 
@@ -221,7 +221,7 @@ def only_once(w):
 def cost(w):
     """One change costs the server the same with ten times the entries."""
     port = free_port()
-    s = w.server(top='telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % port).start()
+    s = w.server(top='telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % port, env=NO_ENTRY_COUNT).start()
     create(s, entry("a"))
     a = joined(w, s, agent="x509_svid_cache_max_size = 10")
 

@@ -11,7 +11,7 @@ from registrar import TELEMETRY
 @test("federation-status-counts", slow=True)
 def counts(w):
     port, n = free_port(), 400
-    s = w.server(top=TELEMETRY % port).start()
+    s = w.server(top=TELEMETRY % port, env=metrics.NO_ENTRY_COUNT).start()
     domains = ["partner%d.example" % i for i in range(20)]
     roots = s.call("Bundle.GetBundle")["x509_authorities"]
     s.call("Bundle.BatchSetFederatedBundle",

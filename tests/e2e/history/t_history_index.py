@@ -112,7 +112,7 @@ def after_rollback(w):
 @test("history-index-skips", slow=True)
 def skips(w):
     port, records = free_port(), 20 * BLOCK
-    s = recording(w.server(top=TELEMETRY % port).start())
+    s = recording(w.server(top=TELEMETRY % port, env=metrics.NO_ENTRY_COUNT).start())
     first = create(s, "/first")[0]
     delete(s, first)
     for at in range(0, records, 512):

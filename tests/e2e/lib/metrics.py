@@ -6,6 +6,8 @@ import urllib.request
 from lib import PATIENCE
 
 BACKUP = ' backup "local" { encrypt = false directory = "%s/backups" }'
+# For a test that counts SQLite's steps: the job that counts broken entries reads all entries.
+NO_ENTRY_COUNT = {"TREFOIL_SET": "entries.count_ms=3600000"}
 
 
 def scrape(port):
