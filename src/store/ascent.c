@@ -209,7 +209,7 @@ enum code ascent_step(struct ascent *a, struct view *view, struct ascent_end *ou
 		a->is_started = true;
 		return find_agent(a, view, a->queue[0], out, err);
 	}
-	if (a->next < a->n_page)
+	if (at != NULL && a->next < a->n_page)
 		return follow_entry(a, view, at, a->page[a->next++].entry, out, err);
 	if (at == NULL || !at->has_more) {
 		if (a->n_begun == a->n_queued) {

@@ -68,7 +68,7 @@ const char *explain_template_of(struct checker *checker, const char *path)
 
 void chain_check_issuer(struct chain *chain, const Pb__Entry *entry)
 {
-	struct guess issuer = { chain_issuer_of(entry) };
+	struct guess issuer = { chain_issuer_of(entry) ?: "" };
 	const struct config_issuer *issuers;
 	size_t n = issuers_of(chain->checker, &issuers);
 	bool is_known = false;

@@ -13,7 +13,8 @@
 #include "store/object.h"
 
 enum { ENDS_MAX = 20000, PARENTS_SHOWN = 16, NAMED_MAX = 3 };
-enum { POLL_GAP_S = 60 }; /* SPIRE's agent may have no connection between two syncs */
+enum { VALID_ENDS_MAX = 20 }; /* paths to agents that have a valid SVID, but cannot issue the identity now */
+enum { POLL_GAP_S = 60 };     /* SPIRE's agent may have no connection between two syncs */
 
 /* --- agents --- */
 
@@ -351,19 +352,28 @@ static enum code next_end(struct call *call, struct ascent *ascent, struct ascen
 	return CODE_OK;
 }
 
+static bool has_valid_agent(const struct chain *chain, size_t from)
+{
+	for (size_t i = from; i < chain->n; i++)
+		if (chain->steps[i].link == LINK_OK && chain->steps[i].is_attested)
+			return true;
+	return false;
+}
+
 enum code chain_climb(struct chain *chain, const char *parent_id)
 {
 	OWN_STRUCT(ascent) ascent = ascent_new(parent_id, &chain->checker->plan, chain->checker->roles);
 	struct explain_step *last = NULL;
 	struct ascent_end end, best_end = { ASCENT_DONE };
 	struct explain_chain best = { 0 };
-	size_t from = chain->n, n_ends = 0;
+	size_t from = chain->n, n_valid = 0;
 
-	for (; n_ends < ENDS_MAX && (last == NULL || last->link != LINK_OK); n_ends++) {
+	for (size_t n_ends = 0; last == NULL || last->link != LINK_OK; n_ends++) {
 		TRY(next_end(chain->checker->call, ascent, &end));
-		if (end.kind == ASCENT_DONE)
+		if (end.kind == ASCENT_DONE || n_ends == ENDS_MAX || n_valid == VALID_ENDS_MAX)
 			break;
 		TRY(check_end(chain, &end));
+		n_valid += has_valid_agent(chain, from);
 		if (last == NULL || hope_of(LAST_STEP(chain)) >= hope_of(last)) {
 			best = chain_copy_steps(chain, from);
 			last = &best.steps[best.n_steps - 1];
@@ -378,7 +388,7 @@ enum code chain_climb(struct chain *chain, const char *parent_id)
 		LABEL(chain, "circular parents");
 		return CODE_OK;
 	}
-	if (n_ends == ENDS_MAX && last->link == LINK_BROKEN) /* another path may work */
+	if (end.kind != ASCENT_DONE && last->link == LINK_BROKEN) /* another path may work */
 		last->link = LINK_NOTE;
 	if (!chain->is_brief)
 		add_path(chain, best_end.at, last->link <= LINK_NOTE);

@@ -251,7 +251,8 @@ static enum code find_neighbors(struct search *s, struct view *view, const char 
 		for (size_t k = 0; k < parents.n; k++)
 			ARENA_PUSH(s->arena, out->items, out->n, parents.items[k]);
 	}
-	out->n = strings_sort_unique(out->items, out->n);
+	if (out->n > 0)
+		out->n = strings_sort_unique(out->items, out->n);
 	return CODE_OK;
 }
 

@@ -14,6 +14,7 @@ from lib import OWN_UID, TD, answer, check, free_port, has, same, test, until
 from logins import Laptop
 from registrar import TELEMETRY
 from roles import role_caller
+from sized_server import SizedServer
 from workloads import Caller
 
 SCHEMA = {
@@ -232,3 +233,25 @@ def status_of_role(w):
     shown = role_caller(w, s, "monitor", "-allow", "cluster:read").cli("status")
     check("Entries" in shown and "Agents connected" not in shown, shown)
     has("an administrator's status", s.cli("status"), "Agents connected")
+
+
+@test("checks-sample-offline-agents", slow=True)
+def offline_agents(w):
+    """With an alias for ten times as many agents that are all offline, a check does the same work."""
+    port, costs = free_port(), []
+    s = SizedServer(w, "server", top=TELEMETRY % port)
+    s.start()
+
+    def steps():
+        return metrics.scrape(port)["trefoil_store_steps_total", 'access="read"']
+
+    def explain():
+        before = steps()
+        has("explain", s.server.cli("explain", "/app", code=None)[1], "is not connected", "entries with this SPIFFE ID")
+        return steps() - before
+    s.server.cli("entry", "create", "-spiffeID", "/app", "-parentID", "/host/web", "-selector", OWN_UID)
+    for n in 30, 270:
+        for _ in range(n):
+            s.attest_token("/host/web")
+        costs.append(min(explain() for _ in range(3)))
+    check(costs[1] < 1.5 * costs[0], "steps with 30 and with 300 agents: %s" % costs)

@@ -184,7 +184,7 @@ def node_entries(s: SizedServer, n: int) -> State:
     }, machines[0])
 
 
-@shape("agents that share an alias", 200, 30, ("explain", *ABOUT_HOLDERS))  # a listing sorts all keys of the alias
+@shape("agents that share an alias", 200, 30, ABOUT_HOLDERS)
 def shared_alias(s: SizedServer, n: int) -> State:
     """Each join token gives the same alias, and each agent holds an SVID of the entry below it."""
     s.start()
@@ -195,7 +195,8 @@ def shared_alias(s: SizedServer, n: int) -> State:
         link = s.link(machine)
         s.sign(link, "app")
         link.close()
-    s.connected = Follower(s.link(machines[0]))  # without one, a command looks for a working agent among all
+    # A check looks for a connected agent in no particular order, and gives up after a few.
+    s.connected = [Follower(s.link(machine)) for machine in machines[:300]]
     return State({
         **everyday(s, machines[-1], "/host/web"),
         "holders of the held entry": Operation(s.command("holders", "/app"), n),
