@@ -295,6 +295,7 @@ static enum code ask_trust_domain(struct cli *cli, struct err *err)
 	}
 	if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED && rc != CODE_PERMISSION_DENIED)
 		return rc;
+	*err = (struct err){ 0 }; /* that failure is handled, so no caller may print it */
 	request.output_mask = &(Pb__BundleMask)PB__BUNDLE_MASK__INIT;
 	TRY(cli_call_in(cli, cli->arena, RPC(GetBundle, &request, &bundle), err));
 	cli->trust_domain = bundle->trust_domain;

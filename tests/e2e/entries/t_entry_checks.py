@@ -245,13 +245,14 @@ def offline_agents(w):
     def steps():
         return metrics.scrape(port)["trefoil_store_steps_total", 'access="read"']
 
-    def explain():
+    def edit(uid):
         before = steps()
-        has("explain", s.server.cli("explain", "/app", code=None)[1], "is not connected", "entries with this SPIFFE ID")
+        s.server.cli("entry", "edit", "/app", "-selector", "unix:uid:%d" % uid)
         return steps() - before
     s.server.cli("entry", "create", "-spiffeID", "/app", "-parentID", "/host/web", "-selector", OWN_UID)
     for n in 30, 270:
         for _ in range(n):
             s.attest_token("/host/web")
-        costs.append(min(explain() for _ in range(3)))
+        costs.append(min(edit(n + i) for i in range(3)))
+    has("explain", s.server.cli("explain", "/app", code=None)[1], "is not connected", "or more entries")
     check(costs[1] < 1.5 * costs[0], "steps with 30 and with 300 agents: %s" % costs)

@@ -184,7 +184,7 @@ def node_entries(s: SizedServer, n: int) -> State:
     }, machines[0])
 
 
-@shape("agents that share an alias", 200, 30, ABOUT_HOLDERS)
+@shape("agents that share an alias", 200, 30, ("explain", *ABOUT_HOLDERS))  # they report the entry's use
 def shared_alias(s: SizedServer, n: int) -> State:
     """Each join token gives the same alias, and each agent holds an SVID of the entry below it."""
     s.start()
