@@ -23,7 +23,7 @@ SCHEMA = {
                  "5 replaced []string; 6 stored bool",
     "c.Warning": "1 index uint32; 3 text string",
     "c.Findings": "1 warnings []c.Warning; 2 covered []bytes; 6 stored c.Problems",
-    "c.Problems": "1 problems []c.Problem; 2 n_checked uint64; 3 n_broken uint64",
+    "c.Problems": "1 problems []c.Problem; 2 n_checked uint64; 3 n_broken uint64; 6 checked_at int64",
     "c.Problem": "1 step c.Step; 3 path string; 4 entry_ids []string",
     "c.Step": "3 subject string; 4 entry_id string; 6 finding string; 7 remedy string",
 }
@@ -122,8 +122,10 @@ def hidden_entries(w):
                     *({"writes": [{"id": entry_id, "entry": planned(parent), "is_creation": is_creation}]}
                       for parent in ("/host/web1", "/team/nodes", "/team/group") for is_creation in (False, True)),
                     {"stored": True}]
-        return json.dumps([s.call("Check.Entries", {**request, "find_problems": True, "find_default_changes": True},
-                                  who=who) for request in requests])
+        replies = [s.call("Check.Entries", {**request, "find_problems": True, "find_default_changes": True}, who=who)
+                   for request in requests]
+        del replies[-1]["stored"]["checked_at"]
+        return json.dumps(replies)
 
     has("an administrator's findings", ask("other", None), "/secret/app (entry hidden-id)", "/secret/broken",
         "Did you mean /secret/nodes1?")
