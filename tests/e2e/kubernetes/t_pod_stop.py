@@ -104,8 +104,8 @@ def scale_down(w):
     pods = s.pods
     s.write(pods[0])
     pods[0].cli("cluster", "transfer", pods[6].name)
+    pods[6].await_own_authorities()  # before the crash: a new authority waits for members that are down
     pods[4].kill()
-    pods[6].await_own_authorities()
     keys = pods[6].stored_keys()
     s.scale_down(3)
     same("exit codes", [pods[n].exit_code() for n in (3, 5, 6)], [0, 0, 0])
