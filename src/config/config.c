@@ -82,13 +82,15 @@ static enum code parse_source(const struct io_reader *source, const char *path, 
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to read configuration at %s", go_quoted(c->arena, path));
 	rc = parse_config_text(c, path, text, &tree, err);
-	if (rc == CODE_OK)
+	if (rc == CODE_OK) {
+		c->out->text = arena_strndup(c->arena, (const char *)text.data, text.len);
+		c->is_from_setup = config_take_node_default(c->out->text, tree);
 		rc = decode_items(&c->decoder, root, "", tree->items, raw, err);
+	}
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to decode configuration at %s", go_quoted(c->arena, path));
 	c->out->path = path;
 	c->out->tree = tree;
-	c->out->text = arena_strndup(c->arena, (const char *)text.data, text.len);
 	c->out->is_generated = config_is_stamped((struct span){ (const uint8_t *)c->out->text, text.len }, c->arena);
 	c->out->has_password = !expand_env && config_has_password(tree);
 	return CODE_OK;
@@ -314,8 +316,8 @@ static enum code check_ttls(struct check *c, struct err *err)
 	const struct raw_server *server = &c->raw->server;
 	struct config *out = c->out;
 
-	if (server->agent_ttl != NULL)
-		TRY(read_ttl(c, "agent ttl", server->agent_ttl, NULL, &out->agent_ttl_s, err));
+	if (server->agent_ttl != NULL || c->is_from_setup)
+		TRY(read_ttl(c, "agent ttl", server->agent_ttl ?: NODE_AGENT_TTL, NULL, &out->agent_ttl_s, err));
 	TRY(read_ttl(c, "max_absence", server->max_absence, NULL, &out->max_absence_s, err));
 	TRY(read_ttl(c, "default X509 SVID ttl", server->default_x509_svid_ttl, "1h", &out->default_x509_svid_ttl_s,
 		     err));

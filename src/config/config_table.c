@@ -203,7 +203,7 @@ static const struct option server_options[] = {
 	    "`cluster.admin_ids`. See docs/operate/access-control.md"),
 	OPT(STRING, raw_server, agent_ttl, "agent_ttl", NULL,
 	    "Lifetime of agent X509-SVIDs. A longer lifetime lets agents survive a longer outage of the servers. "
-	    "Default: `default_x509_svid_ttl`"),
+	    "Default: `default_x509_svid_ttl`, or 4 hours in a file from `init` or `join`"),
 	OPT(STRING, raw_server, max_absence, "max_absence", "2160h",
 	    "How long after the expiry of its SVID or its trust bundle a `" NAME
 	    "-agent` or a Trefoil partner can return "

@@ -27,6 +27,7 @@ struct check {
 	size_t n_federates_with;  /* blocks of raw, after equal labels have been joined */
 	bool log_source_location; /* the flag */
 	bool joins;               /* a cluster that has its trust domain already */
+	bool is_from_setup;       /* `init` or `join` wrote the file; it may have been edited since */
 };
 
 /* `data` is the struct of the plugin's keys, in the arena. What is empty in the file is as if it were not there: NULL, unless the

@@ -126,8 +126,6 @@ size_t settings_differences(const struct config *started, const struct config *l
 		    (at->before == NULL && strcmp(at->after ?: "", SETTING_DISABLED) == 0))
 			continue;
 		found.line = line_of(&effect, &key, arena);
-		if (started->is_generated && found.line > 0 && key.unit == key.names.n && key.type < OPTION_STRINGS)
-			continue; /* such a value is only a default */
 		found.affects_access = (key.traits & SETTING_ACCESS) != 0 && strcmp(at->after ?: "", "[]") != 0;
 		(*out)[n++] = found;
 	}

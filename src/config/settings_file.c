@@ -140,10 +140,7 @@ struct strings settings_import(struct settings *settings, const struct config *c
 	struct settings all = settings_split(settings_text(settings), settings->arena);
 
 	for (size_t i = 0; i < file.units.n; i++)
-		if (!config->is_generated)
-			settings_unset(&all, file.units.items[i].key);
-		else if (settings_have(&all, file.units.items[i].key))
-			settings_unset(&file.values, file.units.items[i].key);
+		settings_unset(&all, file.units.items[i].key);
 	for (size_t i = 0; i < file.values.n; i++)
 		settings_insert(&all, file.values.items[i]);
 	if (for_restore && (all.n > SETTINGS_KEYS_MAX || strlen(settings_text(&all)) > SETTINGS_MAX))

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Combines the shared settings with a node's file. Each unit (settings_keys.c) comes from only one of them, and the
- * file wins unless `init` or `join` wrote it. */
+ * file wins. */
 #include "config/settings_inside.h"
 
 #include "base/file.h"
@@ -36,15 +36,14 @@ static enum code add_to_tree(struct hcl_value *root, const struct setting_key *k
 	return key->type == OPTION_BLOCK ? CODE_OK : setting_parse_value(value, arena, &item->value, err);
 }
 
-/* Removes what the file has. Of a generated file, only a single value yields, because a second one replaces it. */
+/* Removes what the file has. */
 static void yield_to_file(struct settings *shared, const struct config *config)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct settings units = settings_read_file(config, false, arena).units;
 
 	for (size_t i = 0; i < units.n; i++)
-		if (!config->is_generated || setting_key_of_text(units.items[i].key, arena).type >= OPTION_STRINGS)
-			settings_unset(shared, units.items[i].key);
+		settings_unset(shared, units.items[i].key);
 }
 
 /* --- loading --- */

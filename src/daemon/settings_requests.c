@@ -118,21 +118,22 @@ enum code settings_handle(void *arg, const Pb__SettingsCheckRequest *request, st
 
 /* --- joining --- */
 
-/* Its first CA would put another root into the trust bundle. A hand-written file has the last word even here. A node
+/* Its first CA would put another root into the trust bundle. The node's file has the last word even here. A node
  * without an UpstreamAuthority may join, because it creates no CA (rotation_needs_upstream). */
 static enum code check_same_upstream(const struct config *config, const struct join_offer *offer, struct arena *arena,
 				     struct err *err)
 {
 	const struct settings shared = settings_split(config->settings, arena);
+	const struct settings applied = settings_split(config->applied_settings, arena);
 	Pb__SettingsReport *theirs;
 	const char *roots;
 
 	if (config->upstream == NULL ||
 	    pb_parse(&pb__settings_report__descriptor, offer->report, arena, (void **)&theirs, NULL) != CODE_OK ||
-	    theirs->upstream[0] == '\0' ||
-	    !(config->is_generated || settings_have(&shared, "plugins.UpstreamAuthority")))
+	    theirs->upstream[0] == '\0' || !settings_have(&shared, "plugins.UpstreamAuthority"))
 		return CODE_OK;
-	if (config->is_generated && strcmp(config->upstream->name, theirs->upstream) != 0)
+	if (settings_have(&applied, "plugins.UpstreamAuthority") &&
+	    strcmp(config->upstream->name, theirs->upstream) != 0)
 		return err_set(
 			err, CODE_INVALID_ARGUMENT,
 			"%s has UpstreamAuthority \"%s\" in its own configuration file, and without it this node "

@@ -166,7 +166,6 @@ TEST(a_file_has_the_last_word_on_each_unit)
 	const char *text = SETTINGS("server.ca_ttl=48h", "server.agent_ttl=2h", "server.admin_ids=spiffe://a/shared",
 				    "backup.a.directory=/shared", "backup.a.encrypt=false", "backup.a.keep=3",
 				    "backup.b.directory=/b", "backup.b.encrypt=false");
-	const char *generated = SERVER("agent_ttl = \"4h\"");
 
 	load_both(SERVER("CA_TTL = \"12h\" agent_ttl = \"2h\" admin_ids = []") " backup \"a\" { directory = \"/own\" "
 									       "encrypt = false }",
@@ -181,11 +180,36 @@ TEST(a_file_has_the_last_word_on_each_unit)
 		  "\"plugins\": {\"KeyManager\": {\"memory\": {}}}}",
 		  text);
 	CHECK(config.ca_ttl_s == 48 * 3600L && differences(text, "server")[0] == '\0');
+}
 
-	load_both(config_stamp(made, "trefoil init", generated), text);
-	CHECK(config.agent_ttl_s == 2 * 3600L && differences(text, "server")[0] == '\0');
-	load_both(printed("%s # edited", config_stamp(made, "trefoil init", generated)), text);
-	CHECK_NUM(config.agent_ttl_s, 4 * 3600L);
+TEST(only_an_agent_ttl_that_a_person_wrote_overrides_the_shared_one)
+{
+	static const char old_note[] = "You can edit this file.";
+	const struct {
+		const char *note, *file;
+		int64_t alone_h, shared_h;
+	} cases[] = {
+		{ old_note, SERVER("agent_ttl = \"4h\""), 4, 2 },
+		{ old_note, SERVER("agent_ttl = \"3h\""), 3, 3 },
+		{ NODE_FILE_NOTE, SERVER(""), 4, 2 },
+		{ NODE_FILE_NOTE, SERVER("agent_ttl = \"4h\""), 4, 4 },
+	};
+	const char *text = SETTINGS("server.agent_ttl=2h");
+
+	for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
+		const char *file = config_stamp(made, i % 2 ? "trefoil join" : "trefoil init", cases[i / 2].note,
+						cases[i / 2].file);
+
+		for (int edits = 0; edits < 2; edits++, file = printed("# mine\n%s # mine too", file)) {
+			load_both(file, "");
+			CHECK_NUM(config.agent_ttl_s, cases[i / 2].alone_h * 3600);
+			load_both(file, text);
+			CHECK_NUM(config.agent_ttl_s, cases[i / 2].shared_h * 3600);
+			CHECK((differences(text, "server")[0] == '\0') == (cases[i / 2].shared_h == 2));
+		}
+	}
+	load_both(SERVER(""), "");
+	CHECK_NUM(config.agent_ttl_s, 3600);
 }
 
 TEST(the_data_directory_has_the_settings_of_the_start)

@@ -104,7 +104,7 @@ TEST(any_change_of_a_setting_makes_a_sample_the_operators)
 TEST(even_a_new_comment_makes_a_generated_file_the_operators)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *text = config_stamp(arena, "trefoil init", "a = 1\n");
+	const char *text = config_stamp(arena, "trefoil init", NODE_FILE_NOTE, "a = 1\n");
 
 	CHECK_NUM(origin_of_text(arena, text), CONFIG_GENERATED);
 	CHECK_NUM(origin_of_text(arena, arena_printf(arena, "%s# mine\n", text)), CONFIG_OPERATOR);

@@ -155,7 +155,7 @@ static const char *generate(const struct enrollment *e)
 		"}\n",
 		data_dir, config_quote(arena, e->config.agent->join_token_file),
 		config_quote(arena, e->config.socket_path), data_dir);
-	return config_stamp(arena, NAME "-agent enroll", buf_text(&text));
+	return config_stamp(arena, NAME "-agent enroll", "You can edit this file.", buf_text(&text));
 }
 
 static enum code plan_generated(struct enrollment *e, const char *data_dir, const char *socket_path, struct err *err)

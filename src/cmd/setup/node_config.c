@@ -28,7 +28,7 @@ extern const char cluster_sample[] __attribute__((visibility("hidden")));
 struct setting {
 	const char *block; /* the outermost one */
 	const char *key;
-	const char *value; /* as HCL */
+	const char *value; /* as HCL; NULL: the line becomes a comment */
 };
 
 static bool begins_with_word(const char *text, const char *word)
@@ -66,8 +66,10 @@ static const char *fill_sample(const struct setting *settings, struct arena *are
 		while (setting->key != NULL && !(begins_with_word(block, setting->block) &&
 						 begins_with_word(line + strspn(line, " "), setting->key)))
 			setting++;
-		if (setting->key != NULL)
+		if (setting->value != NULL)
 			put_setting(&out, line, setting->value);
+		else if (setting->key != NULL)
+			buf_printf(&out, "  # %s", line + strspn(line, " "));
 		else
 			buf_puts(&out, line);
 		buf_put(&out, '\n');
@@ -93,6 +95,7 @@ const char *node_config_text(const struct node_values *values, struct arena *are
 		{ "server", "bind_address", bind_address },
 		{ "server", "bind_port", arena_printf(arena, "\"%d\"", values->server_port) },
 		{ "server", "socket_path", config_quote(arena, values->socket_path) },
+		{ "server", "agent_ttl", NULL },
 		{ "cluster", "name", config_quote(arena, values->name) },
 		{ "cluster", "bind_address", bind_address },
 		{ "cluster", "bind_port", arena_printf(arena, "%d", values->peer_port) },

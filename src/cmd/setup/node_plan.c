@@ -329,7 +329,7 @@ static enum code generate(struct node_plan *plan, struct node_values values, str
 	for (size_t i = 0; plan->token != NULL && i < plan->token->n_addresses; i++)
 		add_member(&values.known_members, plan->token->addresses[i], arena);
 	add_member(&values.known_members, address_join(arena, values.host, values.peer_port), arena);
-	plan->text = config_stamp(arena, plan->command, node_config_text(&values, arena));
+	plan->text = config_stamp(arena, plan->command, NODE_FILE_NOTE, node_config_text(&values, arena));
 	return node_config_parse(plan->text, plan->path, settings_of(plan), arena, &plan->config, notes, err);
 }
 
@@ -489,6 +489,8 @@ enum code node_plan_make(struct node_plan *plan, struct err *err)
 
 	if (plan->settings != NULL && settings_parse(&settings, plan->settings, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot use the backup's settings");
+	if (plan->token == NULL && !plan->restores && plan->origin != CONFIG_OPERATOR)
+		TRY(settings_set(&settings, "server.agent_ttl", NODE_AGENT_TTL, err));
 	if (plan->upstream != NULL)
 		TRY(settings_use_upstream(&settings, plan->upstream, err));
 	plan->settings = settings_text(&settings);

@@ -162,7 +162,7 @@ def edited_files(w):
     same("restarts of n1", restarts(n1), 0)
     n2.server.wait_log("X509 CA prepared", 30)
     has("join", n2.join(token), "differ from those of n1: server.agent_ttl")
-    n1.cli("settings", "set", "server.agent_ttl=2h")  # the generated file has 4h, but is not hand-written
+    n1.cli("settings", "set", "server.agent_ttl=2h")
     same("the cluster", (roots(n1), problems(n1)), (1, {}))
 
 
