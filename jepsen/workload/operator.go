@@ -433,21 +433,9 @@ func (o *operations) nextRepair(last bool) task {
 	case last && len(signers) > 0:
 		return o.remove(at, signers[0])
 	case last && slices.ContainsFunc(o.view.Problems, isRotating):
-		return o.finishRotation(at)
+		return o.interrupted(at, mustHappen, rotation...)
 	}
 	return nil
-}
-
-// finishRotation first evicts the test agents of drills that could not clean up, as `ca rotate` advises. The rotation
-// would wait for them until their SVIDs expire.
-func (o *operations) finishRotation(at string) task {
-	agents, _ := o.clients[at].agents() // after an error, the next repair asks again
-	for path := range agents {
-		if path != o.consumer.path {
-			return o.cli(at, "", "agent", "evict", "-spiffeID", domain.IDString()+path)
-		}
-	}
-	return o.interrupted(at, mustHappen, rotation...)
 }
 
 func isRotating(p cluster.Problem) bool {

@@ -17,7 +17,7 @@ static const char table[] =
 	/* --- Agents, entries and SVIDs --- */
 	METRIC(NAME "_agents", gauge, "state=attested,banned", "Number of agents in the trust domain.")
 	METRIC(NAME "_agents_connected", gauge, "", "Number of agents that are connected to this node.")
-	METRIC(NAME "_entries", gauge, "", "Number of registration entries.")
+	METRIC(NAME "_entries", gauge, "", "Number of registration entries, without the test entries of drills.")
 	METRIC(NAME "_entries_broken", gauge, "",
 	       "Number of entries that cannot work, as of the last count. Absent until the first count after a start.")
 	METRIC(NAME "_history_recording", gauge, "", "1 if the change history records changes, otherwise 0.")

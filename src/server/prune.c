@@ -10,6 +10,9 @@
 #include "base/offload.h"
 #include "base/rand.h"
 #include "base/task.h"
+#include "proto/pb.h"
+#include "store/entry_set.h"
+#include "store/expect.h"
 #include "store/view.h"
 
 #include <sys/param.h>
@@ -50,6 +53,79 @@ static enum code prune(struct server *server, Pb__Command *command, const char *
 	return CODE_OK;
 }
 
+/* --- the test agents of a drill that could not clean up --- */
+
+struct test_agents {
+	struct server *server;
+	struct arena *arena;
+	Pb__Command **deletions;
+	size_t n;
+};
+
+static enum code add_test_agent(const struct agent_record *agent, void *ctx, struct err *err __attribute__((unused)))
+{
+	struct test_agents *found = ctx;
+	Pb__Command *command;
+
+	if (!agent_is_for_drill(agent->id) || found->n == AGENTS_AT_ONCE)
+		return CODE_OK;
+	command = pb_new(&pb__command__descriptor, found->arena);
+	command->format = 1;
+	command->kind_case = PB__COMMAND__KIND_AGENT_DELETE;
+	command->agent_delete = pb_new(&pb__agent_delete__descriptor, found->arena);
+	command->agent_delete->id = arena_strdup(found->arena, agent->id);
+	ARENA_PUSH(found->arena, command->expects, command->n_expects,
+		   expect_agent(command->agent_delete->id, arena_strdup(found->arena, agent->serial), found->arena));
+	ARENA_PUSH(found->arena, found->deletions, found->n, command);
+	return CODE_OK;
+}
+
+/* Blocks. */
+static enum code read_agents(struct server *server, struct agent_validity *validity, const struct agent_filter *filter,
+			     agent_fn *each, void *ctx, struct err *err)
+{
+	struct reader *reader;
+	struct view *view;
+	enum code rc;
+
+	TRY(replica_reader(server->replica, &reader, err));
+	rc = view_open(reader, &view, err);
+	if (rc == CODE_OK) {
+		rc = view_agent_validity(view, server->config->agent_ttl_s, validity, err);
+		if (rc == CODE_OK)
+			rc = view_agents(view, filter, 0, 0, each, ctx, err);
+		view_close(view);
+	}
+	reader_close(reader);
+	return rc;
+}
+
+static enum code find_test_agents(void *ctx, struct err *err)
+{
+	struct test_agents *found = ctx;
+	struct agent_validity validity;
+	const struct agent_filter expired = { "join_token", .can_reattest = -1, .validity = &validity,
+					      .expires_before = replica_now_ms(found->server->replica) / 1000 };
+
+	return read_agents(found->server, &validity, &expired, add_test_agent, found, err);
+}
+
+static enum code prune_test_agents(struct server *server, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct test_agents found = { server, arena };
+
+	if (!replica_leads(server->replica) || replica_may_prune(server->replica, &(struct err){ 0 }) != CODE_OK)
+		return CODE_OK;
+	TRY(offload_call(find_test_agents, &found, err));
+	if (found.n == 0)
+		return CODE_OK;
+	return propose_all(server->replica, found.deletions, found.n, clock_mono_ms() + PROPOSE_MS, arena,
+			   arena_alloc(arena, found.n * sizeof(Pb__Outcome *)), err);
+}
+
+/* --- entries, agents and the history --- */
+
 static enum code prune_entries(void *arg, struct err *err)
 {
 	struct server *server = arg;
@@ -59,7 +135,8 @@ static enum code prune_entries(void *arg, struct err *err)
 	what.before = replica_now_ms(server->replica) / 1000;
 	command.kind_case = PB__COMMAND__KIND_ENTRY_PRUNE;
 	command.entry_prune = &what;
-	return prune(server, &command, "registration_manager", "Pruned registration entries", err);
+	TRY(prune(server, &command, "registration_manager", "Pruned registration entries", err));
+	return prune_test_agents(server, err);
 }
 
 struct agent_pruning {
@@ -86,20 +163,8 @@ static enum code spare_agents(void *ctx, struct err *err)
 	const struct agent_filter covered = { .banned = 0,
 					      .can_reattest = pruning->command->tofu ? -1 : 1,
 					      .expires_before = pruning->expired_before_s };
-	struct reader *reader;
-	struct view *view;
-	enum code rc;
 
-	TRY(replica_reader(pruning->server->replica, &reader, err));
-	rc = view_open(reader, &view, err);
-	if (rc == CODE_OK) {
-		rc = view_agent_validity(view, pruning->server->config->agent_ttl_s, &pruning->validity, err);
-		if (rc == CODE_OK)
-			rc = view_agents(view, &covered, 0, 0, spare_agent, pruning, err);
-		view_close(view);
-	}
-	reader_close(reader);
-	return rc;
+	return read_agents(pruning->server, &pruning->validity, &covered, spare_agent, pruning, err);
 }
 
 static enum code prune_agents(void *arg, struct err *err)

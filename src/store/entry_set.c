@@ -62,3 +62,17 @@ bool entry_is_generated(const Pb__Entry *entry)
 	return is_registrar_entry(entry->id) ||
 	       (text_after(entry->id, SET_PREFIX) == NULL && entry_is_token_alias(entry));
 }
+
+bool entry_is_for_drill(const Pb__Entry *entry)
+{
+	return text_after(entry->id, DRILL_ENTRY_PREFIX) != NULL && entry->expires_at != 0 &&
+	       entry->spiffe_id != NULL && text_after(entry->spiffe_id->path, "/drill/") != NULL &&
+	       entry->n_selectors == 1 && strcmp(entry->selectors[0]->type, "drill") == 0;
+}
+
+bool agent_is_for_drill(const char *id)
+{
+	const char *without_scheme = text_after(id, "spiffe://") ?: id;
+
+	return text_after(strchr(without_scheme, '/'), JOIN_TOKEN_PATH DRILL_TOKEN_PREFIX) != NULL;
+}

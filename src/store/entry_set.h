@@ -31,4 +31,10 @@ bool entry_is_token_alias(const Pb__Entry *entry);
 /* Whether the server made the entry: the built-in registrar for a pod, or `token generate` as an alias. */
 bool entry_is_generated(const Pb__Entry *entry);
 
+/* The test objects of a drill count in no verdict, and the leader deletes them when they have expired. */
+#define DRILL_ENTRY_PREFIX NAME "-drill." /* of an entry's ID */
+#define DRILL_TOKEN_PREFIX NAME "-drill-"
+bool entry_is_for_drill(const Pb__Entry *entry);
+bool agent_is_for_drill(const char *id); /* or the path of that ID */
+
 #endif

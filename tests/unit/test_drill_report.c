@@ -134,6 +134,25 @@ TEST(drill_page_shows_outages_that_the_drill_did_not_cause)
 	assert_non_null(strstr(text, "\"down\" x=\"300.0\" width=\"700.0\""));
 	assert_non_null(strstr(text, ">never</td><td class=\"number\">9.0 s</td>"));
 	assert_non_null(strstr(text, "Writes stalled for 7000 ms, which exceeds the limit"));
-	assert_non_null(strstr(text, "<dd>not measured</dd>"));
+	assert_non_null(strstr(text, "<dd>not tested</dd>"));
+	assert_non_null(strstr(text, "7000 ms</td><td colspan=\"2\"><strong class=\"bad\">did not finish"));
 	free(text);
+}
+
+TEST(drill_outage_is_the_longest_of_the_nodes_that_should_serve)
+{
+	struct drill_round rounds[3] = { { .stalled_ms = 400 }, { .stalled_ms = 420 }, { .begun = true } };
+	struct drill_report report = { .kind = DRILL_STEP_DOWN, .wanted = 3, .rounds = rounds, .n = 2, .n_nodes = 2 };
+
+	report.nodes[0] = (struct drill_node){ "n1", .signing_pause_ms = DRILL_MINT_MS + 900, .is_measured = true };
+	report.nodes[1] = (struct drill_node){ "n2", .agent_pause_ms = DRILL_RENEW_MS + 800, .is_measured = true };
+	report.final_stall_ms = 12000;
+	drill_sum_up(&report);
+	CHECK_NUM(drill_longest_outage(&report).ms, 12000);
+	CHECK_STR(drill_longest_outage(&report).service, "writes");
+	report.kind = DRILL_NO_QUORUM; /* no node should take writes */
+	CHECK_NUM(drill_longest_outage(&report).ms, 900);
+	CHECK_STR(drill_longest_outage(&report).node, "n1");
+	report.nodes[0].signing_pause_ms = DRILL_MINT_MS;
+	CHECK_STR(drill_longest_outage(&report).service, "agents");
 }

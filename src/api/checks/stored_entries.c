@@ -91,7 +91,8 @@ static enum code check_entry(struct survey *survey, const struct checked_entry *
 	struct explain_step problem = { LINK_OK };
 
 	TRY(pause_if_due(survey->checker.call));
-	if (!entry_is_token_alias(checked->entry)) /* an unused token is no mistake */
+	if (!entry_is_token_alias(checked->entry) /* an unused token is no mistake */ &&
+	    !entry_is_for_drill(checked->entry))
 		TRY(find_problem(&survey->checker, checked, &problem));
 	survey->out->n_checked++;
 	survey->out->n_broken += problem.link == LINK_BROKEN;

@@ -6,6 +6,7 @@
 #include "grpc/metadata.h"
 #include "proto/entry_fields.h"
 #include "server/server.h"
+#include "store/entry_set.h"
 
 #include <string.h>
 
@@ -44,6 +45,8 @@ const char *policy_finding(const struct config *config, const Pb__Entry *entry, 
 		.ctx = entry,
 	};
 
+	if (entry_is_for_drill(entry) && named.has_selectors)
+		return NULL;
 	return naming_check_entry(&config->naming, &named, arena);
 }
 

@@ -13,6 +13,7 @@
 #include "grpc/metadata.h"
 #include "proto/mask.h"
 #include "server/server.h"
+#include "store/entry_set.h"
 #include "store/expect.h"
 #include "store/store.h"
 
@@ -315,6 +316,15 @@ static enum code check_token_request(struct call *call, const Pb__CreateJoinToke
 	return rc == CODE_OK ? CODE_OK : err_wrap(call->err, CODE_INVALID_ARGUMENT, "invalid agent ID");
 }
 
+static const char *random_token(struct call *call)
+{
+	char id[37];
+
+	rand_uuid4(id);
+	return arena_printf(call->arena, "%s%s", call_metadata(call, METADATA_LOAD) != NULL ? DRILL_TOKEN_PREFIX : "",
+			    id);
+}
+
 enum code agent_create_join_token(struct call *call, const void *request, void *reply)
 {
 	const Pb__CreateJoinTokenRequest *req = request;
@@ -324,12 +334,10 @@ enum code agent_create_join_token(struct call *call, const void *request, void *
 	Pb__Outcome *outcome;
 	struct spiffe_id agent;
 	uint8_t hash[32];
-	char *made = arena_alloc(call->arena, 37);
-	const char *token = req->token[0] != '\0' ? req->token : made;
+	const char *token = req->token[0] != '\0' ? req->token : random_token(call);
 
 	CALL_AUDIT_ADD(call, KV_NUM("ttl", req->ttl), KV("spiffe_id", req->agent_id == NULL ? NULL : audit_id(call->arena, req->agent_id)));
 	TRY(check_token_request(call, req, &agent));
-	rand_uuid4(made);
 	store_token_hash(token, hash);
 	create.hash = (ProtobufCBinaryData){ sizeof hash, hash };
 	create.expires_at = call_now_s(call) + req->ttl;
@@ -344,7 +352,7 @@ enum code agent_create_join_token(struct call *call, const void *request, void *
 	command.kind_case = PB__COMMAND__KIND_TOKEN_CREATE;
 	command.token_create = &create;
 	TRY(failed(call, call_propose(call, &command, &outcome), "failed to create token"));
-	if (outcome->replayed && token == made)
+	if (outcome->replayed && token != req->token)
 		return err_set(call->err, CODE_ALREADY_EXISTS,
 			       "a join token was already created with this request ID, and its value cannot be shown "
 			       "again; create a new token");

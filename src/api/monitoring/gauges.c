@@ -21,6 +21,7 @@
 #include "pod_certificates/pod_certificates.h"
 #include "raft/capacity.h"
 #include "raft/health_text.h"
+#include "store/entry_set.h"
 #include "store/view_history.h"
 
 #include <stdio.h>
@@ -33,14 +34,20 @@ static void gauge(const char *name, double value)
 	metric_set(metric_get(METRIC_GAUGE, name, NULL), value);
 }
 
+static void count_id(void *ctx, const char *id __attribute__((unused)))
+{
+	++*(uint64_t *)ctx;
+}
+
 static void fill_counts(struct view *view)
 {
 	const struct entry_filter entries = { 0 };
 	struct agent_filter banned = AGENT_FILTER_ALL;
-	uint64_t n, n_banned;
+	uint64_t n, n_banned, n_tests = 0;
 
-	if (view_entry_count(view, &entries, &n, NULL) == CODE_OK)
-		gauge(NAME "_entries", (double)n);
+	if (view_entry_count(view, &entries, &n, NULL) == CODE_OK &&
+	    view_entry_ids(view, DRILL_ENTRY_PREFIX, count_id, &n_tests, NULL) == CODE_OK)
+		gauge(NAME "_entries", (double)(n - n_tests));
 	banned.banned = 1;
 	if (view_agent_count(view, NULL, &n, NULL) == CODE_OK &&
 	    view_agent_count(view, &banned, &n_banned, NULL) == CODE_OK) {

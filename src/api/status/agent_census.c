@@ -18,6 +18,7 @@
 #include "base/task.h"
 #include "server/server.h"
 #include "store/agent_name.h"
+#include "store/entry_set.h"
 
 #include <inttypes.h>
 #include <pthread.h>
@@ -74,7 +75,7 @@ static enum code add_record(const struct agent_record *agent, void *ctx, struct 
 				   agent_valid_until(agent, &scan->validity), agent->brought_back };
 
 	scan->last_seq = agent->seq;
-	if (agent->serial[0] == '\0') /* banned */
+	if (agent->serial[0] == '\0' /* banned */ || agent_is_for_drill(agent->id))
 		return CODE_OK;
 	if (agent->can_reattest && agent->not_after > scan->now_s &&
 	    (scan->n_reattestable++ == 0 || agent->not_after < scan->reattestable_end_s))

@@ -8,6 +8,7 @@
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/ca/authorities.h"
+#include "store/entry_set.h"
 
 #include "agent.pb-c.h"
 #include "cluster.pb-c.h"
@@ -87,7 +88,8 @@ static enum code who_hangs_on(struct cli *cli, const char *authority_id, const c
 	for (size_t i = 0; i < all->n_agents; i++) {
 		const Pb__Agent *agent = all->agents[i];
 
-		if (agent->banned || agent->x509svid_expires_at <= now_s)
+		if (agent->banned || agent->x509svid_expires_at <= now_s ||
+		    (agent->id != NULL && agent_is_for_drill(agent->id->path)))
 			continue;
 		if (!serial_is_by(agent->x509svid_serial_number, authority_id)) {
 			if (authorities == NULL)

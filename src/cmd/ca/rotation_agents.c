@@ -11,6 +11,7 @@
 #include "config/oidc.h"
 #include "proto/pb.h"
 #include "store/author.h"
+#include "store/entry_set.h"
 #include "store/view.h"
 
 #include "agent.pb-c.h"
@@ -45,7 +46,7 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const ch
 					     agent->can_reattest,
 					     is_in_time && text_after(agent->agent_version, RETURNING_AGENT) != NULL };
 
-	if (agent->banned)
+	if (agent->banned || agent_is_for_drill(id))
 		return;
 	/* The record of an agent that attests again does not show which program it runs. */
 	if (!item.connected && (item.can_return || (item.can_reattest && is_in_time)))

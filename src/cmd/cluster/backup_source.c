@@ -76,7 +76,8 @@ static enum code choose_trust_domain(struct backup_source *source, struct err *e
 		source->trust_domain = found.items[0];
 	if (strings_have(&found, source->trust_domain))
 		return CODE_OK;
-	return err_set(err, CODE_INVALID_ARGUMENT, "the backups in %s belong to %s; choose one with -trustDomain",
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "the backups in %s belong to %s; choose one with -trustDomain for `init`, or else with -config",
 		       location, printable(strings_join(source->arena, found.items, found.n, ", ")));
 }
 

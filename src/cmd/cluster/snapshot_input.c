@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* --- the command line and the configuration --- */
@@ -51,7 +52,9 @@ enum code snapshot_input_configure(struct cli *cli, struct snapshot_input *input
 {
 	const struct snapshot_input_flags *flags = input->flags;
 	const struct backup_source_flags *source = &flags->source;
+	struct backup_destination *destination = NULL;
 	const char *name;
+	struct stat st;
 
 	if (cli->rest.argc != 1)
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -60,6 +63,15 @@ enum code snapshot_input_configure(struct cli *cli, struct snapshot_input *input
 	if (is_standard_input(name) + is_standard_input(flags->identity) + is_standard_input(flags->keys) > 1)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "only one of the backup, -identity and -keys can be read from standard input");
+	if (!is_standard_input(name) && !snapshot_input_needs_config(name) && source->name[0] == '\0' &&
+	    stat(name, &st) == 0 && S_ISDIR(st.st_mode)) {
+		destination = arena_zalloc(cli->arena, sizeof *destination);
+		destination->block.directory = name;
+		destination->trust_domain = "";
+		destination->cluster_id = source->cluster;
+		input->destination = destination;
+		name = input->name = SNAPSHOT_LATEST;
+	}
 	if (!snapshot_input_needs_config(name) && (source->name[0] != '\0' || source->cluster[0] != '\0'))
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-name and -cluster choose among the backups for `" SNAPSHOT_LATEST
@@ -68,7 +80,10 @@ enum code snapshot_input_configure(struct cli *cli, struct snapshot_input *input
 	if (source->config[0] == '\0')
 		return CODE_OK;
 	input->config = arena_zalloc(cli->arena, sizeof *input->config);
-	return snapshot_input_load_config(source, cli->arena, input->config, err);
+	TRY(snapshot_input_load_config(source, cli->arena, input->config, err));
+	if (destination != NULL)
+		destination->trust_domain = input->config->trust_domain;
+	return CODE_OK;
 }
 
 /* --- the snapshot --- */

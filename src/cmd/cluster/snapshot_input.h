@@ -5,8 +5,8 @@
 #include "cmd/cluster/backup_source.h"
 #include "cmd/cluster/snapshot.h"
 
-/* Opens the snapshot or backup that a command line names: a file, a pipe, "-", `latest`, or a location that
- * `snapshot list` has printed. backup/archive.h has the formats. */
+/* Opens the snapshot or backup that a command line names: a file, a pipe, "-", `latest`, a location that
+ * `snapshot list` has printed, or a directory for its latest backup. backup/archive.h has the formats. */
 
 struct snapshot_input_flags {
 	const char *identity, *keys;

@@ -7,6 +7,7 @@
  * A drill that fails before its first round has no result, and prints only the error. */
 #include "cmd/drill/drill_inside.h"
 
+#include "base/clock.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/rand.h"
@@ -20,6 +21,7 @@
 #include <unistd.h>
 
 enum { ROUNDS = 5, RATE_MAX = 1000, ISOLATION_S = 150 /* the alert NoLeader fires after a minute */ };
+enum { ENTRY_LIFETIME_S = 3600, ROUND_LIFETIME_S = 600 }; /* the test entries outlive the drill */
 
 struct rounds_flag {
 	int64_t n; /* first, because the default is written here */
@@ -114,10 +116,12 @@ static enum code check(struct drill *drill, struct cli *cli, const struct failov
 
 static enum code start_load(struct drill *drill, int64_t rate, struct err *err)
 {
-	const struct drill_load_options options = {
-		drill->targets, drill->n, drill->report.td, drill->run, rate, drill->report.kind == DRILL_ISOLATE,
+	struct drill_load_options options = {
+		drill->targets, drill->n, { drill->report.td, drill->run }, rate, drill->report.kind == DRILL_ISOLATE,
 	};
+	int64_t lifetime_s = ENTRY_LIFETIME_S + drill->report.wanted * ROUND_LIFETIME_S;
 
+	drill->expiry_ms = clock_wall_ms() + lifetime_s * 1000;
 	for (size_t i = 0; i < drill->n; i++) {
 		struct drill_target *target = &drill->targets[i];
 		OWN_STRUCT(client) admin = NULL;
@@ -125,9 +129,10 @@ static enum code start_load(struct drill *drill, int64_t rate, struct err *err)
 		TRY(drill_target_connect(target, CALL_MS, &admin, err));
 		client_timeout(admin, CALL_MS);
 		TRY(probe_agent_join(admin, target->api_address, drill->report.td, &target->agent, err));
+		options.entries.expires_at_s = probe_agent_joined_s(target->agent) + lifetime_s;
 		if (drill_kind_isolates(drill->report.kind))
-			TRY(probe_agent_add_entry(target->agent, admin,
-						  arena_printf(drill->arena, "/drill/%s/workload", drill->run), err));
+			TRY(probe_agent_add_entry(target->agent, admin, &options.entries,
+						  arena_printf(drill->arena, "workload-%zu", i), err));
 	}
 	return drill_load_start(&options, &drill->load, err);
 }
@@ -186,6 +191,9 @@ static enum code run_drill(struct drill *drill, int64_t rate, struct err *err)
 	if (rc == CODE_OK && drill->report.ended[0] == '\0') {
 		drill_load_stop(drill->load);
 	} else {
+		drill_load_result(drill->load, &drill->report.load);
+		if (!drill_kind_isolates(drill->report.kind))
+			drill_note_pauses(drill, &drill->report.load, drill->local);
 		drill_load_abort(drill->load);
 		drill_load_progress(drill->load, &progress);
 		drill->report.final_stall_ms = progress.slowest_ms;

@@ -7,7 +7,7 @@
 #include <stdio.h>
 
 /* The result of `drill failover`. Times with the suffix _ms count from the end of the warm-up. */
-enum { DRILL_ROUNDS_MAX = 1000, DRILL_CRITERIA_MAX = 11, DRILL_NOTES_MAX = 8 };
+enum { DRILL_ROUNDS_MAX = 1000, DRILL_CRITERIA_MAX = 11, DRILL_NOTES_MAX = 9 };
 
 enum drill_kind {
 	DRILL_TRANSFER,
@@ -46,8 +46,10 @@ struct drill_node {
 	bool voter;
 	bool absent; /* a voter that was not up at the start; the drill does not try to make it the leader */
 	bool led;    /* writes were acknowledged while it was the leader */
-	/* The longest time without an SVID during an isolation, for an administrator and for the test agent. */
+	/* The longest time without an SVID in the rounds in which it should have served, for an administrator and for
+	 * the test agent. */
 	int64_t signing_pause_ms, agent_pause_ms;
+	bool is_measured; /* there was such a round */
 };
 
 /* The drill's own signal makes a node down or frozen. A node is unreachable if another member reports that. */
@@ -63,7 +65,7 @@ struct drill_period {
 struct drill_isolation {
 	int64_t seconds; /* of each round */
 	uint64_t svids, workload_svids, renewals, writes;
-	uint64_t expired_agents; /* real ones */
+	uint64_t watched_agents, expired_agents; /* real ones */
 	/* Only without a quorum: */
 	uint64_t unclean_writes; /* were acknowledged, or failed with another code than UNAVAILABLE */
 	int64_t budget_s;        /* that was left at the end */
@@ -95,7 +97,7 @@ struct drill_report {
 	const char *endpoint; /* the result for the bundle endpoint; NULL: there is none */
 	uint64_t bundles_fetched, bundles_failed;
 	uint64_t missing;
-	size_t n_unchecked;
+	size_t n_checked, n_unchecked;      /* nodes */
 	const char *unchecked;              /* the nodes that could not be read at the end, with the errors; "": none */
 	const char *ended;                  /* why the drill ended early; "": it did not */
 	const char *failed_voter;           /* that could not take over leadership; NULL: none */
@@ -110,6 +112,7 @@ struct drill_criterion {
 	const char *unit;  /* "" or " ms" */
 	int64_t measured;
 	int64_t limit; /* -1: none */
+	bool is_tested; /* otherwise it is met only because nothing was measured */
 	bool is_minimum;
 	bool met;
 };
@@ -135,11 +138,20 @@ const char *drill_voter_names(const struct drill_report *report, bool led); /* "
 const char *drill_limit_text(const struct drill_report *report, const struct drill_criterion *criterion);
 const char *drill_failed_calls_text(const struct drill_report *report); /* "Unavailable 3, connection lost 1" */
 
-/* The operator's questions about an isolation, with their answers. There are none for the other kinds. */
+/* The longest time for which a node that should have served did not. */
+struct drill_outage {
+	int64_t ms;          /* -1: no such node was tested */
+	const char *service; /* "writes", "signing" or "agents" */
+	const char *node;    /* NULL for writes, which any node may take */
+};
+struct drill_outage drill_longest_outage(const struct drill_report *report);
+const struct drill_round *drill_unfinished_round(const struct drill_report *report); /* NULL: there is none */
+
+/* The operator's questions, with their answers: the longest outage, and more for an isolation. */
 struct drill_answer {
 	const char *label, *text;
 };
-enum { DRILL_ANSWERS_MAX = 5 };
+enum { DRILL_ANSWERS_MAX = 6 };
 size_t drill_answers(const struct drill_report *report, struct drill_answer out[DRILL_ANSWERS_MAX]);
 
 /* drill_print.c, drill_page.c */

@@ -100,6 +100,7 @@ enum code drill_count_expired_agents(struct drill *drill, const char *isolated, 
 {
 	int64_t recovered_s = clock_wall_s(), end_ms = clock_mono_ms() + REPLAY_MS;
 
+	drill->report.isolation.watched_agents += before->n;
 	for (;; drill_sleep_ms(REPLAY_POLL_MS)) {
 		OWN_STRUCT(arena) arena = arena_new();
 		struct rotation_agents after;

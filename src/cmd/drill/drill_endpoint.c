@@ -38,6 +38,10 @@ static enum code fetch_at(struct drill_endpoint *e, const char *url, struct err 
 	OWN_FETCH_ANSWER answer = { 0 };
 
 	TRY(fetch(e->fetcher, &request, &answer, err));
+	if (answer.status == 503)
+		return err_set(err, CODE_UNAVAILABLE,
+			       "HTTP status 503, because the voter cannot rule out a leader elsewhere; partners keep "
+			       "their last bundle");
 	return answer.status == 200 ? CODE_OK : err_set(err, CODE_UNAVAILABLE, "HTTP status %d", answer.status);
 }
 
@@ -66,6 +70,7 @@ void drill_watch_endpoint(struct drill *drill)
 	struct drill_endpoint *e = arena_zalloc(drill->arena, sizeof *e);
 	Pb__ClusterFederation *all;
 	struct err err = { 0 };
+	bool has_both = false;
 
 	request.all = true;
 	if (drill_call_any(drill, RPC(Federation, &request, &all), &err) != CODE_OK)
@@ -74,6 +79,7 @@ void drill_watch_endpoint(struct drill *drill)
 		const Pb__ClusterMember *member = drill_find_member(drill->cluster, all->endpoints[i]->member);
 		const char *colon = member != NULL && member->voter ? strrchr(member->api_address, ':') : NULL;
 
+		has_both |= all->endpoints[i]->is_web != all->endpoints[0]->is_web;
 		if (colon != NULL && all->endpoints[i]->is_web == all->endpoints[0]->is_web)
 			ARENA_PUSH(drill->arena, e->urls.items, e->urls.n,
 				   arena_printf(drill->arena, "https://%.*s:%u/", (int)(colon - member->api_address),
@@ -81,6 +87,10 @@ void drill_watch_endpoint(struct drill *drill)
 	}
 	if (e->urls.n == 0 || drill_call_any(drill, RPC(GetBundle, &get, &e->trust.bundle), &err) != CODE_OK)
 		return;
+	if (has_both)
+		drill_add_note(&drill->report,
+			       arena_printf(drill->arena, "The bundle endpoint's profile %s was not tested.",
+					    all->endpoints[0]->is_web ? "https_spiffe" : "https_web"));
 	if (!all->endpoints[0]->is_web)
 		e->trust.id = arena_printf(drill->arena, "spiffe://%s/spire/server", drill->report.td);
 	e->loop = loop_new("partner");

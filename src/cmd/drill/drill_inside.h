@@ -27,6 +27,7 @@ struct drill {
 	const char *local;                /* that server's name, if the drill signals it */
 	pid_t signaled;                   /* the process that got the last signal */
 	char run[9];                      /* the random part of the test entries' IDs */
+	int64_t expiry_ms;                /* of those entries, by clock_wall_ms on this machine */
 	struct drill_load *load;
 	struct drill_endpoint *endpoint;
 	const char *leader;              /* the last one seen */
@@ -67,6 +68,8 @@ void drill_see_leader(struct drill *drill, const char *name);
  * leader, or NULL. */
 const Pb__ClusterStatus *drill_survey(struct drill *drill);
 void drill_begin_round(struct drill *drill, struct drill_round *round);
+/* Adds the pauses of the current measurement to the report, except those of the member `excused`. */
+void drill_note_pauses(struct drill *drill, const struct drill_load_result *load, const char *excused);
 enum code drill_warm_up(struct drill *drill, struct err *err);
 enum code drill_run_round(struct drill *drill, struct err *err);
 

@@ -129,14 +129,7 @@ static void note_window(struct drill *drill, const struct drill_load_result *fir
 	sum->writes += last->writes - first->writes;
 	if (drill->report.kind == DRILL_NO_QUORUM)
 		sum->unclean_writes += unclean_answers(last) - unclean_answers(first);
-	for (size_t i = 0; i < drill->n; i++) {
-		struct drill_node *node = drill_node_named(&drill->report, drill->targets[i].name);
-
-		if (node != NULL && (drill->n == 1 || strcmp(node->name, isolated) != 0)) {
-			node->signing_pause_ms = MAX(node->signing_pause_ms, last->signing_pause_ms[i]);
-			node->agent_pause_ms = MAX(node->agent_pause_ms, last->agent_pause_ms[i]);
-		}
-	}
+	drill_note_pauses(drill, last, drill->n > 1 ? isolated : NULL);
 }
 
 static void note_status(struct drill *drill, struct drill_round *round, const Pb__ClusterStatus *status)
@@ -182,7 +175,8 @@ static enum code watch(struct drill *drill, struct drill_round *round, const cha
 		has_first |= has_settled;
 		last = has_settled ? now : last;
 	}
-	note_window(drill, &first, &last, isolated);
+	if (has_first)
+		note_window(drill, &first, &last, isolated);
 	if (rc == CODE_OK && !has_first)
 		return err_set(err, CODE_UNAVAILABLE, "no member answered during the isolation");
 	return rc;
@@ -231,6 +225,9 @@ static void mark_isolated(struct drill *drill, const char *isolated, int64_t beg
 	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++)
 		if (isolated[0] == '\0' || strcmp(node->name, isolated) == 0)
 			drill_period_begin(report, node->name, DRILL_ISOLATED, begin_ms);
+	for (size_t i = 0; drill->n > 1 && i < drill->n; i++)
+		if (strcmp(drill->targets[i].name, isolated) == 0)
+			drill_load_excuse(drill->load, i);
 }
 
 static void end_early(struct drill *drill)

@@ -30,8 +30,6 @@ enum {
 	AGAIN_MS = 10,
 	LATER_AGAIN_MS = 250, /* if there is no leader for long */
 	DOWN_MS = 500,        /* a node that did not take the connection is passed over for so long */
-	MINT_MS = 100,
-	RENEW_MS = 300,
 	SVID_TTL_S = 300
 };
 
@@ -44,6 +42,8 @@ struct worker {
 	int64_t down_until_ms[DRILL_TARGETS_MAX];
 	/* under the load's lock */
 	int64_t waiting_since_ms; /* 0: no write is under way */
+	unsigned target;          /* at which the write waits now */
+	int64_t attempt_ms, waited_ms[DRILL_TARGETS_MAX]; /* the start of that attempt, and the earlier attempts */
 	uint8_t *acknowledged;    /* one for each write begun */
 	uint64_t n, cap;
 	int64_t served_ms, pause_ms; /* the last SVID, and the longest time between two */
@@ -61,6 +61,7 @@ struct drill_load {
 	struct drill_waits waits[DRILL_TARGETS_MAX];
 	struct err rejection;
 	int64_t began_ms, slowest_ms;
+	size_t excused; /* a target, or DRILL_TARGETS_MAX */
 };
 
 /* Waits so long, or until the load stops: then false. */
@@ -157,39 +158,19 @@ static bool was_lost(struct worker *worker, unsigned target)
 
 /* --- writes --- */
 
-static Pb__SPIFFEID id_of(const struct drill_load *load, char *path)
-{
-	Pb__SPIFFEID id = PB__SPIFFEID__INIT;
-
-	id.trust_domain = load->options.td;
-	id.path = path;
-	return id;
-}
-
 /* `again`: an earlier try of this write may have been carried out. */
 static enum code try_write(struct worker *worker, unsigned target, uint64_t n, bool again)
 {
 	struct drill_load *load = worker->load;
 	OWN_STRUCT(arena) arena = arena_new();
-	char path[128], parent[96];
-	Pb__SPIFFEID spiffe_id = id_of(load, path), parent_id = id_of(load, parent);
-	Pb__Selector selector = PB__SELECTOR__INIT, *selectors[1] = { &selector };
-	Pb__Entry entry = PB__ENTRY__INIT, *entries[1] = { &entry };
+	const char *parent = arena_printf(arena, "/drill/%s", load->options.entries.run);
+	const char *name = arena_printf(arena, "%u/%" PRIu64, worker->number, n);
 	Pb__BatchCreateEntryRequest request = PB__BATCH_CREATE_ENTRY_REQUEST__INIT;
 	const Pb__BatchCreateEntryResponse *reply;
 	struct err err = { 0 };
 	enum code rc;
 
-	snprintf(parent, sizeof parent, "/drill/%s", load->options.run);
-	snprintf(path, sizeof path, "/drill/%s/%u/%" PRIu64, load->options.run, worker->number, n);
-	selector.type = "drill";
-	selector.value = "probe";
-	entry.spiffe_id = &spiffe_id;
-	entry.parent_id = &parent_id;
-	entry.selectors = selectors;
-	entry.n_selectors = 1;
-	request.entries = entries;
-	request.n_entries = 1;
+	ARENA_PUSH(arena, request.entries, request.n_entries, probe_entry(&load->options.entries, parent, name, arena));
 	rc = client_rpc(worker->clients[target], RPC(BatchCreateEntry, &request, &reply), arena, &err);
 	if (rc != CODE_OK) {
 		note_failure(load, rc, was_lost(worker, target));
@@ -213,27 +194,48 @@ static long again_ms(int64_t began_ms)
 	return clock_mono_ms() - began_ms < CALL_MS ? AGAIN_MS : LATER_AGAIN_MS;
 }
 
+/* Ends the current attempt, and begins one at `next`. */
+static void move_to(struct worker *worker, unsigned next)
+{
+	int64_t now_ms = clock_mono_ms();
+
+	pthread_mutex_lock(&worker->load->lock);
+	worker->waited_ms[worker->target] += now_ms - worker->attempt_ms;
+	worker->target = next;
+	worker->attempt_ms = now_ms;
+	pthread_mutex_unlock(&worker->load->lock);
+}
+
+/* Of the pending write, under the lock. */
+static int64_t stall_ms(const struct worker *worker)
+{
+	size_t excused = worker->load->excused;
+	int64_t until_ms = worker->target == excused ? worker->attempt_ms : clock_mono_ms();
+
+	return until_ms - worker->waiting_since_ms - (excused < DRILL_TARGETS_MAX ? worker->waited_ms[excused] : 0);
+}
+
 /* Returns whether the write was acknowledged. *slowest is the target at which it waited longest, so that the report
  * shows a hung node as slow, and not the node that took the write afterward. */
 static bool write_until_acknowledged(struct worker *worker, uint64_t n, unsigned *slowest)
 {
 	struct drill_load *load = worker->load;
-	int64_t waited_ms[DRILL_TARGETS_MAX] = { 0 }, began_ms = clock_mono_ms();
+	int64_t began_ms = clock_mono_ms();
 	unsigned target = *slowest = worker->number;
 	bool again = false;
 
 	while (clock_mono_ms() - began_ms < (load->aborted ? ABORT_MS : GIVE_UP_MS)) {
-		int64_t attempt_ms = clock_mono_ms();
 		bool is_connected = client_to(worker, target) != NULL;
 		bool is_done = is_connected && try_write(worker, target, n, again) == CODE_OK;
+		unsigned next = is_done ? target : (target + 1) % load->options.n;
 
-		waited_ms[target] += clock_mono_ms() - attempt_ms;
-		if (waited_ms[target] + is_done > waited_ms[*slowest])
+		move_to(worker, next);
+		if (worker->waited_ms[target] + is_done > worker->waited_ms[*slowest])
 			*slowest = target;
 		if (is_done)
 			return true;
 		again |= is_connected;
-		target = (target + 1) % load->options.n;
+		target = next;
 		if (target == worker->number)
 			nanosleep(&(struct timespec){ 0, again_ms(began_ms) * 1000000 }, NULL);
 	}
@@ -252,7 +254,9 @@ static uint64_t begin_write(struct worker *worker)
 		worker->acknowledged = xrealloc(worker->acknowledged, worker->cap);
 	}
 	worker->acknowledged[n] = 0;
-	worker->waiting_since_ms = clock_mono_ms();
+	worker->waiting_since_ms = worker->attempt_ms = clock_mono_ms();
+	worker->target = worker->number;
+	memset(worker->waited_ms, 0, sizeof worker->waited_ms);
 	pthread_mutex_unlock(&load->lock);
 	return n;
 }
@@ -266,12 +270,11 @@ static void end_write(struct worker *worker, uint64_t n, bool acknowledged, unsi
 	took_ms = clock_mono_ms() - worker->waiting_since_ms;
 	if (worker->waiting_since_ms >= load->began_ms)
 		drill_waits_add(&load->waits[target], worker->waiting_since_ms - load->began_ms, took_ms);
+	load->slowest_ms = MAX(load->slowest_ms, stall_ms(worker));
 	worker->waiting_since_ms = 0;
 	worker->acknowledged[n] = acknowledged;
 	load->result.writes += acknowledged;
 	load->result.given_up += !acknowledged;
-	if (took_ms > load->slowest_ms)
-		load->slowest_ms = took_ms;
 	pthread_mutex_unlock(&load->lock);
 }
 
@@ -344,7 +347,7 @@ static void *mint_all(void *arg)
 {
 	struct worker *worker = arg;
 
-	while (pause_for(worker->load, MINT_MS))
+	while (pause_for(worker->load, DRILL_MINT_MS))
 		mint_once(worker);
 	return NULL;
 }
@@ -382,7 +385,7 @@ static void *renew_all(void *arg)
 	const struct probe_agent *agent = worker->load->options.targets[worker->number].agent;
 	bool has_entry = probe_agent_entry(agent)[0] != '\0';
 
-	while (pause_for(worker->load, RENEW_MS)) {
+	while (pause_for(worker->load, DRILL_RENEW_MS)) {
 		if (!has_entry || probe_agent_is_due(agent))
 			renew_once(worker, true);
 		if (has_entry)
@@ -412,9 +415,9 @@ static enum code start_all(struct drill_load *load, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct strings none = { 0 };
 	OWN_BUF key = { 0 };
-	enum code rc =
-		csr_make(KEY_EC_P256, arena_printf(arena, "spiffe://%s/drill/%s", load->options.td, load->options.run),
-			 &none, &load->csr, &key, err);
+	const char *id =
+		arena_printf(arena, "spiffe://%s/drill/%s", load->options.entries.td, load->options.entries.run);
+	enum code rc = csr_make(KEY_EC_P256, id, &none, &load->csr, &key, err);
 
 	if (key.len > 0)
 		explicit_bzero(key.data, key.len); /* nobody wants it */
@@ -434,6 +437,7 @@ enum code drill_load_start(const struct drill_load_options *options, struct dril
 
 	assert(options->n >= 1 && options->n <= DRILL_TARGETS_MAX && options->rate >= 1);
 	load->options = *options;
+	load->excused = DRILL_TARGETS_MAX;
 	load->began_ms = clock_mono_ms();
 	pthread_mutex_init(&load->lock, NULL);
 	cond_init(&load->stop_wake);
@@ -506,10 +510,18 @@ void drill_load_measure(struct drill_load *load)
 {
 	pthread_mutex_lock(&load->lock);
 	load->slowest_ms = 0;
+	load->excused = DRILL_TARGETS_MAX;
 	for (unsigned i = 0; i < load->options.n; i++) {
 		load->minters[i].served_ms = load->agents[i].served_ms = clock_mono_ms();
 		load->minters[i].pause_ms = load->agents[i].pause_ms = 0;
 	}
+	pthread_mutex_unlock(&load->lock);
+}
+
+void drill_load_excuse(struct drill_load *load, size_t target)
+{
+	pthread_mutex_lock(&load->lock);
+	load->excused = target;
 	pthread_mutex_unlock(&load->lock);
 }
 
@@ -523,12 +535,12 @@ void drill_load_progress(struct drill_load *load, struct drill_load_progress *ou
 	for (unsigned i = 0; i < load->options.n; i++) {
 		int64_t since_ms = load->writers[i].waiting_since_ms;
 
-		if (since_ms != 0 && now_ms - since_ms > out->pending_ms)
-			out->pending_ms = now_ms - since_ms;
+		if (since_ms == 0)
+			continue;
+		out->pending_ms = MAX(out->pending_ms, now_ms - since_ms);
+		out->slowest_ms = MAX(out->slowest_ms, stall_ms(&load->writers[i]));
 	}
 	pthread_mutex_unlock(&load->lock);
-	if (out->pending_ms > out->slowest_ms)
-		out->slowest_ms = out->pending_ms;
 }
 
 void drill_load_result(struct drill_load *load, struct drill_load_result *out)

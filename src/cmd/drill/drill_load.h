@@ -13,6 +13,7 @@
  * agent. A write that fails is retried at the next target until it is acknowledged, because a client waits that long.
  * Entry n of writer w has the path `/drill/<run>/<w>/<n>`, and the parent `/drill/<run>`. */
 enum { DRILL_TARGETS_MAX = 9, DRILL_CODES = 17 };
+enum { DRILL_MINT_MS = 100, DRILL_RENEW_MS = 300 }; /* a client sleeps for this long between two requests */
 
 struct reach;
 
@@ -34,7 +35,7 @@ struct drill_load;
 struct drill_load_options {
 	const struct drill_target *targets; /* all of this outlives the load */
 	size_t n;
-	const char *td, *run;
+	struct probe_entries entries;
 	int64_t rate; /* writes a second, of all together */
 	bool node_leaves; /* a node goes out of service, so UNAVAILABLE is no refusal */
 };
@@ -49,6 +50,8 @@ int64_t drill_load_age_ms(const struct drill_load *load);
 
 /* Starts a measurement of the writes that are pending now or begin later, and of the pauses. */
 void drill_load_measure(struct drill_load *load);
+/* The drill has cut this target off. Until the next measurement, the time that a write waits there is no stall. */
+void drill_load_excuse(struct drill_load *load, size_t target);
 
 struct drill_load_progress {
 	uint64_t acknowledged; /* since the start of the load */

@@ -116,12 +116,13 @@ static void put_verdict(FILE *out, const struct drill_report *report)
 	put_text(out, "</header>\n<p class=\"soft\">Trust domain ", report->td, ", ");
 	fprintf(out,
 		"%s, " NAME " " VERSION "</p>\n<p>The drill ran %zu of %" PRId64 " rounds (%s). In each round, %s "
-		"while test clients created entries, minted X509-SVIDs and renewed agent SVIDs.</p>\n",
+		"while test clients created entries and minted X509-SVIDs, and simulated agents asked for SVIDs.</p>\n",
 		date, report->n, report->wanted, drill_kind_name(report->kind), failures[report->kind]);
 }
 
 static void put_figures(FILE *out, const struct drill_report *report)
 {
+	int64_t outage_ms = drill_longest_outage(report).ms;
 	size_t voters = 0, led = 0;
 
 	for (size_t i = 0; i < report->n_nodes; i++) {
@@ -129,13 +130,13 @@ static void put_figures(FILE *out, const struct drill_report *report)
 		led += report->nodes[i].voter && report->nodes[i].led;
 	}
 	fprintf(out,
-		"<dl class=\"facts\">\n<div><dt>Median write stall</dt><dd>%s</dd></div>\n"
+		"<dl class=\"facts\">\n<div><dt>Longest outage</dt><dd>%s</dd></div>\n"
 		"<div><dt>Voters that led</dt><dd>%zu of %zu</dd></div>\n"
 		"<div><dt>Writes acknowledged</dt><dd>%" PRIu64 "</dd></div>\n"
 		"<div><dt>X509-SVIDs issued</dt><dd>%" PRIu64 "</dd></div>\n"
-		"<div><dt>Agent renewals</dt><dd>%" PRIu64 "</dd></div>\n</dl>\n",
-		report->n > 0 ? short_time(report, report->p50_ms) : "not measured", led, voters, report->load.writes,
-		report->load.svids, report->load.renewals);
+		"<div><dt>SVIDs for simulated agents</dt><dd>%" PRIu64 "</dd></div>\n</dl>\n",
+		outage_ms >= 0 ? short_time(report, outage_ms) : "not tested", led, voters, report->load.writes,
+		report->load.svids, report->load.renewals + report->load.workload_svids);
 }
 
 static void put_criteria(FILE *out, const struct drill_report *report)
@@ -147,9 +148,10 @@ static void put_criteria(FILE *out, const struct drill_report *report)
 	      "<th class=\"number\">Measured</th><th>Result</th></tr>\n",
 	      out);
 	for (const struct drill_criterion *c = criteria; c < criteria + n; c++) {
-		const char *result = c->limit < 0 ? "<span class=\"soft\">set a limit with -maxStall</span>"
-				     : c->met     ? "<span class=\"good\">passed</span>"
-						  : "<strong class=\"bad\">failed</strong>";
+		const char *result = !c->is_tested  ? "<span class=\"soft\">not tested</span>"
+				     : c->limit < 0 ? "<span class=\"soft\">set a limit with -maxStall</span>"
+				     : c->met       ? "<span class=\"good\">passed</span>"
+						    : "<strong class=\"bad\">failed</strong>";
 
 		fprintf(out,
 			"<tr><td>%s</td><td class=\"number\">%s</td><td class=\"number\">%" PRId64
@@ -340,7 +342,9 @@ static void put_latencies(FILE *out, const struct drill_report *report)
 	      "between the failure and the return to normal. A node's <em>slowest write</em> also includes the time "
 	      "between the rounds, so it can be longer.",
 	      out);
-	if (slowest_ms > report->max_ms)
+	if (report->kind == DRILL_ISOLATE)
+		fputs(" The stall leaves out the time that a write waited at the node that was cut off.", out);
+	else if (slowest_ms > report->max_ms)
 		fprintf(out, " The slowest write of this drill (%" PRId64 " ms) was outside the measured rounds.",
 			slowest_ms);
 	fputs("</p>\n", out);
@@ -367,8 +371,18 @@ static void put_downtime(FILE *out, const struct drill_report *report, const str
 	fprintf(out, "<td class=\"number\">%.1f s</td>", seconds(down_ms));
 }
 
+static void put_round_start(FILE *out, size_t number, int64_t begin_ms, int64_t stalled_ms)
+{
+	fprintf(out,
+		"<tr><td class=\"number\">%zu</td><td class=\"number\">%.1f s</td><td class=\"number\">%" PRId64
+		" ms</td>",
+		number, seconds(begin_ms), stalled_ms);
+}
+
 static void put_round_table(FILE *out, const struct drill_report *report)
 {
+	const struct drill_round *unfinished = drill_unfinished_round(report);
+
 	fputs("<h2>Rounds</h2>\n<div class=\"wide\"><table><tr><th class=\"number\">Round</th>"
 	      "<th class=\"number\">Time</th><th class=\"number\">Write stall</th><th>Leader change</th>"
 	      "<th class=\"number\">Raft term</th>",
@@ -381,10 +395,7 @@ static void put_round_table(FILE *out, const struct drill_report *report)
 	for (size_t i = 0; i < report->n; i++) {
 		const struct drill_round *round = &report->rounds[i];
 
-		fprintf(out,
-			"<tr><td class=\"number\">%zu</td><td class=\"number\">%.1f s</td><td class=\"number\">%" PRId64
-			" ms</td>",
-			i + 1, seconds(round->begin_ms), round->stalled_ms);
+		put_round_start(out, i + 1, round->begin_ms, round->stalled_ms);
 		put_change(out, round->from, round->to);
 		fprintf(out, "<td class=\"number\">%" PRIu64 "</td>", round->term);
 		if (signals(report))
@@ -394,6 +405,10 @@ static void put_round_table(FILE *out, const struct drill_report *report)
 			fprintf(out, "<td class=\"number\">%" PRId64 " ms</td>", round->repaired_ms);
 		}
 		fputs("</tr>\n", out);
+	}
+	if (unfinished != NULL) {
+		put_round_start(out, report->n + 1, unfinished->begin_ms, report->final_stall_ms);
+		fputs("<td colspan=\"2\"><strong class=\"bad\">did not finish</strong></td></tr>\n", out);
 	}
 	fputs("</table></div>\n", out);
 }
@@ -441,7 +456,7 @@ void drill_print_html(FILE *out, const struct drill_report *report)
 	put_criteria(out, report);
 	put_timeline(out, report);
 	put_latencies(out, report);
-	if (report->n > 0)
+	if (report->n > 0 || drill_unfinished_round(report) != NULL)
 		put_round_table(out, report);
 	put_node_table(out, report);
 	fputs("</main></body></html>\n", out);

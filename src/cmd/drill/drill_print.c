@@ -17,7 +17,7 @@ static void write_criteria(struct buf *out, const struct drill_report *report)
 	for (const struct drill_criterion *c = criteria; c < criteria + n; c++)
 		json_write_object(out, J_STR("name", c->key), J_NUM("measured", c->measured),
 				  J_IF(c->limit >= 0, J_NUM(c->is_minimum ? "min" : "max", c->limit)),
-				  J_BOOL("passed", c->met));
+				  J_BOOL("passed", c->met), J_BOOL("tested", c->is_tested));
 }
 
 static void write_rounds(struct buf *out, const struct drill_report *report)
@@ -65,6 +65,8 @@ static void write_isolation(struct buf *out, const struct drill_report *report)
 void drill_print_json(FILE *out, const struct drill_report *report)
 {
 	OWN_BUF criteria = { 0 }, rounds = { 0 }, nodes = { 0 }, timeline = { 0 }, failed = { 0 };
+	const struct drill_round *unfinished = drill_unfinished_round(report);
+	const struct drill_outage outage = drill_longest_outage(report);
 	OWN_BUF isolation = { 0 };
 
 	write_criteria(&criteria, report);
@@ -79,7 +81,12 @@ void drill_print_json(FILE *out, const struct drill_report *report)
 		json_write(&failed, J_NUM("ConnectionLost", report->load.lost));
 	print_object(out, J_BOOL("passed", drill_passed(report)), J_ARRAY("criteria", J_FROM(&criteria)),
 		     J_STR("kind", drill_kind_name(report->kind)), J_NUM("rounds_wanted", report->wanted),
+		     J_IF(outage.ms >= 0, J_OBJECT("longest_outage", J_NUM("ms", outage.ms),
+						   J_STR("service", outage.service), J_OPT("node", outage.node))),
 		     J_ARRAY("rounds", J_FROM(&rounds)),
+		     J_IF(unfinished != NULL,
+			  J_OBJECT("unfinished_round", J_STR("from", unfinished != NULL ? unfinished->from : ""),
+				   J_NUM("stalled_ms", report->final_stall_ms))),
 		     J_OBJECT("stalled_ms", J_NUM("p50", report->p50_ms), J_NUM("p99", report->p99_ms),
 			      J_NUM("max", report->max_ms)),
 		     J_NUM("writes", report->load.writes), J_NUM("given_up", report->load.given_up),
@@ -125,8 +132,8 @@ static void print_criteria(FILE *out, const struct drill_report *report)
 		table_cell(table, c->label);
 		table_cell(table, drill_limit_text(report, c));
 		table_cellf(table, "%" PRId64 "%s", c->measured, c->unit);
-		table_cell(table, c->limit < 0 ? "" : c->met ? "ok" : "FAILED");
-		if (c->limit >= 0)
+		table_cell(table, !c->is_tested ? "not tested" : c->limit < 0 ? "" : c->met ? "ok" : "FAILED");
+		if (c->is_tested && c->limit >= 0)
 			table_style(table, c->met ? STYLE_GOOD : STYLE_BAD);
 	}
 	table_print(table, out);
@@ -189,6 +196,9 @@ void drill_print_pretty(FILE *out, const struct drill_report *report)
 	fputc('\n', out);
 	for (size_t i = 0; i < report->n; i++)
 		print_round(out, i + 1, &report->rounds[i]);
+	if (drill_unfinished_round(report) != NULL)
+		fprintf(out, "Round %-3zu        : did not finish, writes stalled for %" PRId64 " ms\n", report->n + 1,
+			report->final_stall_ms);
 	fprintf(out, "Rounds           : %zu of %" PRId64 " (%s)\n", report->n, report->wanted,
 		drill_kind_name(report->kind));
 	if (!drill_kind_isolates(report->kind))
@@ -202,7 +212,7 @@ void drill_print_pretty(FILE *out, const struct drill_report *report)
 		report->load.given_up);
 	fprintf(out, "X509-SVIDs       : %" PRIu64 " issued, %" PRIu64 " refused\n", report->load.svids,
 		report->load.svids_refused);
-	fprintf(out, "Renewals         : %" PRIu64 " by agents, %" PRIu64 " refused\n", report->load.renewals,
+	fprintf(out, "Renewals         : %" PRIu64 " by simulated agents, %" PRIu64 " refused\n", report->load.renewals,
 		report->load.renewals_refused);
 	print_line(out, "Failed calls", drill_failed_calls_text(report));
 	fprintf(out, "Missing          : %" PRIu64 "\n", report->missing);

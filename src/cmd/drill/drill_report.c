@@ -164,25 +164,61 @@ static const struct drill_node *slowest_node(const struct drill_report *report, 
 	return slowest;
 }
 
+const struct drill_round *drill_unfinished_round(const struct drill_report *report)
+{
+	return (int64_t)report->n < report->wanted && report->rounds[report->n].begun ? &report->rounds[report->n]
+										      : NULL;
+}
+
+static bool has_measured_node(const struct drill_report *report)
+{
+	for (size_t i = 0; i < report->n_nodes; i++)
+		if (report->nodes[i].is_measured)
+			return true;
+	return false;
+}
+
+struct drill_outage drill_longest_outage(const struct drill_report *report)
+{
+	const struct drill_node *signer = slowest_node(report, false), *renewer = slowest_node(report, true);
+	const struct drill_outage all[] = {
+		{ report->kind == DRILL_NO_QUORUM ? -1 : report->max_ms, "writes" },
+		{ MAX(signer->signing_pause_ms - DRILL_MINT_MS, 0), "signing", signer->name },
+		{ MAX(renewer->agent_pause_ms - DRILL_RENEW_MS, 0), "agents", renewer->name },
+	};
+	struct drill_outage longest = { -1 };
+
+	for (size_t i = 0; has_measured_node(report) && i < sizeof all / sizeof all[0]; i++)
+		if (all[i].ms > longest.ms)
+			longest = all[i];
+	return longest;
+}
+
 size_t drill_criteria(const struct drill_report *report, struct drill_criterion out[DRILL_CRITERIA_MAX])
 {
+	const struct drill_load_result *load = &report->load;
+	const struct drill_isolation *sum = &report->isolation;
+	bool has_round = report->n > 0 || drill_unfinished_round(report) != NULL, has_node = has_measured_node(report);
 	const struct drill_criterion all[] = {
-		{ "rounds_completed", "Rounds completed", "", (int64_t)report->completed, report->wanted, true },
-		{ "failed_takeovers", "Voters that could not take over", "", report->failed_voter != NULL, 0 },
-		{ "missing", "Acknowledged writes lost", "", (int64_t)report->missing, 0 },
-		{ "unchecked_nodes", "Nodes not checked for lost writes", "", (int64_t)report->n_unchecked, 0 },
-		{ "svids_refused", "X509-SVIDs refused", "", (int64_t)report->load.svids_refused, 0 },
-		{ "renewals_refused", "Agent renewals refused", "", (int64_t)report->load.renewals_refused, 0 },
+		{ "rounds_completed", "Rounds completed", "", (int64_t)report->completed, report->wanted, true, true },
+		{ "failed_takeovers", "Voters that could not take over", "", report->failed_voter != NULL, 0,
+		  has_round && report->kind != DRILL_NO_QUORUM },
+		{ "missing", "Acknowledged writes lost", "", (int64_t)report->missing, 0, report->n_checked > 0 },
+		{ "unchecked_nodes", "Nodes not checked for lost writes", "", (int64_t)report->n_unchecked, 0, true },
+		{ "svids_refused", "X509-SVIDs refused", "", (int64_t)load->svids_refused, 0, load->svids > 0 },
+		{ "renewals_refused", "Agent renewals refused", "", (int64_t)load->renewals_refused, 0,
+		  load->renewals > 0 },
 		{ "max_stall_ms", "Longest write stall", " ms", report->max_ms,
-		  report->stall_limit_ms > 0 ? report->stall_limit_ms : -1 },
+		  report->stall_limit_ms > 0 ? report->stall_limit_ms : -1, has_round },
 		/* Only for the kinds that isolate: */
 		{ "signing_pause_ms", "Longest pause in signing", " ms", slowest_node(report, false)->signing_pause_ms,
-		  PAUSE_MAX_MS },
+		  PAUSE_MAX_MS, has_node },
 		{ "agent_pause_ms", "Longest pause for an agent", " ms", slowest_node(report, true)->agent_pause_ms,
-		  PAUSE_MAX_MS },
-		{ "expired_agents", "Real agents that expired", "", (int64_t)report->isolation.expired_agents, 0 },
+		  PAUSE_MAX_MS, has_node },
+		{ "expired_agents", "Real agents that expired", "", (int64_t)sum->expired_agents, 0,
+		  sum->watched_agents > 0 },
 		/* Only without a quorum: */
-		{ "unclean_writes", "Writes not refused cleanly", "", (int64_t)report->isolation.unclean_writes, 0 },
+		{ "unclean_writes", "Writes not refused cleanly", "", (int64_t)sum->unclean_writes, 0, has_node },
 	};
 	const size_t omitted = report->kind == DRILL_NO_QUORUM ? 0 : report->kind == DRILL_ISOLATE ? 1 : 4;
 	const size_t n = sizeof all / sizeof all[0] - omitted;
@@ -192,6 +228,7 @@ size_t drill_criteria(const struct drill_report *report, struct drill_criterion 
 		out[i] = all[i];
 		out[i].met = all[i].limit < 0 ||
 			     (all[i].is_minimum ? all[i].measured >= all[i].limit : all[i].measured <= all[i].limit);
+		out[i].is_tested |= !out[i].met;
 	}
 	return n;
 }
@@ -277,24 +314,49 @@ static const char *describe_reserve(const struct drill_report *report)
 			    sum->reattesting_agents, go_time_rfc3339(sum->reattesting_end_s, time));
 }
 
+static const char *describe_outage(const struct drill_report *report)
+{
+	const struct drill_outage outage = drill_longest_outage(report);
+	const char *text;
+
+	if (outage.ms < 0)
+		return "not tested, because no node that should have served was measured";
+	text = arena_printf(report->arena, "%" PRId64 " ms (%s%s%s)", outage.ms, outage.service,
+			    outage.node != NULL ? " at " : "", outage.node ?: "");
+	if (report->kind != DRILL_NO_QUORUM)
+		return text;
+	return arena_printf(report->arena, "%s; writes need a quorum, and stopped for %" PRId64 " ms", text,
+			    report->max_ms);
+}
+
+static const char *describe_agents(const struct drill_report *report)
+{
+	const struct drill_isolation *sum = &report->isolation;
+	const char *text = arena_printf(
+		report->arena, "%s; simulated agents got %" PRIu64 " SVIDs for workloads%s",
+		describe_pause(report, true), sum->workload_svids,
+		sum->renewals > 0 ? arena_printf(report->arena, " and %" PRIu64 " for themselves", sum->renewals)
+				  : ", and their own renewal was not tested");
+
+	if (sum->expired_agents == 0)
+		return text;
+	return arena_printf(report->arena, "%" PRIu64 " expired; test agents: %s", sum->expired_agents, text);
+}
+
 size_t drill_answers(const struct drill_report *report, struct drill_answer out[DRILL_ANSWERS_MAX])
 {
 	const struct drill_isolation *sum = &report->isolation;
 	int64_t recovered_ms = 0;
 	size_t n = 0;
 
+	out[n++] = (struct drill_answer){ "Longest outage", describe_outage(report) };
 	if (!drill_kind_isolates(report->kind) || report->n == 0)
-		return 0;
+		return n;
 	for (size_t i = 0; i < report->n; i++)
 		recovered_ms = MAX(recovered_ms, report->rounds[i].recovered_ms);
 	out[n++] = (struct drill_answer){ "Signing", arena_printf(report->arena, "%s; %" PRIu64 " X509-SVIDs",
 								  describe_pause(report, false), sum->svids) };
-	out[n].label = "Agents";
-	out[n++].text = arena_printf(report->arena, "%s; %" PRIu64 " SVIDs for workloads, %" PRIu64 " for themselves",
-				     describe_pause(report, true), sum->workload_svids, sum->renewals);
-	if (sum->expired_agents > 0)
-		out[n - 1].text = arena_printf(report->arena, "%" PRIu64 " expired; test agents: %s",
-					       sum->expired_agents, out[n - 1].text);
+	out[n++] = (struct drill_answer){ "Agents", describe_agents(report) };
 	out[n++] = (struct drill_answer){ "Writes meanwhile", describe_writes(report) };
 	out[n++] = (struct drill_answer){
 		"Recovery", arena_printf(report->arena, "all members were up after %" PRId64 " ms", recovered_ms)

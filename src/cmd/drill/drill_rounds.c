@@ -18,6 +18,7 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { SETTLE_MS = 300, ROUND_MS = 30 * 1000, VOTER_MS = 15 * 1000 };
 enum { OVERDUE_MS = 1000 }; /* after so long, a wait looks for outages, and Ctrl-C need not let the round finish */
@@ -283,6 +284,19 @@ void drill_begin_round(struct drill *drill, struct drill_round *round)
 	round->begin_ms = drill_now_ms(drill);
 }
 
+void drill_note_pauses(struct drill *drill, const struct drill_load_result *load, const char *excused)
+{
+	for (size_t i = 0; i < drill->n; i++) {
+		struct drill_node *node = drill_node_named(&drill->report, drill->targets[i].name);
+
+		if (node == NULL || (excused != NULL && strcmp(node->name, excused) == 0))
+			continue;
+		node->is_measured = true;
+		node->signing_pause_ms = MAX(node->signing_pause_ms, load->signing_pause_ms[i]);
+		node->agent_pause_ms = MAX(node->agent_pause_ms, load->agent_pause_ms[i]);
+	}
+}
+
 static void end_election(struct drill *drill, struct drill_round *round)
 {
 	round->to = drill->leader;
@@ -371,6 +385,10 @@ enum code drill_run_round(struct drill *drill, struct err *err)
 	TRY(rc);
 	if (report->kind == DRILL_NO_QUORUM && round->stalled_ms < round->healed_ms - round->begin_ms)
 		round->stalled_ms = round->healed_ms + round->recovered_ms - round->begin_ms; /* the writes gave up */
+	if (!drill_kind_isolates(report->kind)) {
+		drill_load_result(drill->load, &report->load);
+		drill_note_pauses(drill, &report->load, drill->local);
+	}
 	report->n++;
 	if (drill_needs_local_server(drill)) {
 		TRY(report->kind == DRILL_REPLACE ? drill_give_vote_back(drill, round, err)

@@ -2,9 +2,11 @@
 /* The end of a failover drill: checks that every target has every acknowledged write, and deletes the test data. */
 #include "cmd/drill/drill_inside.h"
 
+#include "base/clock.h"
 #include "base/string_list.h"
 #include "cli/listing.h"
 #include "cli/terminal.h"
+#include "store/entry_set.h"
 
 #include "agent.pb-c.h"
 #include "entry.pb-c.h"
@@ -117,6 +119,12 @@ static void compare(struct drill *drill, struct found *found)
 	}
 	drill->report.n_unchecked = n_unchecked;
 	drill->report.unchecked = strings_join(drill->arena, unchecked, n_unchecked, ", ");
+	if (drill->report.missing > 0 && clock_wall_ms() >= drill->expiry_ms) { /* this process was suspended */
+		drill->report.missing = 0;
+		drill->report.n_unchecked = drill->n;
+		drill->report.unchecked = "all nodes, because the test entries have expired";
+	}
+	drill->report.n_checked = drill->n - drill->report.n_unchecked;
 }
 
 static enum code delete_entries(struct drill *drill, const struct found *found, struct err *err)
@@ -140,6 +148,12 @@ static enum code delete_entries(struct drill *drill, const struct found *found, 
 	return CODE_OK;
 }
 
+static void warn_of_leftovers(const char *what, const struct err *err)
+{
+	terminal_say("Warning: could not delete %s: %s; the cluster deletes a drill's objects when they expire", what,
+		     printable(err->text));
+}
+
 static void delete_entry_of(struct drill *drill, const struct probe_agent *agent)
 {
 	const char *id = probe_agent_entry(agent);
@@ -147,8 +161,7 @@ static void delete_entry_of(struct drill *drill, const struct probe_agent *agent
 
 	if (id[0] != '\0' &&
 	    delete_entries(drill, &(struct found){ .ids = &id, .n_ids = 1, .has_ids = true }, &err) != CODE_OK)
-		terminal_say("Warning: could not delete a test entry: %s; run `" NAME " entry delete -entryID %s`",
-			     printable(err.text), printable(id));
+		warn_of_leftovers("a test entry", &err);
 }
 
 void drill_delete_agents(struct drill *drill)
@@ -159,6 +172,7 @@ void drill_delete_agents(struct drill *drill)
 		struct probe_agent *agent = drill->targets[i].agent;
 		Pb__SPIFFEID id = PB__SPIFFEID__INIT;
 		Pb__DeleteAgentRequest request = PB__DELETE_AGENT_REQUEST__INIT;
+		enum code rc;
 
 		if (agent == NULL)
 			continue;
@@ -166,7 +180,10 @@ void drill_delete_agents(struct drill *drill)
 		id.trust_domain = drill->report.td;
 		id.path = probe_agent_path(agent);
 		request.id = &id;
-		if (drill_call_any(drill, RPC(DeleteAgent, &request, NULL), &err) != CODE_OK)
+		rc = drill_call_any(drill, RPC(DeleteAgent, &request, NULL), &err);
+		if (rc != CODE_OK && agent_is_for_drill(id.path))
+			warn_of_leftovers("a test agent", &err);
+		else if (rc != CODE_OK) /* it has joined at a member of the previous release */
 			terminal_say("Warning: could not delete a test agent: %s; "
 				     "run `" NAME " agent evict -spiffeID spiffe://%s%s`",
 				     printable(err.text), drill->report.td, id.path);
@@ -184,11 +201,8 @@ void drill_verify_and_delete_entries(struct drill *drill)
 	for (size_t w = 0; w < drill->n; w++)
 		found.there[w] = xcalloc(found.n, 1);
 	compare(drill, &found);
-	/* A test entry that remains matches no workload, so a failure is only a warning. */
 	if (delete_entries(drill, &found, &err) != CODE_OK)
-		terminal_say("Warning: could not delete all test entries: %s; "
-			     "list them with `" NAME " entry show -parentID spiffe://%s/drill/%s`, and delete them",
-			     printable(err.text), drill->report.td, drill->run);
+		warn_of_leftovers("all test entries", &err);
 	for (size_t w = 0; w < drill->n; w++)
 		free(found.there[w]);
 	free(found.ids);

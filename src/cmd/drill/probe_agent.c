@@ -3,9 +3,12 @@
 
 #include "base/clock.h"
 #include "base/id.h"
+#include "base/string_list.h"
 #include "ca/key.h"
 #include "cmd/admin/csr.h"
 #include "config/config.h"
+#include "proto/pb.h"
+#include "store/entry_set.h"
 
 #include "agent.pb-c.h"
 #include "bundle.pb-c.h"
@@ -37,7 +40,7 @@ struct probe_agent {
 	struct span *chain;
 	size_t n_chain;
 	EVP_PKEY *key;
-	int64_t renew_at_s;
+	int64_t joined_s, renew_at_s;
 	char entry_id[64];
 };
 
@@ -176,6 +179,7 @@ enum code probe_agent_join(struct client *admin, const char *address, const char
 	TRY(learn_bundle(agent, admin, err));
 	request.ttl = TOKEN_TTL_S;
 	TRY(client_rpc(admin, RPC(CreateJoinToken, &request, &token), arena, err));
+	agent->joined_s = token->expires_at - TOKEN_TTL_S;
 	for (int i = 0; i < ATTEMPTS; i++) {
 		rc = attest(agent, token->value, err);
 		if (rc != CODE_RESOURCE_EXHAUSTED && rc != CODE_UNAVAILABLE)
@@ -223,27 +227,51 @@ bool probe_agent_is_due(const struct probe_agent *agent)
 	return clock_wall_s() >= agent->renew_at_s;
 }
 
-enum code probe_agent_add_entry(struct probe_agent *agent, struct client *admin, const char *path, struct err *err)
+int64_t probe_agent_joined_s(const struct probe_agent *agent)
 {
-	Pb__SPIFFEID id = PB__SPIFFEID__INIT, parent = PB__SPIFFEID__INIT;
+	return agent->joined_s;
+}
+
+static Pb__SPIFFEID *new_id(const char *td, const char *path, struct arena *arena)
+{
+	Pb__SPIFFEID *id = pb_new(&pb__spiffeid__descriptor, arena);
+
+	id->trust_domain = td;
+	id->path = path;
+	return id;
+}
+
+Pb__Entry *probe_entry(const struct probe_entries *entries, const char *parent_path, const char *name,
+		       struct arena *arena)
+{
+	Pb__Selector *selector = pb_new(&pb__selector__descriptor, arena);
+	Pb__Entry *entry = pb_new(&pb__entry__descriptor, arena);
+
+	selector->type = "drill";
+	selector->value = "probe";
+	entry->id =
+		arena_printf(arena, DRILL_ENTRY_PREFIX "%s.%s", entries->run, string_replace(arena, name, "/", "."));
+	entry->spiffe_id = new_id(entries->td, arena_printf(arena, "/drill/%s/%s", entries->run, name), arena);
+	entry->parent_id = new_id(entries->td, parent_path, arena);
+	entry->expires_at = entries->expires_at_s;
+	ARENA_PUSH(arena, entry->selectors, entry->n_selectors, selector);
+	return entry;
+}
+
+enum code probe_agent_add_entry(struct probe_agent *agent, struct client *admin, const struct probe_entries *entries,
+				const char *name, struct err *err)
+{
 	Pb__BatchCreateEntryRequest request = PB__BATCH_CREATE_ENTRY_REQUEST__INIT;
-	Pb__Selector selector = PB__SELECTOR__INIT;
 	const Pb__BatchCreateEntryResponse *reply;
 	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Entry entry = PB__ENTRY__INIT;
 
-	id.trust_domain = parent.trust_domain = agent->td;
-	id.path = path;
-	parent.path = agent->path;
-	selector.type = "drill";
-	selector.value = "probe";
-	entry.spiffe_id = &id;
-	entry.parent_id = &parent;
-	ARENA_PUSH(arena, entry.selectors, entry.n_selectors, &selector);
-	ARENA_PUSH(arena, request.entries, request.n_entries, &entry);
+	ARENA_PUSH(arena, request.entries, request.n_entries, probe_entry(entries, agent->path, name, arena));
 	TRY(client_rpc(admin, RPC(BatchCreateEntry, &request, &reply), arena, err));
-	if (reply->n_results != 1 || reply->results[0]->entry == NULL)
-		return err_set(err, CODE_FAILED_PRECONDITION, "the cluster rejects the test agent's entry");
+	if (reply->n_results != 1 || reply->results[0]->status == NULL)
+		return err_set(err, CODE_INTERNAL, "the server's response contains no result");
+	if (reply->results[0]->entry == NULL)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the cluster rejects the test agent's entry: %s",
+			       reply->results[0]->status->message);
 	snprintf(agent->entry_id, sizeof agent->entry_id, "%s", reply->results[0]->entry->id);
 	return CODE_OK;
 }

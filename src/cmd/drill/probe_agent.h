@@ -4,6 +4,8 @@
 
 #include "cli/client.h"
 
+#include "types.pb-c.h"
+
 /* An agent of our own, for drills and loads. It attests by a join token and renews its X509-SVID as a stock agent does: at the API address of
  * one node, over TLS, with the SVID that it has. One thread at a time. */
 struct probe_agent;
@@ -12,8 +14,20 @@ struct probe_agent;
 enum code probe_agent_join(struct client *admin, const char *address, const char *td, struct probe_agent **out, struct err *err);
 /* One renewal. *answered: not OK is the node's word; else there was no connection, or it was lost. */
 enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct err *err);
-/* Creates an entry for the agent. Its creator deletes it by probe_agent_entry, which is "" without one. */
-enum code probe_agent_add_entry(struct probe_agent *agent, struct client *admin, const char *path, struct err *err);
+/* The server's clock when the agent joined. */
+int64_t probe_agent_joined_s(const struct probe_agent *agent);
+
+/* The test entries of one drill. */
+struct probe_entries {
+	const char *td, *run;
+	int64_t expires_at_s;
+};
+/* The entry /drill/RUN/NAME, for which entry_is_for_drill holds. */
+Pb__Entry *probe_entry(const struct probe_entries *entries, const char *parent_path, const char *name,
+		       struct arena *arena);
+/* Creates the entry `name` for the agent. Its creator deletes it by probe_agent_entry, which is "" without one. */
+enum code probe_agent_add_entry(struct probe_agent *agent, struct client *admin, const struct probe_entries *entries,
+				const char *name, struct err *err);
 const char *probe_agent_entry(const struct probe_agent *agent);
 /* Gets an X509-SVID for that entry, as for a workload. *answered: as above. */
 enum code probe_agent_sign(struct probe_agent *agent, bool *answered, struct err *err);

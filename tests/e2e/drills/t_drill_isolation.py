@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`drill failover -kind isolate` and `-kind no-quorum`."""
+import json
 import pathlib
 import re
 import signal
@@ -54,6 +55,7 @@ def no_quorum(w):
     same("the exit status: " + drill.log(), drill.exit_code(60), 0)
     answers = "continued at every tested node", "all were refused as unavailable", "could have signed for another"
     has("the text", drill.log(), "Result           : passed", "n3 was isolated for 15000 ms", *answers)
+    has("the text", drill.log(), "writes need a quorum, and stopped for", "their own renewal was not tested")
     has("the page", pathlib.Path(page).read_text(), "Cut off by the drill", *answers)
     has("the audit log", re.search(".*action=begin.*", "".join(n.log() for n in c.nodes))[0], "laptop", "ends_at=")
     check_clean(c.nodes[0])
@@ -73,10 +75,23 @@ def isolate(w):
     result = result_of(drill)
     (only,), meanwhile = result["rounds"], result["isolation"]
     check(only["from"] == name != only["to"] and meanwhile["writes"] > 0 < meanwhile["workload_svids"], result)
+    same("what was not tested", [c["name"] for c in result["criteria"] if not c["tested"]],
+         ["renewals_refused", "expired_agents"])
     await_healed(c.nodes)
     same("the roles", roles(leader), before)
     check(not any("Autopilot is reassigning" in node.log() for node in c.nodes), "the autopilot has acted")
     check_clean(leader)
+
+
+@test("drill-isolate-outage", limit=240, slow=True)
+def isolate_outage(w):
+    """A write waits at the isolated leader until that gives up. That node is not meant to serve."""
+    c, page = await_ready(Cluster(w, log="INFO")), w.dir + "/drill.html"
+    result = json.loads(failover(c.nodes, "isolate", *SHORT, "-output", "json", "-report", page)[0])
+    waits = re.findall(r"slowest write (\d+) (m?s)", pathlib.Path(page).read_text())
+    slowest_ms = max(int(n) * (1 if unit == "ms" else 1000) for n, unit in waits)
+    check(result["stalled_ms"]["max"] < slowest_ms - 500, "%s, slowest write %d ms" % (result, slowest_ms))
+    check(result["longest_outage"].get("node") != result["rounds"][0]["from"], str(result))
 
 
 @test("drill-isolation-ends", limit=300, slow=True)

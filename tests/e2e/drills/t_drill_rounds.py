@@ -2,7 +2,6 @@
 """A failover drill makes every voter lead, states its verdict, and says what it did not cover."""
 import json
 import os
-import re
 import signal
 
 from autopilot import autopilot, join
@@ -118,7 +117,7 @@ def voter_fails(w):
 
 @test("drill-quorum-lost", limit=240, slow=True)
 def quorum_lost(w):
-    """The result names the lost voters and blames no other. The warnings say how to delete the test data."""
+    """The result names the lost voters and blames no other. Its outage includes the round that failed."""
     cluster = three_voters(w)
     survivor, *lost = cluster.nodes
     term = survivor.status()["term"]
@@ -136,13 +135,8 @@ def quorum_lost(w):
     has("the reason", result["ended"], "lost its quorum (unreachable voters: n2, n3)")
     same("the blamed voter and the outages", (result.get("failed_voter"), unreachable(result)), (None, ["n2", "n3"]))
     check(result["given_up"] == 0 or result["stalled_ms"]["max"] >= 1000, "the outage is no stall: %s" % result)
-
-    for node in lost:
-        node.spawn()
-    until("a leader", lambda: survivor.status()["leader"], 60)
-    commands = [text.split() for text in re.findall(r"`trefoil ((?:entry|agent) .*?)`", drill.log())]
-    same("remedies", [words[1] for words in commands], ["show", "evict", "evict", "evict"])
-    has("the test entries", survivor.cli(*commands[0]), "drill:probe")
+    check(result["longest_outage"]["ms"] >= max(result["stalled_ms"]["max"], 1000), str(result))
+    has("the warnings", drill.log(), "the cluster deletes a drill's objects when they expire")
 
 
 @test("drill-replace-only-ca", limit=240, slow=True)
