@@ -17,7 +17,9 @@
 #include "api/svc_sync.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/job.h"
 #include "base/rand.h"
+#include "base/reason.h"
 #include "monitor/monitor.h"
 #include "server/admin_ids.h"
 #include "store/read_cache.h"
@@ -368,6 +370,8 @@ static void on_closed(struct grpc_conn *grpc, const struct err *why)
 	if (why->code != CODE_OK)
 		log_debug("Connection closed", KV("subsystem_name", "endpoints"),
 			  KV("caller_addr", conn->shared.caller.local ? NULL : conn->address), KV("error", why->text));
+	if (why->reason == REASON_PROXY_HEADER)
+		job_report(PROBLEM_PROXY_HEADER, "the API port", CODE_UNAVAILABLE, conn->ip);
 	unlist(conn);
 	conn_contact_close(&conn->contact);
 	count_agent(conn, -1);

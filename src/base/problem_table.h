@@ -186,6 +186,13 @@ PROBLEM(POD_CERTIFICATES, "pod_certificates", SEVERITY_WARNING, "health",
 	.remedy = "Remove the cause; the servers keep retrying. docs/kubernetes/pod-certificates.md has the "
 	          "requirements and permissions.")
 
+/* Anybody can send the header, so this never alerts. */
+PROBLEM(PROXY_HEADER, "proxy_header", SEVERITY_ADVICE, "health",
+	.job = JOB_EVENT,
+	.summary = "an untrusted address sent a PROXY header to",
+	.remedy = "Only if that address is your load balancer, add it to server.proxy_protocol_trusted_cidrs. This "
+	          "notice clears after 10 minutes.")
+
 PROBLEM(BACKUP_MISSING, "backup_missing", SEVERITY_WARNING, "health",
 	.job = JOB_EVENT,
 	.summary = "the newest file is missing or damaged in backup",

@@ -23,6 +23,9 @@ enum {
 	REASON_CALLER_QUOTA,     /* a caller of the agent uses more than its share */
 	REASON_WRONG_PROTOCOL,   /* the TLS server does not speak our application protocol */
 	REASON_NO_HANDSHAKE,     /* the server accepted the connection, and did not answer in time */
+	REASON_HANDSHAKE,        /* the server accepted the connection, and the TLS handshake failed otherwise */
+	REASON_OTHER_SERVER,     /* the TLS server's certificate is no SVID */
+	REASON_PROXY_HEADER,     /* a TLS client began with a header of the PROXY protocol */
 	REASON_LOGIN_UNCHECKED,  /* the server has answered that it cannot check a login now */
 	REASON_NO_BUNDLE,        /* for the trust domain of a JWT */
 	REASON_FILE_ACCESS,      /* a file cannot be read or written */
@@ -54,6 +57,13 @@ enum {
 static inline int reason_shared(long reason)
 {
 	return reason < 0 && reason >= REASON_UNREACHABLE ? (int)reason : 0;
+}
+
+/* Something has accepted the TCP connection, so advice about firewalls would be wrong. */
+static inline bool reason_is_after_dial(int reason)
+{
+	return reason == REASON_UNVERIFIED || reason == REASON_REJECTED || reason == REASON_WRONG_PROTOCOL ||
+	       reason == REASON_HANDSHAKE || reason == REASON_OTHER_SERVER || reason == REASON_RETIRED;
 }
 
 static inline void err_reason(struct err *err, int reason)

@@ -90,8 +90,10 @@ enum code svid_verify(const struct svid_trust *trust, X509 *leaf, STACK_OF(X509)
 	const char *hint = trust->id_hint;
 	struct spiffe_id id;
 
-	if (leaf_id(leaf, arena, &id, err) != CODE_OK)
+	if (leaf_id(leaf, arena, &id, err) != CODE_OK) {
+		err_reason(err, REASON_OTHER_SERVER);
 		return err_wrap(err, CODE_PERMISSION_DENIED, "x509svid: could not get leaf SPIFFE ID");
+	}
 	if (leaf_check(leaf, err) != CODE_OK)
 		return err_wrap(err, CODE_PERMISSION_DENIED, "x509svid");
 	if (trust->id != NULL && strcmp(id.text, trust->id) != 0)

@@ -527,7 +527,7 @@ static enum code attempt(struct reach *reach, struct client **client, struct rea
 
 /* Of the failed attempts of a call, the one that got furthest explains the most. */
 struct failures {
-	enum progress { NOT_CONNECTED, LOGIN_UNCHECKED, REFUSED, NOT_ANSWERED, ANSWERED } progress;
+	enum progress { NOT_CONNECTED, NO_HANDSHAKE, LOGIN_UNCHECKED, REFUSED, NOT_ANSWERED, ANSWERED } progress;
 	struct err best;
 	bool any_was_lost, best_was_lost;
 };
@@ -537,6 +537,8 @@ static void note_failure(struct failures *failures, const struct client *client,
 	enum progress progress = rc == CODE_PERMISSION_DENIED ? REFUSED : NOT_CONNECTED;
 	bool was_lost = client != NULL && reach_was_lost(client);
 
+	if (progress == NOT_CONNECTED && (err->reason == REASON_HANDSHAKE || err->reason == REASON_OTHER_SERVER))
+		progress = NO_HANDSHAKE;
 	if (err->reason == REASON_LOGIN_UNCHECKED)
 		progress = LOGIN_UNCHECKED;
 	if (err->reason == REASON_RETIRED)

@@ -23,6 +23,7 @@
 #include "net/dialing.h"
 #include "net/lookup.h"
 #include "net/place.h"
+#include "net/proxy.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -221,6 +222,37 @@ static void on_ready(void *ctx)
 	condition_wake(&((struct channel *)ctx)->changed);
 }
 
+/* The advice depends on how far the handshake got. */
+static void explain_handshake(struct err *err)
+{
+	const char *advice = NULL;
+
+	if (err->reason == REASON_WRONG_PROTOCOL)
+		advice = "this looks like the peer port, so use the API port (8081 by default); if a proxy terminates "
+			 "TLS there, make it pass TLS through";
+	else if (err->reason == REASON_OTHER_SERVER)
+		advice = "another server answers at this address; if a proxy terminates TLS there, make it pass TLS "
+			 "through";
+	else if (err->reason == 0 && err->code == CODE_UNAVAILABLE)
+		advice = "the port is open; if a load balancer sends the PROXY header, the servers need its address in "
+			 "proxy_protocol_trusted_cidrs";
+	err->reason = err->reason ?: REASON_HANDSHAKE;
+	if (advice != NULL)
+		err_because(err, err->code, err->reason, "%s; %s", err->text, advice);
+}
+
+/* SPIRE's agent would use the proxy. */
+static void explain_dial(struct channel *channel, const char *target)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err *err = &channel->error;
+
+	if (channel->options.unix_path == NULL && proxy_for(&(struct url){ "https", .host = target }, arena) != NULL)
+		err_because(err, err->code, err->reason, "%s; HTTPS_PROXY is set, but this connection must be direct",
+			    err->text);
+	connection_error(channel, DIAL_FAILED);
+}
+
 static void on_closed(void *ctx, struct transport *transport, const struct err *why)
 {
 	struct channel *channel = ctx;
@@ -229,10 +261,8 @@ static void on_closed(void *ctx, struct transport *transport, const struct err *
 	list_remove(&transport->link);
 	if (connecting || transport == channel->current) {
 		channel->error = *why;
-		if (why->reason == REASON_WRONG_PROTOCOL)
-			err_because(&channel->error, why->code, why->reason,
-				    "%s; this looks like the peer port, so use the API port (8081 by default)",
-				    why->text);
+		if (transport->state == TRANSPORT_HANDSHAKE && channel->tls != NULL && !transport->closing)
+			explain_handshake(&channel->error);
 		connection_error(channel, transport->state == TRANSPORT_HANDSHAKE
 						  ? "transport: authentication handshake failed"
 					  : connecting ? "error reading server preface"
@@ -364,7 +394,7 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 		rc = dial(channel, endpoint->address, dial_ms, &fd);
 	}
 	if (rc != CODE_OK)
-		connection_error(channel, DIAL_FAILED);
+		explain_dial(channel, endpoint->target);
 	else if (task_cancelled())
 		close(fd);
 	else
@@ -392,7 +422,17 @@ static bool may_balance_past_fence(const struct channel *channel)
 	       !task_cancelled();
 }
 
-static void connect_any(struct channel *channel, struct tier *tier, bool quickly, struct err *unverified)
+/* Of several failures, the one that got furthest explains the most. */
+static int progress_of(const struct err *err)
+{
+	if (err->reason == REASON_UNVERIFIED)
+		return 3;
+	if (err->reason == REASON_REJECTED || err->reason == REASON_RETIRED)
+		return 2;
+	return err->reason == REASON_HANDSHAKE || err->reason == REASON_OTHER_SERVER;
+}
+
+static void connect_any(struct channel *channel, struct tier *tier, bool quickly, struct err *furthest)
 {
 	for (size_t i = 0; i < tier->n && channel->current == NULL && !task_cancelled(); i++) {
 		struct endpoint *endpoint = &tier->endpoints[(channel->first + i) % tier->n];
@@ -409,9 +449,8 @@ static void connect_any(struct channel *channel, struct tier *tier, bool quickly
 		if (channel->current != NULL)
 			channel->first += (unsigned)i;
 		else if (channel->error.reason == REASON_UNVERIFIED ||
-			 ((channel->error.reason == REASON_REJECTED || channel->error.reason == REASON_RETIRED) &&
-			  unverified->code == CODE_OK))
-			*unverified = channel->error;
+			 progress_of(&channel->error) > progress_of(furthest))
+			*furthest = channel->error;
 	}
 }
 
@@ -467,7 +506,7 @@ static void run_connector(void *arg)
 				  channel->options.n_addresses - channel->n_preferred } };
 	bool tries_quickly = channel->options.connect_timeout_ms == 0 && !channel->connects_slowly &&
 			     channel->handshake_ms <= HANDSHAKE_AMONG_MANY_MS;
-	struct err unverified = { 0 };
+	struct err furthest = { 0 };
 
 	err_set(&channel->error, CODE_UNAVAILABLE, "grpc: the client connection is closing"); /* if cancelled */
 	if (channel->options.unix_path != NULL)
@@ -482,11 +521,11 @@ static void run_connector(void *arg)
 				tiers[i].endpoints += rand_u64() % tiers[i].n;
 				tiers[i].n = 1;
 			}
-			connect_any(channel, &tiers[i], quickly, &unverified);
+			connect_any(channel, &tiers[i], quickly, &furthest);
 		}
 	}
-	if (unverified.code != CODE_OK) /* this explains more than a refused connection to the next endpoint */
-		channel->error = unverified;
+	if (furthest.code != CODE_OK)
+		channel->error = furthest;
 	channel->connector = NULL;
 	if (channel->freed)
 		release(channel);

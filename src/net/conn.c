@@ -14,7 +14,9 @@
 
 #include "base/arena.h"
 #include "base/list.h"
+#include "base/reason.h"
 #include "net/conn_limit.h"
+#include "net/proxy_protocol.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -414,8 +416,8 @@ static void refuse(struct conn *conn, const struct err *why)
 
 /* --- in --- */
 
-/* True once the handshake is done. */
-static bool shake(struct conn *conn)
+/* True once the handshake is done. `input` has just arrived. */
+static bool shake(struct conn *conn, struct span input)
 {
 	struct err *err = &conn->pool->err;
 	enum tls_result result = tls_handshake(conn->tls, err);
@@ -429,6 +431,10 @@ static bool shake(struct conn *conn)
 	if (result == TLS_FAILED || result == TLS_END) {
 		if (result == TLS_END)
 			err_set(err, CODE_UNAVAILABLE, "TLS handshake failed: the client closed the connection");
+		if (!conn->is_client && proxy_protocol_length(input) > 0) {
+			proxy_protocol_warn(conn->fd);
+			err_reason(err, REASON_PROXY_HEADER);
+		}
 		refuse(conn, err);
 		return false;
 	}
@@ -447,7 +453,7 @@ static void take_tls(struct conn *conn, const uint8_t *data, size_t len)
 	struct err *err = &pool->err;
 
 	tls_input(conn->tls, data, len);
-	if (conn->state == SHAKING && !shake(conn))
+	if (conn->state == SHAKING && !shake(conn, (struct span){ data, len }))
 		return;
 	for (;;) {
 		size_t n = 0;

@@ -6,6 +6,7 @@
 #include "base/arena.h"
 #include "base/clock.h"
 #include "net/conn_limit.h"
+#include "net/proxy_protocol.h"
 
 #include <assert.h>
 #include <ctype.h>
@@ -35,6 +36,7 @@ struct http_connection {
 	bool last, begun; /* no request is read any more; a head has begun and its time runs */
 	bool is_paused;   /* its time slice is used up, and the timer continues it */
 	bool is_head;     /* the current request's method is HEAD */
+	bool is_past_proxy_header;
 	struct http_deferred *deferred; /* the current request's answer has not been sent */
 };
 
@@ -268,11 +270,27 @@ static bool send_deferred(struct http_connection *c)
 	return true;
 }
 
+/* Returns false if more bytes must arrive first. */
+static bool pass_proxy_header(struct http_connection *c)
+{
+	ssize_t len = proxy_protocol_length(buf_span(&c->in));
+
+	if (len > 0 && c->server->options.skips_proxy_header)
+		buf_consume(&c->in, (size_t)len);
+	else if (len > 0)
+		proxy_protocol_warn(conn_fd(c->conn));
+	c->is_past_proxy_header = len >= 0;
+	return c->is_past_proxy_header;
+}
+
 /* Answers the next buffered request. Returns false if no complete request has arrived. */
 static bool next_request(struct http_connection *c)
 {
-	size_t len = http_head_length((struct span){ c->in.data, c->in.len < HEAD_MAX ? c->in.len : HEAD_MAX });
+	size_t len;
 
+	if (!c->is_past_proxy_header && !pass_proxy_header(c))
+		return false;
+	len = http_head_length((struct span){ c->in.data, c->in.len < HEAD_MAX ? c->in.len : HEAD_MAX });
 	if ((len == 0 && c->in.len < HEAD_MAX) || c->in.len < c->awaited)
 		return false;
 	c->awaited = 0;

@@ -58,6 +58,7 @@ struct http_options {
 	/* TLS: the client has agreed to the context's protocol, which is not HTTP/1.1: the connection is the callee's
 	 * from here on (conn_hand_over). NULL: it is HTTP/1.1 all the same. */
 	void (*other)(void *ctx, struct conn_pool *pool, struct conn *conn, const struct ip_port *from);
+	bool skips_proxy_header; /* of any sender, so `from` stays the sender's address */
 	size_t body_max; /* of a POST, at most 32 KiB; 0: no body is read */
 };
 

@@ -4,16 +4,19 @@
 #include "net/proxy_protocol.h"
 
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/task.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 
-enum { V1_MAX = 107, V2_HEAD = 16, V2_MAX = 4096, PAUSE_MAX_MS = 64 };
+enum { V1_MAX = 107, V2_HEAD = 16, V2_MAX = 4096, PAUSE_MAX_MS = 64, WARN_AGAIN_MS = 60 * 1000 };
 
 static const uint8_t v1_begin[] = "PROXY ";
 static const uint8_t v2_begin[] = { '\r', '\n', '\r', '\n', 0, '\r', '\n', 'Q', 'U', 'I', 'T', '\n' };
@@ -131,4 +134,44 @@ enum code proxy_protocol_read(int fd, int64_t deadline_ms, struct ip_port *from,
 			return read_v2(&r, from, err);
 	} while (memcmp(begin, v1_begin, got < sizeof v1_begin - 1 ? got : sizeof v1_begin - 1) == 0 || memcmp(begin, v2_begin, got) == 0);
 	return CODE_OK;
+}
+
+ssize_t proxy_protocol_length(struct span bytes)
+{
+	const uint8_t *end;
+
+	if (bytes.len == 0)
+		return -1;
+	if (memcmp(bytes.data, v2_begin, MIN(bytes.len, sizeof v2_begin)) == 0) {
+		size_t len = bytes.len < V2_HEAD ? 0 : number(bytes.data + 14);
+
+		return len > V2_MAX ? 0 : bytes.len < V2_HEAD + len ? -1 : (ssize_t)(V2_HEAD + len);
+	}
+	if (memcmp(bytes.data, v1_begin, MIN(bytes.len, sizeof v1_begin - 1)) != 0)
+		return 0;
+	end = memmem(bytes.data, MIN(bytes.len, V1_MAX), "\r\n", 2);
+	return end != NULL ? end + 2 - bytes.data : bytes.len < V1_MAX ? -1 : 0;
+}
+
+void proxy_protocol_warn(int fd)
+{
+	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+	static int64_t logged_ms;
+	char sender[IP_PORT_TEXT], listener[IP_PORT_TEXT];
+	struct ip_port here, there;
+	bool is_due;
+
+	pthread_mutex_lock(&lock);
+	is_due = log_is_due(&logged_ms, WARN_AGAIN_MS);
+	pthread_mutex_unlock(&lock);
+	if (!is_due)
+		return;
+	ip_port_here(fd, &here);
+	ip_port_there(fd, &there);
+	ip_port_text(&here, listener);
+	ip_port_ip(&there, sender);
+	log_warn("Refused a connection that began with a PROXY header", KV("subsystem_name", "endpoints"),
+		 KV("sender", sender), KV("listener", listener),
+		 KV("remedy", "if the sender is your load balancer, add it to proxy_protocol_trusted_cidrs for the API "
+			      "port, or turn its header off for any other port"));
 }

@@ -94,13 +94,16 @@ static const char *address_list(const struct enrollment *e)
 
 /* --- verifying the servers --- */
 
-static enum code await_verified_server(const struct enrollment *e, struct err *err)
+/* *reason is that of the last attempt. */
+static enum code await_verified_server(const struct enrollment *e, int *reason, struct err *err)
 {
 	WAITER(waiter, "a server", e->timeout_ms);
 	struct err why = { 0 };
 
 	while (agent_verify_servers(&e->config, &e->token, within_timeout(e, ATTEMPT_MS), &why) != CODE_OK) {
-		if (agent_error_is_final(&why))
+		*reason = why.reason;
+		if (agent_error_is_final(&why) || (why.reason == REASON_OTHER_SERVER &&
+						   waiter_elapsed_ms(&waiter) >= within_timeout(e, UNVERIFIED_MS)))
 			return err_set(err, why.code, "%s", printable(why.text));
 		if (why.reason == REASON_UNVERIFIED && waiter_elapsed_ms(&waiter) >= within_timeout(e, UNVERIFIED_MS))
 			return err_set(err, CODE_FAILED_PRECONDITION,
@@ -114,11 +117,14 @@ static enum code await_verified_server(const struct enrollment *e, struct err *e
 
 static enum code verify_servers(const struct enrollment *e, struct err *err)
 {
-	enum code rc = await_verified_server(e, err);
+	int reason = 0;
+	enum code rc = await_verified_server(e, &reason, err);
 
 	if (rc == CODE_OK)
 		setup_say(&e->setup, "Verified a server of trust domain %s (addresses: %s)", e->token.trust_domain,
 			  address_list(e));
+	else if (rc == CODE_DEADLINE_EXCEEDED && reason_is_after_dial(reason))
+		err_set(err, rc, "%s; correct that, and " ENROLL_AGAIN, arena_strdup(e->setup.arena, err->text));
 	else if (rc == CODE_DEADLINE_EXCEEDED)
 		err_set(err, rc,
 			"%s; check that a server is running and that no firewall blocks %s, and " ENROLL_AGAIN

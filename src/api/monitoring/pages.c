@@ -232,7 +232,9 @@ static void serve_metrics(void *ctx, const struct http_request *request __attrib
 static enum code start_health(struct pages *pages, struct loop *loop, struct err *err)
 {
 	const struct config *config = pages->server->config;
-	const struct http_options options = { .share = SHARE_HEALTH, .handler = serve_health, .ctx = pages };
+	const struct http_options options = {
+		.share = SHARE_HEALTH, .handler = serve_health, .ctx = pages, .skips_proxy_header = true
+	};
 	OWN_BUF address = { 0 };
 
 	TRY(http_listen(loop, config->health_address, config->health_port, &options, &pages->health, err));

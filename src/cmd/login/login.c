@@ -5,6 +5,7 @@
 #include "base/host_name.h"
 #include "base/pem_text.h"
 #include "base/rand.h"
+#include "base/reason.h"
 #include "base/string_list.h"
 #include "base/token_text.h"
 #include "ca/key.h"
@@ -176,11 +177,13 @@ static enum code redeem(struct cli *cli, struct login *login, struct err *err)
 	if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED)
 		return err_set(
 			err, rc,
-			"cannot log in at %s: %s\nCheck that the servers are running, and that no firewall blocks "
-			"these ports. Run the same command again. If this machine reaches the servers at another "
-			"address, add -server HOST:PORT",
+			"cannot log in at %s: %s\n%sRun the same command again. If this machine reaches the servers at "
+			"another address, add -server HOST:PORT",
 			strings_join(cli->arena, login->context.addresses.items, login->context.addresses.n, ", "),
-			cli_reason(err));
+			cli_reason(err),
+			reason_is_after_dial(err->reason)
+				? ""
+				: "Check that the servers are running, and that no firewall blocks these ports. ");
 	return rc == CODE_OK ? rc : err_set(err, rc, "%s", cli_reason(err));
 }
 
