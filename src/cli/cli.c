@@ -334,9 +334,17 @@ bool cli_table(const struct cli *cli)
 
 enum code cli_print_json(const void *message, struct err *err)
 {
+	return cli_print_json_with(message, &(struct buf){ 0 }, err);
+}
+
+enum code cli_print_json_with(const void *message, struct buf *members, struct err *err)
+{
 	OWN_BUF out = { 0 };
 
-	print_json(&out, message);
+	if (members->len > 0)
+		print_json_with(&out, message, members);
+	else
+		print_json(&out, message);
 	buf_put(&out, '\n');
 	fwrite(out.data, 1, out.len, stdout);
 	return flush(err);

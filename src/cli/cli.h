@@ -216,6 +216,8 @@ enum code cli_confirm(struct cli *cli, const char *what, struct err *err); /* te
 bool cli_json(const struct cli *cli);                           /* -output json */
 bool cli_table(const struct cli *cli);                          /* -output table */
 enum code cli_print_json(const void *message, struct err *err); /* the message, a line on standard output */
+/* With further members from json_write. In a message of SPIRE's, they belong into one object named NAME. */
+enum code cli_print_json_with(const void *message, struct buf *members, struct err *err);
 
 /* A whole file, "-" is standard input (cli/input.h). */
 enum code cli_read_file(const char *path, struct arena *arena, struct span *out, struct err *err);

@@ -139,3 +139,10 @@ void print_json(struct buf *out, const ProtobufCMessage *message)
 {
 	put_message(out, NULL, message);
 }
+
+void print_json_with(struct buf *out, const ProtobufCMessage *message, struct buf *members)
+{
+	print_json(out, message);
+	out->len--; /* the closing brace */
+	json_write(out, J_FROM(members), J_END_OBJECT);
+}

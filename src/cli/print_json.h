@@ -10,5 +10,7 @@
  * nothing left out but messages that are not set, 64-bit numbers as strings, bytes as base64, enums by name; one line,
  * no newline. A bundle also gets SPIRE's field wit_authorities, which is always empty. */
 void print_json(struct buf *out, const ProtobufCMessage *message);
+/* The same with further members, which json_write has collected. */
+void print_json_with(struct buf *out, const ProtobufCMessage *message, struct buf *members);
 
 #endif

@@ -3,11 +3,10 @@
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "base/id.h"
-#include "base/json_writer.h"
 #include "cli/cli.h"
 #include "cli/listing.h"
 #include "cli/print.h"
-#include "cli/print_json.h"
+#include "cli/terminal.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/agent_contacts.h"
@@ -21,7 +20,6 @@
 #include "base/gotext.h"
 #include "store/codec.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -99,7 +97,8 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 	request.filter = &filter;
 	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
 	if (cli_json(cli))
-		return cli_print_json(all, err);
+		return flags_are_spires() ? cli_print_json(all, err)
+					  : print_agent_list_json(cli, all->agents, all->n_agents, err);
 	if (cli_table(cli))
 		return print_agent_table(cli, all->agents, all->n_agents, err);
 	if (all->n_agents == 0) {
@@ -162,19 +161,6 @@ static const Pb__AgentContacts *fetch_contacts(struct cli *cli, const char *id)
 	return agent_contacts_query(cli, &request, &contacts, &(struct err){ 0 }) == CODE_OK ? contacts : NULL;
 }
 
-/* Adds a member to the message's object. It is a string, like the other 64-bit numbers there. */
-static void print_agent_json(const Pb__Agent *agent, int64_t return_until_s)
-{
-	OWN_BUF text = { 0 };
-	char number[24];
-
-	snprintf(number, sizeof number, "%" PRId64, return_until_s);
-	print_json(&text, &agent->base);
-	text.len--; /* the closing brace */
-	json_write(&text, J_STR("can_return_until", number), J_END_OBJECT);
-	puts(buf_text(&text));
-}
-
 static void print_return(int64_t until_s)
 {
 	char time[GO_TIME_MAX];
@@ -189,6 +175,7 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	const Pb__AgentContacts *contacts;
 	const Pb__AgentContact *contact;
 	const Pb__AgentFacts *facts;
+	OWN_BUF members = { 0 };
 	Pb__Agent *agent;
 	const char *id;
 
@@ -196,12 +183,10 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	TRY(cli_call(cli, RPC(GetAgent, &request, &agent), err));
 	id = spiffe_id_text(request.id, cli->arena);
 	contacts = fetch_contacts(cli, id);
-	if (cli_json(cli) && (contacts == NULL || contacts->return_until_s == 0))
-		return cli_print_json(agent, err);
-	if (cli_json(cli)) {
-		print_agent_json(agent, contacts->return_until_s);
-		return CODE_OK;
-	}
+	if (cli_json(cli) && !flags_are_spires())
+		write_agent_facts(&members, agent, agent_name(cli, agent), contacts);
+	if (cli_json(cli))
+		return cli_print_json_with(agent, &members, err);
 	contact = agent_contacts_find(contacts, id);
 	facts = contact != NULL ? contact->facts : NULL;
 	if (facts != NULL)
@@ -242,11 +227,15 @@ static enum code run_ban(struct cli *cli, const void *options, struct err *err)
 static enum code run_evict(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__DeleteAgentRequest request = PB__DELETE_AGENT_REQUEST__INIT;
+	const char *remaining;
 	Pb__Empty *reply;
 
 	TRY(get_id(options, cli->arena, &request.id, err));
 	deletion_warn_agent(cli, spiffe_id_text(request.id, cli->arena));
+	remaining = deletion_remaining_entries(cli, request.id);
 	TRY(cli_call(cli, RPC(DeleteAgent, &request, &reply), err));
+	if (remaining != NULL)
+		terminal_say("Note: %s", printable(remaining));
 	return finish(cli, reply, "Agent evicted successfully", err);
 }
 

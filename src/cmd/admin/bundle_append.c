@@ -324,6 +324,7 @@ static enum code run(struct cli *cli, const void *arg, struct err *err)
 	struct trust trust = { .revocations = PB__REVOCATIONS__INIT };
 	struct ca_list added = { 0 };
 	OWN_CERTS certs = { 0 };
+	OWN_BUF members = { 0 };
 	size_t n;
 
 	if (options->path[0] == '\0')
@@ -336,8 +337,9 @@ static enum code run(struct cli *cli, const void *arg, struct err *err)
 		TRY(confirm(cli, options, &added, err));
 		TRY(append(cli, &added, &trust, err));
 	}
+	json_write(&members, J_OBJECT(NAME, J_NUM("added", added.n)));
 	if (cli_json(cli))
-		return cli_print_json(trust.bundle, err);
+		return cli_print_json_with(trust.bundle, &members, err);
 	n = trust.bundle->n_x509_authorities;
 	printf("%sThe trust bundle now has %zu %s.\n", added.n == 0 ? "The file has no new CA.\n" : "", n,
 	       cli_plural(n, "CA", "CAs"));

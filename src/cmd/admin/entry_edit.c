@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/admin/entry_edit.h"
 
+#include "cli/print_json.h"
 #include "cli/terminal.h"
 #include "cmd/agent_names.h"
 #include "cmd/changes/plan.h"
@@ -72,6 +73,15 @@ static enum code write_masked(struct cli *cli, Pb__Entry *wanted, Pb__EntryMask 
 	return CODE_OK;
 }
 
+static enum code print_edit_json(const Pb__Entry *entry, const Pb__Entry *before, struct err *err)
+{
+	OWN_BUF old = { 0 }, members = { 0 };
+
+	print_json(&old, &before->base);
+	json_write(&members, J_OBJECT(NAME, J_RAW("before", buf_text(&old))));
+	return cli_print_json_with(entry, &members, err);
+}
+
 enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values, Pb__EntryMask *mask, bool yes,
 		     struct err *err)
 {
@@ -99,7 +109,7 @@ enum code entry_edit(struct cli *cli, Pb__Entry **entry, const Pb__Entry *values
 	}
 	step.after = object_value(step.kind, *entry, cli->arena);
 	if (cli_json(cli))
-		TRY(cli_print_json(*entry, err));
+		TRY(print_edit_json(*entry, step.before->entry, err));
 	else
 		plan_print_step(stdout, &step, true);
 	write_check_report(&check, &write);

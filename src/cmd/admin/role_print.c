@@ -125,7 +125,7 @@ void role_print_caller(const struct cli *cli, const Pb__CallerRoles *caller)
 		for (size_t i = 0; i < caller->n_roles; i++)
 			json_write_object(&roles, J_RAW(NULL, role_json(caller->roles[i], cli->arena)));
 		print_object(stdout, J_STR("caller", caller->caller), J_STR("access", caller->access),
-			     J_ARRAY("roles", J_FROM(&roles)));
+			     J_STR("connection", reach_place(cli->reach)), J_ARRAY("roles", J_FROM(&roles)));
 		return;
 	}
 	printf("Caller           : %s\n", printable(caller->caller));

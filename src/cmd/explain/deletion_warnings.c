@@ -2,9 +2,13 @@
 #include "cmd/explain/deletion_warnings.h"
 
 #include "base/gotime.h"
+#include "base/string_list.h"
 #include "cli/terminal.h"
 #include "cmd/holders.h"
 #include "proto/holding_key.h"
+#include "store/entry_set.h"
+
+#include "entry.pb-c.h"
 
 #include <string.h>
 #include <sys/param.h>
@@ -78,4 +82,41 @@ void deletion_warn_agent(struct cli *cli, const char *agent_id)
 
 	request.agent_id = agent_id;
 	warn(cli, &request, false);
+}
+
+/* Adds the paths of the first entries of that parent. Returns the ID that a join token's alias gives it, or NULL. */
+static Pb__SPIFFEID *add_children(struct cli *cli, Pb__SPIFFEID *parent, struct strings *paths)
+{
+	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	const Pb__ListEntriesResponse *page;
+	Pb__SPIFFEID *alias = NULL;
+
+	filter.by_parent_id = parent;
+	request.filter = &filter;
+	request.page_size = NAMED_MAX + 2; /* with an alias, and one that shows that there are more */
+	if (cli_call(cli, RPC(ListEntries, &request, &page), &(struct err){ 0 }) != CODE_OK)
+		return NULL;
+	for (size_t i = 0; i < page->n_entries; i++)
+		if (entry_is_token_alias(page->entries[i]))
+			alias = page->entries[i]->spiffe_id;
+		else if (page->entries[i]->spiffe_id != NULL)
+			ARENA_PUSH(cli->arena, paths->items, paths->n, page->entries[i]->spiffe_id->path);
+	return alias;
+}
+
+const char *deletion_remaining_entries(struct cli *cli, Pb__SPIFFEID *agent)
+{
+	struct strings paths = { 0 };
+	Pb__SPIFFEID *alias = flags_are_spires() ? NULL : add_children(cli, agent, &paths);
+
+	if (alias != NULL)
+		add_children(cli, alias, &paths);
+	cli->lost = false; /* the calls were reads */
+	if (paths.n == 0)
+		return NULL;
+	return arena_printf(cli->arena, "these entries remain: %s%s. Delete them only if no agent has or will get %s",
+			    strings_join(cli->arena, paths.items, MIN(paths.n, NAMED_MAX), ", "),
+			    paths.n > NAMED_MAX ? " and more" : "",
+			    alias != NULL ? arena_printf(cli->arena, "the ID %s", alias->path) : "this ID");
 }

@@ -284,7 +284,8 @@ static void print_result(const struct addition *a, const Pb__Bundle *bundle, con
 	bool works = warn_of_doubts(a, bundle, state);
 
 	if (cli_json(a->cli)) {
-		print_object(stdout, J_STR("trust_domain", a->partner.td),
+		print_object(stdout, J_STR("trust_domain", a->partner.td), J_STR("url", a->partner.url),
+			     J_STR("profile", partner_profile(&a->partner)), J_BOOL("works", works),
 			     J_STR("fingerprint", partner_fingerprint(&a->partner, a->cli->arena)),
 			     J_NUM("x509_authorities", bundle->n_x509_authorities),
 			     J_NUM("jwt_authorities", bundle->n_jwt_authorities),

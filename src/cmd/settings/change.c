@@ -93,6 +93,8 @@ enum code change_run(struct cli *cli, const struct change_options *options, Pb__
 		     const char *next, struct err *err)
 {
 	Pb__SettingsChanged *changed;
+	OWN_BUF json = { 0 };
+	enum code rc;
 
 	request.dry_run = options->dry_run;
 	request.keep_endpoints = !options->yes;
@@ -103,17 +105,16 @@ enum code change_run(struct cli *cli, const struct change_options *options, Pb__
 		request.keep_endpoints = false;
 		TRY(send_change(cli, &request, &changed, err));
 	}
-	if (cli_json(cli))
-		TRY(cli_print_json(changed, err));
-	else
+	if (!cli_json(cli))
 		print_changes(changed);
 	for (size_t i = 0; i < changed->n_warnings; i++)
 		terminal_say("Warning: %s", printable(changed->warnings[i]));
-	if (options->dry_run) {
-		if (!cli_json(cli))
-			printf("Nothing was changed.\n");
-		return CODE_OK;
-	}
+	if (options->dry_run && !cli_json(cli))
+		printf("Nothing was changed.\n");
 	fflush(stdout);
-	return change_report_effect(cli, &request, changed, next, err);
+	json_write(&json, J_BOOL("dry_run", options->dry_run));
+	rc = options->dry_run ? CODE_OK : change_report_effect(cli, &request, changed, next, &json, err);
+	if (cli_json(cli)) /* also after a failure, because the change is stored */
+		TRY(cli_print_json_with(changed, &json, err));
+	return rc;
 }

@@ -39,9 +39,9 @@ enum code change_run(struct cli *cli, const struct change_options *options, Pb__
 
 enum code change_fetch(struct cli *cli, struct strings keys, Pb__Settings **out, struct err *err);
 
-/* effect.c */
+/* effect.c. Adds the members of the result to `json`. */
 enum code change_report_effect(struct cli *cli, const Pb__SettingsChangeRequest *request,
-			       const Pb__SettingsChanged *changed, const char *next, struct err *err);
+			       const Pb__SettingsChanged *changed, const char *next, struct buf *json, struct err *err);
 void change_warn_of_members(const Pb__Settings *settings, struct arena *arena); /* that do not use the settings */
 
 #endif

@@ -192,7 +192,7 @@ static enum code check_still_stored(const Pb__SettingsChanged *changed, const Pb
 }
 
 static enum code report(struct cli *cli, const Pb__SettingsChangeRequest *request, const Pb__SettingsChanged *changed,
-			const char *next, struct err *err)
+			const char *next, struct buf *json, struct err *err)
 {
 	const struct question question = question_of(request, cli->arena);
 	bool is_unmatched = changed->n_unmatched > 0 && changed->n_changes == 0;
@@ -212,6 +212,7 @@ static enum code report(struct cli *cli, const Pb__SettingsChangeRequest *reques
 		add_member(settings, settings->members[i], cli->arena, &summary);
 		summary.n_using += !settings->members[i]->absent && uses_change(settings->members[i], changed);
 	}
+	json_write(json, J_NUM("nodes", settings->n_members), J_NUM("applied", summary.n_applied));
 	remedy = arena_printf(cli->arena,
 			      "Delete the setting or its block from those files, and run `" NAME " %s` on those nodes",
 			      summary.needs_restart ? "restart" : "reload");
@@ -235,9 +236,9 @@ static enum code report(struct cli *cli, const Pb__SettingsChangeRequest *reques
 }
 
 enum code change_report_effect(struct cli *cli, const Pb__SettingsChangeRequest *request,
-			       const Pb__SettingsChanged *changed, const char *next, struct err *err)
+			       const Pb__SettingsChanged *changed, const char *next, struct buf *json, struct err *err)
 {
-	enum code rc = report(cli, request, changed, next, err);
+	enum code rc = report(cli, request, changed, next, json, err);
 
 	if (rc != CODE_OK)
 		cli->exit_code = EXIT_NOT_APPLIED;

@@ -130,7 +130,7 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 			node_restore_put(&json, &restored);
 		if (answer != NULL)
 			json_write(&json, J_STR("token", answer->token), J_NUM("expires_at", answer->expires_at),
-				   J_STR("join_command", command));
+				   J_NUM("uses", options->uses), J_STR("join_command", command));
 		print_object(stdout, J_FROM(&json));
 	} else if (answer != NULL) {
 		print_join_command(options, plan, command);

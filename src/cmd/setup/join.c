@@ -36,6 +36,8 @@ static enum code run_join(struct cli *cli, const void *options, struct err *err)
 	TRY(node_start_service(plan, text, &status, err));
 	if (cli_json(cli)) {
 		node_put_outcome(&json, plan, status);
+		if (status == NULL && !plan->for_unit)
+			json_write(&json, J_OPT("token_file", plan->config.cluster.join_token_file));
 		print_object(stdout, J_FROM(&json));
 		return CODE_OK;
 	}

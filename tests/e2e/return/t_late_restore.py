@@ -168,9 +168,9 @@ def emergency_rotation(w):
     site.clock.set(5 * HOUR)
     site.start_servers()
     agent = json.loads(site.cli("agent", "show", "away", "-output", "json"))
-    same("the end of the absence", int(agent["can_return_until"]), int(agent["x509svid_expires_at"]) + 90 * DAY)
+    same("the end of the absence", agent["trefoil"]["can_return_until"], int(agent["x509svid_expires_at"]) + 90 * DAY)
     has("agent show", site.cli("agent", "show", "away"),
-        time.strftime("Can return until  : %Y-%m-%d %H:%M:%S", time.localtime(int(agent["can_return_until"]))))
+        time.strftime("Can return until  : %Y-%m-%d %H:%M:%S", time.localtime(agent["trefoil"]["can_return_until"])))
     result = json.loads(site.cli("ca", "rotate", "-emergency", "-yes", "-bundleWait", "1s", "-svidWait", "1s",
                                  "-output", "json"))
     same("the agents that are offline", result["offline_agents"], ["spiffe://%(trust_domain)s%(path)s" % agent["id"]])
