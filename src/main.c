@@ -164,6 +164,7 @@ static const struct command commands[] = {
 			 "node. The old key stays valid until every member has received the new one.",
 	  .examples = "cluster rotate-key" },
 	{ "cluster status", "Shows the members and the health of the cluster", &cmd_cluster_status, .ours = true,
+	  .is_duplicate = true,
 	  .description = "Shows the leader, the quorum and the state of each member, and lists each problem with its "
 			 "remedy. You can run it on any member, even without quorum.",
 	  .examples = "cluster status\n"
@@ -232,7 +233,9 @@ static const struct command commands[] = {
 			 "server returns with the file. If there are keys, they must match and be valid, and the "
 			 "server must sign SVIDs that the backup's trust bundle verifies. The command needs no running "
 			 "server and does not affect the cluster.",
-	  .examples = "drill restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
+	  .examples = "# The latest backup in a directory\n"
+		      "drill restore /var/backups/trefoil -identity backup.key\n"
+		      "drill restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
 		      "drill restore /backup/state.snap -keys /backup/keys.json" },
 	{ "entry count", "Counts registration entries", &cmd_entry_count,
 	  .description = "Prints the number of registration entries that match the filters.",
@@ -259,7 +262,7 @@ static const struct command commands[] = {
 			 "filter.",
 	  .examples = "entry show -spiffeID /web\n"
 		      "entry show -output table" },
-	{ "entry update", "Replaces registration entries", &cmd_entry_update,
+	{ "entry update", "Replaces registration entries", &cmd_entry_update, .is_duplicate = true,
 	  .description = "Replaces a registration entry, or all entries in a JSON file. Give every field, including "
 			 "those that do not change: a field that you omit is reset to its default.",
 	  .examples = "entry update -entryID 4f1c2a9e-7b3d-4e58-9a60-2d8c5b7e1f03 -parentID "
@@ -553,7 +556,7 @@ static const struct command commands[] = {
 	  .examples = "snapshot backup\n"
 		      "snapshot backup -name offsite" },
 	{ "snapshot inspect", "Verifies a backup or snapshot file and summarizes it", &cmd_snapshot_inspect,
-	  .ours = true,
+	  .is_duplicate = true, .ours = true,
 	  .description = "Verifies FILE, summarizes its contents, and shows whether its keys match and until when it "
 			 "restores without bootstrapping agents again. On a node or with -config, FILE may also be "
 			 "`latest` or a location from `snapshot list`. The command needs no running server.",
@@ -609,7 +612,7 @@ static const struct command commands[] = {
 		      "status -watch\n"
 		      "# For monitoring: the exit code reports the health\n"
 		      "status -check -output json" },
-	{ "token generate", "Creates a join token for an agent", &cmd_token_generate,
+	{ "token generate", "Creates a join token for an agent", &cmd_token_generate, .is_duplicate = true,
 	  .description = "Creates a join token, with which one agent can attest once. For trefoil-agent, "
 			 "`trefoil agent token` is simpler, because the agent then needs no bundle file. To add a "
 			 "server node, use `trefoil cluster token` instead.",
@@ -662,7 +665,7 @@ static const struct command commands[] = {
 
 /* The test help-tasks checks that each command is in exactly one row. */
 static const char *const first_commands[] = {
-	"init",       "join",    "status",         "agent token", "agent enroll", "entry create",
+	"init",       "join",    "status",         "agent token", "entry create",
 	"entry show", "explain", "agent refusals", "console",     NULL,
 };
 
@@ -678,7 +681,7 @@ static const struct term tasks[] = {
 };
 
 static const struct term groups[] = {
-	{ "agent", "Manages attested agents, or runs the local agent" },
+	{ "agent", "Enrolls and manages agents" },
 	{ "bundle", "Manages the local and federated trust bundles" },
 	{ "ca", "Lists and rotates the CAs and JWT keys of all nodes" },
 	{ "cluster", "Manages cluster members, leadership and recovery" },
@@ -795,7 +798,7 @@ static const struct term guesses[] = {
 	{ "agent token", "|enroll|agent join|agent add|agent create|" },
 	{ "ca rotate", "|rotate|" },
 	{ "cluster leave", "|leave|" },
-	{ "cluster status", "|members|nodes|cluster members|cluster list|cluster show|" },
+	{ "status", "|members|nodes|cluster members|cluster list|cluster show|" },
 	{ "drill failover", "|failover|cluster failover|" },
 	{ "entry create", "|register|" },
 	{ "entry show", "|entries|workloads|" },

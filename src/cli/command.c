@@ -193,9 +193,26 @@ static const char *group_summary(const struct line *line, const char *group, con
 	return NULL;
 }
 
+static bool is_duplicate(const struct command *command)
+{
+	return command->is_duplicate || command->of_agent;
+}
+
+/* A group that has only duplicates lists them. */
+static bool hides_duplicates(const struct line *line, const char *group)
+{
+	char child[64];
+
+	for (const struct command *command = line->commands; command->words != NULL; command++)
+		if (child_of(line, command, group, child) && !is_duplicate(command))
+			return !line->spire && !line->help_all;
+	return false;
+}
+
 /* Prints each name in a group with its summary, in the table's order. `only` lists the names to print, or is NULL. */
 static void list_children(const struct line *line, const char *group, const char *only)
 {
+	bool hides = hides_duplicates(line, group);
 	char child[64], last[64] = "";
 	int width = 0;
 
@@ -205,7 +222,7 @@ static void list_children(const struct line *line, const char *group, const char
 	for (const struct command *command = line->commands; command->words != NULL; command++) {
 		if (!child_of(line, command, group, child) || strcmp(child, last) == 0)
 			continue;
-		if (only != NULL && !names_have(only, child))
+		if ((only != NULL && !names_have(only, child)) || (hides && is_duplicate(command)))
 			continue;
 		if (is_leaf(command, group, child))
 			fprintf(stderr, "    %-*s    %s\n", width, child, command->summary);

@@ -22,6 +22,7 @@ struct command {
 	bool of_agent;                     /* or: the agent runs it, without the first word (cli/hand_over.h) */
 	bool ours;                         /* SPIRE has no such command: unknown under the name spire-server */
 	bool is_list;                      /* it also answers with `list` or `show` behind its words */
+	bool is_duplicate; /* another command does its job, so only -help-all lists it; that holds for `of_agent` too */
 	const char *description; /* one to three sentences: what it does, where to run it, what cannot be undone */
 	const char *examples;    /* lines: a "# comment", or a command line without the program's name */
 };

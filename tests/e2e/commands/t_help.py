@@ -23,7 +23,7 @@ manual pages. For how to connect to a server and write scripts, see [Using the C
 
 Flags follow the command, as `-flag value` or `-flag=value`. A flag without a type is a switch; turn it off with
 `-flag=false`. Durations are written like `90s`, `1h30m` or `7d`. `-h` prints a command's help on standard error,
-and `-help-all` adds the connection flags. `--version` prints the version.
+and `-help-all` adds the connection flags and the commands that duplicate others. `--version` prints the version.
 
 Under the names `spire-server` and `spire-agent`, the programs have only SPIRE's commands, and print help in SPIRE's
 format. `trefoil agent run`, `validate`, `healthcheck` and `api` start `trefoil-agent`, which must be in the same
@@ -105,13 +105,25 @@ def help_commands(w):
 
 @test("help-tasks")
 def help_tasks(w):
-    """`trefoil -h` lists each command under exactly one task. Add a new command to `tasks` in src/main.c."""
-    text = help_of("trefoil", "-h")
+    """`trefoil -help-all` lists each command under exactly one task. Add a new command to `tasks` in src/main.c."""
+    text = help_of("trefoil", "-help-all")
     completions = tool(SERVER, "complete", "--", "trefoil", "")
     same("commands", sorted(re.findall(r"(?m)^    (\w+)", text.partition("Usage:")[2])),
          re.findall(r"(?m)^\w+", completions))
     has("-h", text, "\n\nControl access:\n    context ", "\n  trefoil snapshot schedule ")
     has("a list", help_of("trefoil", "snapshot", "restore", "-h"), ".\n\n- Into a running", "\n- Offline, with -config")
+
+
+@test("help-duplicates")
+def help_duplicates(w):
+    """Only -help-all lists the commands whose job another one does."""
+    def listed(flag):
+        return {" ".join((*group, name)) for group in ((), ("agent",), ("cluster",), ("entry",), ("snapshot",))
+                for name in re.findall(r"(?m)^    ([a-z][\w-]*)  ", help_of("trefoil", *group, flag).partition("Usage:")[2])}
+    of_agent = {"agent " + name for name in "api enroll files healthcheck run status validate".split()}
+    same("the unlisted commands", listed("-help-all") - listed("-h"),
+         of_agent | {"cluster status", "entry update", "snapshot inspect", "token"})
+    has("a group with only such a command", help_of("trefoil", "token", "-h"), "    generate ")
 
 
 @test("help-layout")
