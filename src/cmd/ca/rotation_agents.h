@@ -15,7 +15,8 @@ struct rotation_agent {
 	const Pb__AgentContact *contact; /* NULL: it has not called any member that answers */
 	const char *name;                /* NULL: none is known */
 	bool can_reattest;
-	bool can_return; /* with its keys, if its SVID expires or is rejected */
+	bool can_return;  /* with its keys, if its SVID expires or is rejected */
+	bool is_given_up; /* an earlier step has already waited for it in vain */
 };
 
 struct rotation_agents {

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/duration_text.h"
 #include "base/fault.h"
+#include "base/string_list.h"
 #include "cli/client.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
@@ -38,6 +39,7 @@ struct run {
 	struct rotation_progress progress[2];
 	struct announcement waits[2], retry;
 	const char *stranded;
+	struct strings given_up; /* the sorted IDs of offline agents that an emergency has waited for once */
 	bool is_held_up;        /* this round has announced a wait that an unhealthy member can cause */
 	struct buf failed_step; /* the step that `failures` counts */
 	unsigned failures, restarts;
@@ -230,6 +232,17 @@ static enum code take_step(struct run *run, struct round *round, const struct ro
 	return CODE_OK;
 }
 
+static void give_up_offline_agents(struct run *run, const struct rotation_agents *agents)
+{
+	struct arena *arena = run->cli->arena;
+
+	run->given_up = (struct strings){ 0 };
+	for (size_t i = 0; run->plan->policy->emergency && i < agents->n; i++)
+		if (!agents->items[i].connected)
+			ARENA_PUSH(arena, run->given_up.items, run->given_up.n,
+				   arena_strdup(arena, agents->items[i].id));
+}
+
 static enum code advance(struct run *run, struct round *round, bool jwt, struct err *err)
 {
 	const struct rotation_policy *policy = run->plan->policy;
@@ -244,11 +257,15 @@ static enum code advance(struct run *run, struct round *round, bool jwt, struct 
 	rotation_progress_update(progress, &step, round->all, run->cli->arena);
 	if (!round->has_agents && rotation_needs_agents(policy, progress, &step, round->all)) {
 		TRY(rotation_agents_fetch(run->cli, round->all->now, &run->plan->agents, &round->agents, err));
+		for (struct rotation_agent *agent = round->agents.items; agent < round->agents.items + round->agents.n;
+		     agent++)
+			agent->is_given_up = strings_sorted_have(run->given_up.items, run->given_up.n, agent->id);
 		round->has_agents = true;
 	}
 	wait = rotation_check(policy, progress, &step, round->all, &round->agents, arena);
 	if (wait.skipped != NULL) {
 		say(run, rotation_kind_label(jwt), arena_printf(arena, "No longer waiting for %s", wait.skipped));
+		give_up_offline_agents(run, &round->agents);
 		if (wait.stranded != NULL)
 			run->stranded = arena_strdup(run->cli->arena, wait.stranded);
 	}

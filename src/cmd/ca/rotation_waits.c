@@ -200,6 +200,7 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 	int64_t limit_s = policy->agent_wait_s != 0 ? progress->began_at_s + policy->agent_wait_s : INT64_MAX;
 	int64_t until_s = 0;
 	struct name_list late = { 0 }, stranded = { 0 };
+	bool is_any_awaited = false;
 
 	for (size_t i = 0; i < agents->n; i++) {
 		const struct rotation_agent *agent = &agents->items[i];
@@ -214,9 +215,10 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 		if (!agent->can_return || !policy->has_handovers)
 			name_list_add(&stranded, name, arena);
 		until_s = MAX(until_s, agent->expires_at_s);
+		is_any_awaited |= agent->connected || !agent->is_given_up;
 	}
 	progress->has_agents = agents->n > 0;
-	if (late.n == 0 || all->now >= limit_s) {
+	if (!is_any_awaited || all->now >= limit_s) {
 		progress->agents_ready_at_s = all->now;
 		return (struct rotation_wait){ .skipped = name_list_text(&late, arena),
 					       .stranded = name_list_text(&stranded, arena) };

@@ -80,6 +80,15 @@ def single(world):
     has("the server's own SVID", out, "Verification: OK")
 
 
+@test("ca-rotate-emergency-gives-up-once", slow=True)
+def gives_up_once(world):
+    server = world.server(env=FAST_CONTACTS).start()
+    _, silent = world.attest(server, "silent")
+    log = Rotation(world, server, "-emergency", "-yes", "-kind", "x509", "-agentWait", "4s").finishes()
+    check("agent to " not in log.partition("No longer waiting for " + silent)[2], "it has waited again:\n" + log)
+    has("the result", log.rpartition("Rotated")[2], silent)
+
+
 @test("ca-rotate-resume")
 def resume(world):
     """An agent that does not sync delays the rotation. A later run continues the rotation, unless it has -restart."""
