@@ -184,7 +184,8 @@ static void become_ready(struct files *files)
 		return;
 	}
 	files->started_ms = clock_mono_ms();
-	files->signaled = files->changes;
+	/* A pending -reload may still convert the files, so the program must read them again afterward. */
+	files->signaled = files->options->reload[0] != '\0' ? files->reloaded : files->changes;
 	memory_protect_secrets(true); /* only now, because the program would inherit the ban on core dumps */
 	systemd_say("READY=1\n", "");
 	wait_done(&files->wake_writer);

@@ -138,3 +138,19 @@ def java(w):
     files.wait_log("2 roots, CN=n%d.example.org" % s.count, 30)
     s.server.cli("entry", "delete", "-entryID", s.entry)
     until("the keystore is removed", lambda: not (s.dir / "keystore.p12").exists(), 30)
+
+
+@test("svid-files-restart-with-conversion", slow=True)
+def restart_with_conversion(w):
+    """The SVID has changed while the command was down, and the program reads what -reload converts."""
+    s, converted = Setup(w), w.write("converted", "")
+    flags = "-reload", "sleep 1; cp %s/%s %s" % (s.dir, CREDENTIALS, converted)
+    first = s.start(*flags)
+    old = s.changed()
+    s.reloads()
+    first.stop()
+    s.renew()
+    until("the agent has the new SVID", lambda: s.fetch("x509", "-write", w.dir) and "n2.example.org" in run(
+        ["openssl", "x509", "-in", w.dir + "/svid.0.pem", "-noout", "-text"])[1], 30)
+    second = s.start(*flags, "-signal", "HUP", "--", sys.executable, "-c", SLOW, converted)
+    second.wait_log("loaded " + s.changed(old), 30)
