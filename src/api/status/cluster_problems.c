@@ -331,7 +331,8 @@ static const char *no_quorum_remedy(struct arena *arena, const Pb__ClusterStatus
 		REMEDY_NO_QUORUM,
 		"Start the voters that are down. If they are running, repair the network between them and this node. "
 		"If they will be down for longer than this node can sign, raise max_staleness in its configuration "
-		"file, and restart it (docs/deploy/multi-site.md#if-the-larger-site-fails). You can undo that. "
+		"file, and restart it (docs/deploy/multi-site.md#if-the-larger-site-fails). You can undo that. Do not "
+		"raise it while they run, because this node would ignore their bans for longer. "
 		"Only if they are permanently lost, and no other nodes have replaced them, run `" NAME
 		" cluster recover` (docs/incidents/disaster-recovery.md).");
 }
