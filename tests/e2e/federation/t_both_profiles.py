@@ -98,6 +98,9 @@ def confirmation(w):
         has(" ".join(words), refused(s, "settings", *words), "no longer serves " + lost, "pass -yes")
         has("a dry run", s.cli("settings", *words, "-dry-run", code=None)[2], "no longer serves " + lost)
     has("one port", refused(s, "settings", "unset", WEB + ".port"), "cannot both use port %d" % c.port)
+    partner = "server.federation.federates_with.b.bundle_endpoint_"
+    has("a partner's port", refused(s, "settings", "set", partner + "url=https://127.0.0.1:1",
+                                    partner + "profile.https_web.port=1"), "put the port into bundle_endpoint_url")
     same("the settings", stored(s), before)
     s.cli("settings", "set", ENDPOINT + ".refresh_hint=2m")
     c.all_clients_work()

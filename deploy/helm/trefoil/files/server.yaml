@@ -14,7 +14,8 @@ server:
     bundle_endpoint:
       address: 0.0.0.0
       port: 8443
-      {{- if not (dig "server" "federation" "bundle_endpoint" "profile" "" .Values.server.config) }}
+      {{- if or (include "trefoil.webPort" .)
+                (not (dig "server" "federation" "bundle_endpoint" "profile" "" .Values.server.config)) }}
       profile: { https_spiffe: {} }
       {{- end }}
   {{- end }}

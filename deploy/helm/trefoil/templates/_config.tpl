@@ -125,3 +125,9 @@ configuration reference, and .known maps such paths to their keys.
   {{- toJson $value | replace "$$" `\u0024` | replace "\u007f" `\u007f` | replace "\u0085" `\u0085` -}}
 {{- end -}}
 {{- end }}
+
+{{/* The port of the profile https_web, if that leaves port 8443 to https_spiffe. */}}
+{{- define "trefoil.webPort" -}}
+{{- $port := dig "server" "federation" "bundle_endpoint" "profile" "https_web" "port" 0 .Values.server.config | int -}}
+{{- if not (has $port (list 0 8443)) }}{{ $port }}{{ end -}}
+{{- end -}}

@@ -38,5 +38,8 @@ spec:
   selector: { app: trefoil }
   ports:
     - { name: federation, port: 8443, targetPort: federation }
+    {{- with include "trefoil.webPort" . }}
+    - { name: web, port: {{ . }}, targetPort: {{ . }} }
+    {{- end }}
 {{- end }}
 {{- end }}
