@@ -211,9 +211,9 @@ INTEROP = [
 ]
 
 # CI must finish within 70 minutes on two cores with empty caches. Stock SPIRE's build alone takes 11 of them.
-CI_PEERS = "spire plugins trust py-spiffe envoy trivy promtool 0.6.0"
+CI_PEERS = "spire plugins trust py-spiffe envoy trivy promtool haproxy 0.6.0"
 CI_NEEDS = ",".join((CI_PEERS + " root systemd landlock age softhsm git dpkg ssh-keygen nginx shipped "
-                     "system-libcurl").split())
+                     "system-libcurl jq").split())
 CI_SUITES = "nested-rotation join-token entries spire-server-cli evict-agent rotation force-rotation-jwt-authority"
 # moto is not in CI_NEEDS, so that CI runs only these of its tests.
 CI_CLOUD = "docs-cloud-kms cloud-one-node-fails"

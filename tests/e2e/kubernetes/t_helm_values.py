@@ -208,6 +208,16 @@ def variants(w):
         same("the pods that restart for " + setting, [a != b for a, b in zip(changed, templates(rendered))], restarts)
 
 
+@test("helm-both-profiles", needs="helm")
+def both_profiles(w):
+    """A web profile with its own port leaves port 8443 to the partners."""
+    web = "server.config.server.federation.bundle_endpoint.profile.https_web."
+    for port, ports in ("8444", [8443, 8444]), ("8443", [8443]), ("0", [8443]):
+        rendered = objects(Helm(w).template("federation.bundleEndpoint=true", web + "port=" + port))
+        same("the Service", [p["port"] for p in rendered["Service", "trefoil-federation"]["spec"]["ports"]], ports)
+        same("https_spiffe", "https_spiffe" in str(rendered["ConfigMap", "trefoil"]), len(ports) == 2)
+
+
 @test("helm-text", needs="helm")
 def text(w):
     """A server reads the user's text unchanged, although it expands environment variables."""

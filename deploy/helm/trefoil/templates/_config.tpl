@@ -128,6 +128,9 @@ configuration reference, and .known maps such paths to their keys.
 
 {{/* The port of the profile https_web, if that leaves port 8443 to https_spiffe. */}}
 {{- define "trefoil.webPort" -}}
-{{- $port := dig "server" "federation" "bundle_endpoint" "profile" "https_web" "port" 0 .Values.server.config | int -}}
-{{- if not (has $port (list 0 8443)) }}{{ $port }}{{ end -}}
+{{- $profile := dig "server" "federation" "bundle_endpoint" "profile" dict .Values.server.config -}}
+{{- if and (kindIs "map" $profile) (kindIs "map" $profile.https_web) -}}
+  {{- $port := int $profile.https_web.port -}}
+  {{- if not (has $port (list 0 8443)) }}{{ $port }}{{ end -}}
+{{- end -}}
 {{- end -}}
