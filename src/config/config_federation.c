@@ -273,8 +273,9 @@ static enum code check_other_endpoint(struct check *c, const struct raw_federate
 		arena_printf(c->arena, "server.federation.federates_with.%s.bundle_endpoint_profile", raw->label),
 		false, &profile, err));
 	if (profile.https_web.port != 0 || profile.https_spiffe.port != 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "a partner's bundle_endpoint_profile has no port; put the port into bundle_endpoint_url");
+		return err_set(
+			err, CODE_INVALID_ARGUMENT,
+			"a partner's bundle_endpoint_profile has no port; put the port into bundle_endpoint_url");
 	out->profile = ENDPOINT_HTTPS_WEB;
 	if (profile.https_web.there)
 		return CODE_OK;

@@ -215,7 +215,7 @@ def both_profiles(w):
     for port, ports in ("8444", [8443, 8444]), ("8443", [8443]), ("0", [8443]):
         rendered = objects(Helm(w).template("federation.bundleEndpoint=true", web + "port=" + port))
         same("the Service", [p["port"] for p in rendered["Service", "trefoil-federation"]["spec"]["ports"]], ports)
-        same("https_spiffe", "https_spiffe" in str(rendered["ConfigMap", "trefoil"]), len(ports) == 2)
+        same("https_spiffe", "https_spiffe" in str(rendered["ConfigMap", "trefoil-config"]), len(ports) == 2)
 
 
 @test("helm-text", needs="helm")
