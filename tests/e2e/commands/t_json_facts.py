@@ -78,7 +78,7 @@ class Comparison:
 
     def saved(self, site):
         """Returns a function that puts the files of the stopped node back."""
-        copy = shutil.copytree(site.dir, self.new_path())
+        copy = shutil.copytree(site.dir, self.new_path(), ignore=shutil.ignore_patterns("*.sock"))
 
         def restore():
             shutil.rmtree(site.dir)
