@@ -196,7 +196,7 @@ TEST(only_an_agent_ttl_that_a_person_wrote_overrides_the_shared_one)
 	};
 	const char *text = SETTINGS("server.agent_ttl=2h");
 
-	for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++) {
+	for (size_t i = 0; i < 2 * (sizeof cases / sizeof *cases); i++) {
 		const char *file = config_stamp(made, i % 2 ? "trefoil join" : "trefoil init", cases[i / 2].note,
 						cases[i / 2].file);
 

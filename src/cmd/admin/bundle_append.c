@@ -318,6 +318,19 @@ static enum code append(struct cli *cli, const struct ca_list *added, struct tru
 	return CODE_OK;
 }
 
+static void put_added(struct buf *out, const struct ca_list *added, struct arena *arena)
+{
+	json_write(out, J_BEGIN_OBJECT(NAME), J_BEGIN_ARRAY("added"));
+	for (size_t i = 0; i < added->n; i++) {
+		const struct ca *ca = &added->items[i];
+
+		json_write_object(out, J_STR("subject_key_id", ca->facts.subject_key_id),
+				  J_STR("subject", subject_of(ca, arena)), J_NUM("expires_at", ca->facts.not_after_s),
+				  J_OPT("doubt", ca->doubt));
+	}
+	json_write(out, J_END_ARRAY, J_END_OBJECT);
+}
+
 static enum code run(struct cli *cli, const void *arg, struct err *err)
 {
 	const struct append_options *options = arg;
@@ -337,7 +350,7 @@ static enum code run(struct cli *cli, const void *arg, struct err *err)
 		TRY(confirm(cli, options, &added, err));
 		TRY(append(cli, &added, &trust, err));
 	}
-	json_write(&members, J_OBJECT(NAME, J_NUM("added", added.n)));
+	put_added(&members, &added, cli->arena);
 	if (cli_json(cli))
 		return cli_print_json_with(trust.bundle, &members, err);
 	n = trust.bundle->n_x509_authorities;

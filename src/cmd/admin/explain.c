@@ -156,11 +156,11 @@ static void print_json(const Pb__Explanation *result)
 		put_chain(&entries, result->chains[i]);
 	if (!has_entries(result))
 		put_cause(&more, result->chains[0]->steps[0]->cause);
-	if (last->is_for_certificates) {
+	if (last->is_for_certificates || (!has_entries(result) && is_issued(result))) {
 		OWN_BUF chain = { 0 };
 
 		put_chain(&chain, last);
-		json_write(&more, J_RAW("pod_certificates", buf_text(&chain)));
+		json_write(&more, J_RAW(last->is_for_certificates ? "pod_certificates" : "agent", buf_text(&chain)));
 	}
 	put_pods(result->pods, &more);
 	print_object(stdout, J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", is_issued(result)),

@@ -394,6 +394,7 @@ void rotation_print_plan_json(const struct rotation_plan *plan, struct arena *ar
 	}
 	put_replaced(&replaced, plan);
 	print_object(stdout, J_BOOL("dry_run", true), J_BOOL("resumed", plan->resumes), J_NUM("estimate_s", estimate_s),
+		     J_IF(plan->resumes, J_NUM("rotation_began_at", plan->all->rotation_began_at)),
 		     J_OBJECT("steps", J_FROM(&all_steps)), J_ARRAY("replaced", J_FROM(&replaced)),
 		     J_STRINGS("warnings", warnings.items, warnings.n));
 }
@@ -442,12 +443,13 @@ void rotation_print_result(const struct rotation_plan *plan, const struct rotati
 			authority_put_json(&authorities, after->authorities[i]);
 		for (size_t i = 0; i < result->agents.n_away && rotation_exposes_absent(plan); i++)
 			json_write(&away, J_STR(NULL, result->agents.away[i].id));
-		print_object(stdout, J_BOOL("dry_run", false), J_BOOL("resumed", plan->resumes),
-			     J_NUM("elapsed_s", result->elapsed_s), J_ARRAY("replaced", J_FROM(&replaced)),
-			     J_ARRAY("authorities", J_FROM(&authorities)),
-			     J_STRINGS("adopted_agents", result->adopted.ids, result->adopted.n),
-			     J_ARRAY("offline_agents", J_FROM(&away)),
-			     J_STRINGS("warnings", warnings.items, warnings.n));
+		print_object(
+			stdout, J_BOOL("dry_run", false), J_BOOL("resumed", plan->resumes),
+			J_IF(plan->resumes, J_NUM("rotation_began_at", plan->all->rotation_began_at)),
+			J_BOOL("has_handovers", plan->policy->has_handovers), J_NUM("elapsed_s", result->elapsed_s),
+			J_ARRAY("replaced", J_FROM(&replaced)), J_ARRAY("authorities", J_FROM(&authorities)),
+			J_STRINGS("adopted_agents", result->adopted.ids, result->adopted.n),
+			J_ARRAY("offline_agents", J_FROM(&away)), J_STRINGS("warnings", warnings.items, warnings.n));
 		return;
 	}
 	printf("Rotated %s in %s.\n", subject(plan, arena), duration_rounded(result->elapsed_s, arena));

@@ -308,6 +308,10 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	TRY(withdrawal_plan(cli, &plan, err));
 	if (o->since.kind != POINT_NONE) /* the command line does not show what it undoes */
 		plan_add_risk(&plan, "This undoes all matching changes since that point.");
+	json_write(&members, J_NUM("n_changes", change != NULL ? 1 : records->n_changes),
+		   J_BEGIN_OBJECT("first_change"));
+	history_change_json(&members, change ?: records->changes[0], cli->arena);
+	json_write(&members, J_END_OBJECT);
 	if (!cli_json(cli)) {
 		print_heading(change, records, cli->arena);
 		plan_print(stdout, &plan, o->yes || o->dry_run);

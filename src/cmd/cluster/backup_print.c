@@ -138,6 +138,7 @@ static void put_block(struct buf *out, const Pb__BackupOverview *overview, const
 			  J_STR("usable_until", time_text(block->usable_until, "", arena)),
 			  J_STR("expires_at", time_text(block->expires_at, "", arena)),
 			  J_NUM("size_bytes", block->size_bytes), J_BOOL("has_keys", block->has_keys),
+			  J_BOOL("lacks_keys", block->lacks_keys), J_BOOL("upstream", block->upstream),
 			  J_NUM("failures", block->failures), J_OPT("error", block->problem));
 }
 

@@ -107,7 +107,7 @@ struct remove_options {
 static void print_removed(const struct cli *cli, const Pb__ClusterRemoved *removed)
 {
 	if (cli_json(cli))
-		cluster_print_removed(stdout, removed);
+		cluster_print_removed(stdout, removed, 0);
 	else
 		printf("Removed %s; %" PRIu32 " %s left, survives %" PRIu32 " %s\n", removed->name, removed->voters,
 		       cli_plural(removed->voters, "voter", "voters"), removed->survives,
@@ -177,7 +177,7 @@ static void end_each(struct cli *cli, Pb__StrayAuthority **strays, size_t *n, bo
 
 /* Whoever has an SVID of theirs gets another one in between. */
 static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *removed, bool keeps_cas, int64_t renew_ns,
-				 struct err *err)
+				 size_t *n_revoked, struct err *err)
 {
 	Pb__StrayAuthority **ended = arena_alloc(cli->arena, (removed->n_authorities + 1) * sizeof *ended);
 	Pb__StrayAuthority **kept = arena_alloc(cli->arena, (removed->n_authorities + 1) * sizeof *kept);
@@ -209,6 +209,7 @@ static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *remo
 			       "command again to finish",
 			       removed->name);
 	end_each(cli, ended, &n, true, err);
+	*n_revoked = n;
 	if (!cli_json(cli))
 		printf("Revoked %zu %s of %s\n", n, cli_plural(n, "authority", "authorities"), removed->name);
 	fflush(stdout);
@@ -249,20 +250,27 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	Pb__ClusterRemoveRequest request = PB__CLUSTER_REMOVE_REQUEST__INIT;
 	struct removal removal = { .force = o->revoke, .yes = o->yes };
 	Pb__ClusterRemoved *removed;
+	size_t n_revoked = 0;
+	enum code rc;
 
 	TRY(one_name(cli, "remove", false, &removal.name, err));
 	TRY(stranded_agents_warn(cli, &removal, err));
 	request.name = removal.name;
 	request.id = removal.id;
 	TRY(change(cli, RPC(Remove, &request, &removed), err));
-	print_removed(cli, removed);
+	if (!cli_json(cli))
+		print_removed(cli, removed);
 	if (!removed->is_self || ask_another_member(cli, &request, &removed))
-		return end_authorities(cli, removed, removal.keeps_cas, o->renew_ns, err);
-	if (o->revoke)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "%s cannot revoke its own authorities: run the same command on another member",
-			       request.name);
-	return check_keys_deleted(cli, removed, err);
+		rc = end_authorities(cli, removed, removal.keeps_cas, o->renew_ns, &n_revoked, err);
+	else if (o->revoke)
+		rc = err_set(err, CODE_FAILED_PRECONDITION,
+			     "%s cannot revoke its own authorities: run the same command on another member",
+			     request.name);
+	else
+		rc = check_keys_deleted(cli, removed, err);
+	if (cli_json(cli))
+		cluster_print_removed(stdout, removed, n_revoked);
+	return rc;
 }
 
 /* Fails before the question about agents. The server checks the name again, unless it runs version 0.6.0. */

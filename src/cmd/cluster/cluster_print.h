@@ -19,10 +19,11 @@ void cluster_print_status(FILE *out, const struct status_report *report, enum st
 void cluster_print_strays_note(FILE *out, Pb__StrayAuthority *const *strays, size_t n); /* one line, unless n is 0 */
 /* One orphaned authority, with the commands that revoke it if the server would accept them. */
 void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray, bool has_quorum);
+void cluster_put_orphan(struct buf *out, const Pb__StrayAuthority *orphan); /* as a JSON object */
 void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json);
 
 /* status_json.c */
 void cluster_print_member_json(FILE *out, const Pb__ClusterMember *member);
-void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed);
+void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed, size_t n_revoked);
 
 #endif

@@ -107,7 +107,8 @@ static void print_recovered(const struct cli *cli, const struct offline_about *b
 		print_object(stdout, J_STR("name", before->name), J_STR("cluster_id", before->cluster_id),
 			     J_NUM("epoch", epoch), J_NUM("revision", revision), J_NUM("entries", report->entries),
 			     J_NUM("agents", report->agents), J_NUM("agents_marked", report->marked),
-			     J_NUM("tokens_withdrawn", report->tokens), J_NUM("members_removed", report->members));
+			     J_NUM("tokens_withdrawn", report->tokens), J_NUM("members_removed", report->members),
+			     J_NUM("last", before->last), J_STR("data_dir", before->data_dir));
 		return;
 	}
 	printf("Recovered        : %s is now a single-node cluster, epoch %" PRIu64 ", revision %" PRIu64 "\n",

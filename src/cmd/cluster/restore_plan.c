@@ -208,12 +208,21 @@ static enum code print_element(void *ctx, const struct snapshot_change *change, 
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct json_printer *p = ctx;
+	const Pb__Entry *entry;
 
 	if (change->action != p->action)
 		return CODE_OK;
-	json_write_object(&p->text, J_STR("kind", kinds[change->kind]), J_STR("id", change->name),
-			  J_OPT("spiffe_id", spiffe_id_of(entry_of(change, arena), arena)),
-			  J_IF(change->only_creation_time, J_BOOL("only_creation_time", true)));
+	entry = entry_of(change, arena);
+	json_write(&p->text, J_BEGIN_OBJECT(NULL), J_STR("kind", kinds[change->kind]), J_STR("id", change->name),
+		   J_OPT("spiffe_id", spiffe_id_of(entry, arena)),
+		   J_IF(change->only_creation_time, J_BOOL("only_creation_time", true)));
+	if (entry != NULL)
+		json_write(&p->text, J_IF(entry->admin, J_BOOL("admin", true)),
+			   J_IF(entry->downstream, J_BOOL("downstream", true)),
+			   J_IF(entry->store_svid, J_BOOL("store_svid", true)),
+			   J_IF(entry->n_federates_with > 0,
+				J_STRINGS("federates_with", entry->federates_with, entry->n_federates_with)));
+	json_write(&p->text, J_END_OBJECT);
 	flush_json(p);
 	return CODE_OK;
 }

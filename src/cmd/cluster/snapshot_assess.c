@@ -449,6 +449,8 @@ const char *assessment_json(const struct assessment *a)
 
 	return json_text(
 		a->arena, J_STR("sha256", sum_text(a)), J_STR("keys", keys[a->keys]),
+		J_IF(a->keys == KEYS_MISMATCH, J_STR("keys_mismatch", a->mismatch)),
+		J_IF(a->keys >= KEYS_MISMATCH, J_OPT("keys_member", assessment_as(a))),
 		J_STR("key_manager", a->key_manager != NULL ? a->key_manager : ""), J_STR("validity", states[a->ca]),
 		J_STR("usable_until", has_ca ? time_text(a, a->validity.usable_until_s) : ""),
 		J_STR("expires_at", has_ca ? time_text(a, a->validity.expires_s) : ""),

@@ -28,10 +28,11 @@ static void print_json(const Pb__SnapshotBackedUp *reply, struct arena *arena)
 				       J_STR("taken_at", go_time_rfc3339(r->taken_at, taken_at)),
 				       J_NUM("revision", r->revision), J_NUM("bytes", r->length),
 				       J_STR("sha256", arena_hex(arena, r->sha256.data, r->sha256.len)),
-				       J_BOOL("includes_keys", r->has_keys),
+				       J_BOOL("includes_keys", r->has_keys), J_BOOL("upstream", r->upstream),
 				       J_STR("usable_until", go_time_rfc3339(r->usable_until, usable_until))));
 	}
-	print_object(stdout, J_STR("node", reply->node), J_ARRAY("backups", J_FROM(&results)));
+	print_object(stdout, J_STR("node", reply->node), J_STR("key_manager", reply->key_manager),
+		     J_ARRAY("backups", J_FROM(&results)));
 }
 
 static void print_result(const Pb__SnapshotBackedUp *reply, const Pb__BackupResult *r, struct arena *arena)

@@ -438,6 +438,7 @@ static void print_made(const struct rebuild *r, const char *data_dir, const stru
 
 	if (cli_json(r->cli)) {
 		print_object(stdout, J_STR("data_dir", data_dir), J_STR("name", made->name),
+			     J_STR("taken_at", go_time_rfc3339(made->snapshot.head->taken_at, time)),
 			     J_STR("cluster_id", made->cluster_id), J_NUM("epoch", made->epoch),
 			     J_NUM("revision", made->revision), J_NUM("entries", report->entries),
 			     J_NUM("agents", report->agents), J_NUM("agents_marked", report->marked),

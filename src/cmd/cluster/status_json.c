@@ -30,7 +30,7 @@ static void put_member(struct buf *out, const Pb__ClusterMember *m)
 			  J_IF(m->holds_back, J_BOOL("holds_back", true)));
 }
 
-static void put_orphan(struct buf *out, const Pb__StrayAuthority *orphan)
+void cluster_put_orphan(struct buf *out, const Pb__StrayAuthority *orphan)
 {
 	char time[GO_TIME_MAX];
 
@@ -38,7 +38,7 @@ static void put_orphan(struct buf *out, const Pb__StrayAuthority *orphan)
 			  J_STR("authority_id", orphan->authority_id),
 			  J_STR("upstream_authority_id", orphan->upstream_authority_id),
 			  J_STR("expires_at", time_or_empty(orphan->expires_at, time)),
-			  J_BOOL("tainted", orphan->tainted));
+			  J_BOOL("tainted", orphan->tainted), J_BOOL("published_upstream", orphan->published_upstream));
 }
 
 static void put_waiting(struct buf *out, const Pb__WaitingAuthority *waiting)
@@ -79,6 +79,8 @@ static void put_totals(struct buf *out, const struct status_report *report)
 	if (totals != NULL && totals->agents_awaited > 0)
 		json_write(out, J_NUM("agents_returned", totals->agents_returned),
 			   J_NUM("agents_awaited", totals->agents_awaited));
+	if (contacts == NULL && !report->hides_contacts)
+		json_write(out, J_BOOL("agents_connected_unknown", true));
 	if (contacts != NULL)
 		json_write(out, J_NUM("agents_connected", contacts->connected),
 			   J_IF(contacts->n_silent > 0,
@@ -130,7 +132,7 @@ static void put_cluster(struct buf *out, const Pb__ClusterStatus *status)
 	for (size_t i = 0; i < status->n_waiting_authorities; i++)
 		put_waiting(&waiting, status->waiting_authorities[i]);
 	for (size_t i = 0; i < status->n_stray_authorities; i++)
-		put_orphan(&orphans, status->stray_authorities[i]);
+		cluster_put_orphan(&orphans, status->stray_authorities[i]);
 	json_write(out, J_STR("cluster_id", status->cluster_id), J_STR("trust_domain", status->trust_domain),
 		   J_NUM("epoch", status->epoch), J_STR("node", status->node), J_STR("leader", status->leader),
 		   J_NUM("term", status->term), J_BOOL("quorum", status->quorum), J_NUM("voters", status->voters),
@@ -165,14 +167,14 @@ void status_report_put_json(struct buf *out, const struct status_report *report)
 	json_write(out, J_END_OBJECT);
 }
 
-void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed)
+void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed, size_t n_revoked)
 {
 	OWN_BUF orphans = { 0 };
 
 	for (size_t i = 0; i < removed->n_authorities; i++)
-		put_orphan(&orphans, removed->authorities[i]);
+		cluster_put_orphan(&orphans, removed->authorities[i]);
 	print_object(out, J_STR("removed", removed->name), J_NUM("voters", removed->voters),
-		     J_NUM("survives", removed->survives),
+		     J_NUM("survives", removed->survives), J_NUM("revoked", n_revoked),
 		     J_IF(orphans.len > 0, J_ARRAY("authorities", J_FROM(&orphans))));
 }
 

@@ -47,7 +47,8 @@ static void print_json_line(const struct frame *frame)
 	if (frame->error == NULL)
 		status_report_put_json_members(&members, &frame->report);
 	else
-		json_write(&members, J_STR("health", "unknown"), J_STR("error", frame->error));
+		json_write(&members, J_STR("health", "unknown"), J_STR("error", frame->error),
+			   J_OPT("last_answer", frame->last_answer));
 	print_object(stdout, J_STR("time", frame->time), J_FROM(&members));
 }
 

@@ -341,13 +341,13 @@ static void print_drill(const struct drill *drill)
 		printf("Signing          : %s\n", drill->signing.summary);
 		return;
 	}
-	print_object(stdout, J_BOOL("passed", true), J_STR("file", path),
-		     J_NUM("revision", drill->before.head->revision), J_NUM("serve_ms", drill->serve_ms),
-		     J_NUM("entries", end->entries), J_NUM("agents", end->agents), J_NUM("bundles", end->bundles),
-		     J_NUM("relationships", end->relationships), J_STR("digest", digest),
-		     J_RAW(NULL, assessment_json(&drill->assessment)),
-		     J_BOOL("x509_svid_verified", drill->signing.x509), J_BOOL("jwt_svid_verified", drill->signing.jwt),
-		     J_NUM("agents_cannot_return", drill->agents.cannot_return));
+	print_object(
+		stdout, J_BOOL("passed", true), J_STR("file", path), J_NUM("revision", drill->before.head->revision),
+		J_NUM("serve_ms", drill->serve_ms), J_NUM("entries", end->entries), J_NUM("agents", end->agents),
+		J_NUM("bundles", end->bundles), J_NUM("relationships", end->relationships), J_STR("digest", digest),
+		J_RAW(NULL, assessment_json(&drill->assessment)), J_BOOL("x509_svid_verified", drill->signing.x509),
+		J_BOOL("jwt_svid_verified", drill->signing.jwt), J_STR("signing", drill->signing.summary),
+		J_NUM("agents_cannot_return", drill->agents.cannot_return));
 }
 
 static enum code drill_all(struct drill *drill, const struct snapshot_file *file, struct err *err)

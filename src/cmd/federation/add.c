@@ -279,17 +279,24 @@ static bool warn_of_doubts(const struct addition *a, const Pb__Bundle *bundle, c
 	return facts.other_td == NULL && !has_expired && !is_unused;
 }
 
+static void put_partner(struct buf *out, const struct addition *a, bool works)
+{
+	json_write(out, J_STR("trust_domain", a->partner.td), J_STR("url", a->partner.url),
+		   J_STR("profile", partner_profile(&a->partner)), J_BOOL("works", works),
+		   J_STR("fingerprint", partner_fingerprint(&a->partner, a->cli->arena)),
+		   J_STRINGS("entries", a->ids.items, a->ids.n));
+}
+
 static void print_result(const struct addition *a, const Pb__Bundle *bundle, const Pb__ClusterFederation *state)
 {
 	bool works = warn_of_doubts(a, bundle, state);
 
 	if (cli_json(a->cli)) {
-		print_object(stdout, J_STR("trust_domain", a->partner.td), J_STR("url", a->partner.url),
-			     J_STR("profile", partner_profile(&a->partner)), J_BOOL("works", works),
-			     J_STR("fingerprint", partner_fingerprint(&a->partner, a->cli->arena)),
-			     J_NUM("x509_authorities", bundle->n_x509_authorities),
-			     J_NUM("jwt_authorities", bundle->n_jwt_authorities),
-			     J_STRINGS("entries", a->ids.items, a->ids.n));
+		OWN_BUF json = { 0 };
+
+		put_partner(&json, a, works);
+		print_object(stdout, J_FROM(&json), J_NUM("x509_authorities", bundle->n_x509_authorities),
+			     J_NUM("jwt_authorities", bundle->n_jwt_authorities));
 		return;
 	}
 	printf("Fetched the bundle: %zu %s and %zu JWT %s.\n", bundle->n_x509_authorities,
@@ -306,6 +313,12 @@ static enum code fetch_and_report(struct addition *a, struct err *err)
 	rc = rc ?: read_bundle(a, &bundle, err);
 	for (size_t i = 0; i < a->ids.n && !cli_json(a->cli); i++)
 		printf("%s now receives this bundle.\n", printable(a->ids.items[i]));
+	if (rc != CODE_OK && cli_json(a->cli)) {
+		OWN_BUF json = { 0 };
+
+		put_partner(&json, a, false);
+		print_object(stdout, J_FROM(&json), J_STR("error", err->text));
+	}
 	if (rc != CODE_OK)
 		return report_failed_fetch(a, read_state(a), err);
 	print_result(a, bundle, read_state(a));

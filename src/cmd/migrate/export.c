@@ -4,6 +4,7 @@
 
 #include "api/attest/attest.h"
 #include "base/file.h"
+#include "base/string_list.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
@@ -110,15 +111,40 @@ static bool has_server_key(const struct config *config, const char *key)
 	return false;
 }
 
+static struct strings lost_fields(const struct export_report *r, struct arena *arena)
+{
+	struct strings names = { 0 };
+
+	ENTRY_FIELDS_FOR (field)
+		if (mask_has(r->lost_fields, field->id))
+			ARENA_PUSH(arena, names.items, names.n, field->name);
+	return names;
+}
+
+static struct strings unsupported_blocks(const struct config *config, struct arena *arena)
+{
+	const char *const all[] = {
+		config->cluster.enabled ? "cluster {}" : NULL,
+		config->naming.mode != NAMING_OFF ? "naming {}" : NULL,
+		config->registrar != NULL ? "registrar {}" : NULL,
+		config->istio != NULL ? "istio {}" : NULL,
+		config->pod_certificates != NULL ? "pod_certificates {}" : NULL,
+		config->exchange != NULL ? "exchange {}" : NULL,
+	};
+	struct strings blocks = { 0 };
+
+	for (size_t i = 0; i < sizeof all / sizeof all[0]; i++)
+		if (all[i] != NULL)
+			ARENA_PUSH(arena, blocks.items, blocks.n, all[i]);
+	return blocks;
+}
+
 static void print_report(FILE *out, const struct job *job, const char *where)
 {
 	const struct export_report *r = &job->report;
 	const struct config *config = &job->config;
-	OWN_BUF lost = { 0 };
+	const struct strings lost = lost_fields(r, job->arena), blocks = unsupported_blocks(config, job->arena);
 
-	ENTRY_FIELDS_FOR (field)
-		if (mask_has(r->lost_fields, field->id))
-			buf_printf(&lost, "%s%s", lost.len > 0 ? ", " : "", field->name);
 	move_print(out, "Exported", "revision %" PRIu64 " to %s", r->revision, where);
 	move_print(out, "Counts",
 		   "entries %" PRIu64 ", agents %" PRIu64 ", federated bundles %" PRIu64 ", relationships %" PRIu64
@@ -136,7 +162,8 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 			   "%" PRIu64 " unused join %s (only hashes are stored); generate new ones on SPIRE",
 			   r->lost_tokens, cli_plural(r->lost_tokens, "token", "tokens"));
 	if (r->lost_attributes > 0)
-		move_print(out, "Lost", "%s settings of %" PRIu64 " %s", buf_text(&lost), r->lost_attributes,
+		move_print(out, "Lost", "%s settings of %" PRIu64 " %s",
+			   strings_join(job->arena, lost.items, lost.n, ", "), r->lost_attributes,
 			   cli_plural(r->lost_attributes, "entry", "entries"));
 	if (r->with_attributes > 0)
 		move_print(out, "Before 1.15",
@@ -148,14 +175,9 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 			   r->lost_roles, cli_plural(r->lost_roles, "role", "roles"));
 	if (r->lost_history)
 		move_print(out, "Lost", "the history of changes, which SPIRE does not have");
-	if (config->cluster.enabled || config->naming.mode != NAMING_OFF || config->registrar != NULL ||
-	    config->istio != NULL || config->pod_certificates != NULL || config->exchange != NULL)
-		move_print(out, "Configuration", "remove these blocks, which SPIRE does not support:%s%s%s%s%s%s",
-			   config->cluster.enabled ? " cluster {}" : "",
-			   config->naming.mode != NAMING_OFF ? " naming {}" : "",
-			   config->registrar != NULL ? " registrar {}" : "", config->istio != NULL ? " istio {}" : "",
-			   config->pod_certificates != NULL ? " pod_certificates {}" : "",
-			   config->exchange != NULL ? " exchange {}" : "");
+	if (blocks.n > 0)
+		move_print(out, "Configuration", "remove these blocks, which SPIRE does not support: %s",
+			   strings_join(job->arena, blocks.items, blocks.n, " "));
 	if (has_server_key(config, "plugin_dir"))
 		move_print(out, "Plugins", "remove plugin_dir, with which SPIRE does not start");
 	if (attest_find_builtin(config, "oidc") != NULL)
@@ -167,14 +189,25 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 		   " node on its old data directory");
 }
 
-static void print_report_json(FILE *out, const struct export_report *r, struct arena *arena)
+static void print_report_json(FILE *out, const struct job *job, const char *where)
 {
+	const struct export_report *r = &job->report;
+	const struct strings lost = lost_fields(r, job->arena);
+	struct strings remove = unsupported_blocks(&job->config, job->arena);
+
+	if (has_server_key(&job->config, "plugin_dir"))
+		ARENA_PUSH(job->arena, remove.items, remove.n, "plugin_dir");
+	if (attest_find_builtin(&job->config, "oidc") != NULL)
+		ARENA_PUSH(job->arena, remove.items, remove.n, "NodeAttestor \"oidc\"");
 	print_object(out, J_NUM("revision", r->revision), J_NUM("entries", r->entries), J_NUM("agents", r->agents),
 		     J_NUM("bundles", r->bundles), J_NUM("relationships", r->relationships),
 		     J_NUM("join_tokens", r->tokens), J_NUM("lost_join_tokens", r->lost_tokens),
 		     J_NUM("lost_attributes", r->lost_attributes), J_NUM("lost_roles", r->lost_roles),
 		     J_BOOL("lost_history", r->lost_history),
-		     J_RAW("signs_with", move_signers_json(&r->signers, arena)));
+		     J_RAW("signs_with", move_signers_json(&r->signers, job->arena)), J_STR("to", where),
+		     J_OPT("keys", r->place), J_BOOL("keys_decrypted", r->decrypted),
+		     J_STRINGS("lost_fields", lost.items, lost.n), J_NUM("entries_with_attributes", r->with_attributes),
+		     J_STRINGS("remove_from_configuration", remove.items, remove.n));
 }
 
 static enum code run_export(struct cli *cli, const void *options, struct err *err)
@@ -190,7 +223,7 @@ static enum code run_export(struct cli *cli, const void *options, struct err *er
 			       "specify a destination: -sql postgres, -sql mysql, or -to FILE for sqlite3");
 	TRY(sql ? write_sql(&job, err) : write_file(&job, where, err));
 	if (cli_json(cli))
-		print_report_json(sql ? stderr : stdout, &job.report, cli->arena);
+		print_report_json(sql ? stderr : stdout, &job, where);
 	else
 		print_report(sql ? stderr : stdout, &job, where);
 	return CODE_OK;

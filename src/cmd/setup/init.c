@@ -98,6 +98,7 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 	struct node_restored restored = { 0 };
 	Pb__ClusterStatus *status;
 	OWN_BUF json = { 0 };
+	enum code rc;
 
 	plan->options = &options->node;
 	plan->command = NAME " init";
@@ -120,8 +121,7 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 		node_print_outcome(plan, status);
 	if (!cli_json(cli) && restored.file != NULL)
 		node_restore_print(&restored);
-	if (status != NULL)
-		TRY(create_token(options, plan, status, &answer, err));
+	rc = status != NULL ? create_token(options, plan, status, &answer, err) : CODE_OK;
 	if (answer != NULL)
 		command = arena_printf(cli->arena, NAME " join %s", shell_word(cli->arena, answer->token));
 	if (cli_json(cli)) {
@@ -131,11 +131,13 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 		if (answer != NULL)
 			json_write(&json, J_STR("token", answer->token), J_NUM("expires_at", answer->expires_at),
 				   J_NUM("uses", options->uses), J_STR("join_command", command));
+		else if (status != NULL)
+			json_write(&json, J_STR("token_error", err->text));
 		print_object(stdout, J_FROM(&json));
 	} else if (answer != NULL) {
 		print_join_command(options, plan, command);
 	}
-	return CODE_OK;
+	return rc;
 }
 
 static const struct flag init_flags[] = {

@@ -277,8 +277,12 @@ static enum code restore_file(struct cli *cli, const void *restore, const struct
 	file.config = &plan->config;
 	TRY(snapshot_rebuild_check(cli, &writing, &file, &rebuild, err));
 	agents = snapshot_rebuild_agents(rebuild);
-	*r->out = (struct node_restored){ arena_strdup(r->arena, printable(file.name)), agents.deadline_s,
-					  agents.cannot_return };
+	*r->out = (struct node_restored){ arena_strdup(r->arena, printable(file.name)),
+					  agents.deadline_s,
+					  agents.cannot_return,
+					  head->taken_at,
+					  file.about.end->entries,
+					  file.about.end->agents };
 	if (snapshot_rebuild_has_new_ca(rebuild))
 		r->out->deadline_s = RESTORE_NEW_CA;
 
@@ -379,4 +383,7 @@ void node_restore_put(struct buf *out, const struct node_restored *restored)
 		out, J_STR("restored_from", restored->file), J_BOOL("new_ca", restored->deadline_s == RESTORE_NEW_CA),
 		J_STR("agents_deadline", restored->deadline_s > 0 ? go_time_rfc3339(restored->deadline_s, time) : ""),
 		J_NUM("agents_cannot_return", restored->cannot_return));
+	if (restored->taken_at_s != 0)
+		json_write(out, J_STR("taken_at", go_time_rfc3339(restored->taken_at_s, time)),
+			   J_NUM("entries", restored->entries), J_NUM("agents", restored->agents));
 }

@@ -18,6 +18,8 @@ struct node_restored {
 	const char *file;
 	int64_t deadline_s; /* when the first agents need a new token, or one of the values above */
 	uint64_t cannot_return; /* agents */
+	int64_t taken_at_s;     /* 0: an earlier run has restored the backup, so the counts are unknown too */
+	uint64_t entries, agents;
 };
 
 /* Runs after node_plan_examine, in place of node_plan_make and node_write_config. All checks come before the first

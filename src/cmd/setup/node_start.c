@@ -422,16 +422,23 @@ void node_print_outcome(const struct node_plan *plan, const Pb__ClusterStatus *s
 void node_put_outcome(struct buf *out, const struct node_plan *plan, const Pb__ClusterStatus *status)
 {
 	const struct config_cluster *cluster = &plan->config.cluster;
+	OWN_BUF problems = { 0 };
 
 	json_write(out, J_STR("trust_domain", plan->config.trust_domain), J_STR("node", cluster->name),
 		   J_STR("peer_address", cluster->advertise), J_STR("api_address", cluster->api_advertise),
 		   J_STR("config", plan->path), J_BOOL("config_changed", plan->text != NULL),
 		   J_BOOL("dry_run", plan->setup.dry_run),
-		   J_BOOL("had_data", plan->membership.stage == MEMBERSHIP_MEMBER), J_BOOL("running", status != NULL));
+		   J_BOOL("had_data", plan->membership.stage == MEMBERSHIP_MEMBER), J_BOOL("running", status != NULL),
+		   J_STR("data_dir", plan->config.data_dir), J_BOOL("own_config", plan->origin == CONFIG_OPERATOR),
+		   J_OPT("address_source", plan->address.source), J_OPT("address_note", plan->address.advice));
+	for (size_t i = 0; status != NULL && i < status->n_problems; i++)
+		json_write_object(&problems, J_STR("code", status->problems[i]->code),
+				  J_STR("text", status->problems[i]->text));
 	if (status != NULL)
 		json_write(out, J_STR("cluster_id", status->cluster_id), J_STR("role", node_role(status)),
 			   J_STR("health", status->health), J_NUM("voters", status->voters),
-			   J_NUM("survives", status->survives));
+			   J_NUM("survives", status->survives), J_ARRAY("problems", J_FROM(&problems)));
 	else if (!plan->for_unit)
-		json_write(out, J_STR("run_command", run_command(plan)));
+		json_write(out, J_STR("run_command", run_command(plan)),
+			   J_BOOL("needs_restart", node_is_locked(plan->config.data_dir)));
 }

@@ -328,7 +328,11 @@ static enum code run_reset(struct cli *cli, const void *arg, struct err *err)
 	if (cli_json(cli))
 		print_object(stdout, J_STR("data_dir", node->config.data_dir), J_STR("moved_to", path),
 			     J_NUM("entries", found.entries), J_NUM("agents", found.agents),
-			     J_BOOL("dry_run", options->dry_run));
+			     J_BOOL("dry_run", options->dry_run), J_BOOL("had_data", found.has_data),
+			     J_IF(node->origin != CONFIG_ABSENT, J_STR("config", node->path),
+				  J_BOOL("config_set_aside", node->origin == CONFIG_GENERATED)),
+			     J_OPT("cluster_id", node->membership.cluster_id), J_OPT("other_members", found.others),
+			     J_BOOL("is_member", found.is_member), J_OPT("problem", found.unusable ?: found.unknown));
 	else if (has_work)
 		print_done(node, path);
 	else

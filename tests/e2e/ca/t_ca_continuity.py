@@ -198,8 +198,7 @@ def failed_preparation(w):
     keys.go_wrong("fail GenerateKey")
     clock.set(-12 * HOUR)
     until("several attempts", lambda: s.log().count("Unable to rotate JWT key") > 2, 10)
-    keys.go_wrong(None)
-    clock.set(0)
+    clock.set(0)  # a preparation that succeeded at this moment would get the right time, and stay
     returns_to(w, s, known)
 
 

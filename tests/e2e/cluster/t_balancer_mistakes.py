@@ -8,7 +8,7 @@ import time
 from enrollment import Host, new_token
 from lib import SERVER, Process, check, free_port, has, peer_tool, run, same, test, until
 from logins import Laptop, login_token
-from problems import problems
+from problems import shows
 from sites import authority, web_pair
 
 HEALTH = 'health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }'
@@ -68,7 +68,7 @@ def untrusted_header(w):
         check_advice(w, s, address, "proxy_protocol_trusted_cidrs")
     (warning,) = [line for line in s.log().splitlines() if "began with a PROXY header" in line]
     has("the warning", warning, "sender=127.0.0.1", "proxy_protocol_trusted_cidrs")
-    (problem,) = problems(s, "proxy_header")
+    problem = shows(s, "proxy_header", "PROXY header")
     has("the status", problem["text"] + problem["remedy"], "127.0.0.1", "proxy_protocol_trusted_cidrs")
     same("anybody can send a header", problem["severity"], "advice")
 

@@ -194,7 +194,8 @@ def offline(c):
 
     single = c.w.server("single", home="single")
     single.start().stop()
-    c.compare("export spire -to %s -without-keys -config " + single.conf, c.new_path)
+    c.compare("export spire -to %s/spire.db -config %s" % (c.w.dir, single.conf),
+              lambda: pathlib.Path(c.w.dir, "spire.db").unlink(missing_ok=True))
     c.output("export spire -config " + single.conf)
 
     def without_own_data():
@@ -222,10 +223,10 @@ def authorities(c):
 
 def upstream(c):
     root, installed = c.w.dir + "/pki", c.w.dir + "/upstream"
-    c.compare("upstreamauthority init %s -trustDomain " + TD, c.new_path)
-    c.output("upstreamauthority init %s -trustDomain %s" % (root, TD))
-    c.compare("upstreamauthority renew %%s -rootCert %s/offline/root.crt -rootKey %s/offline/root.key" % (root, root),
-              c.new_path)
+    for line, target in (("init %s -trustDomain %s" % (root, TD), root),
+                         ("renew %s.new -rootCert %s/offline/root.crt -rootKey %s/offline/root.key" % ((root,) * 3),
+                          root + ".new")):
+        c.compare("upstreamauthority " + line, lambda target=target: shutil.rmtree(target, ignore_errors=True))
     shutil.copytree(root + "/node", installed)
     c.compare("upstreamauthority use " + installed)
 
@@ -257,8 +258,8 @@ def members(c):
     tolerates_a_failure()
     c.each("status", "cluster token", "cluster wait -members 3 -leader", "cluster autopilot pause -for 1h",
            "cluster autopilot resume")
-    for line in "drill failover -rounds 1", "cluster rotate-key":
-        c.compare(line, tolerates_a_failure)
+    c.compare("drill failover -rounds 1 -maxStall 10m", tolerates_a_failure)
+    c.compare("cluster rotate-key", tolerates_a_failure)
     c.compare("cluster transfer n2", lambda: c.output("cluster transfer n1"))
     c.fleet.join("-spare")
     c.alternate("cluster replace n3 n4", "cluster replace n4 n3")

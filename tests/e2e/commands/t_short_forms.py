@@ -157,7 +157,7 @@ def edit(w):
         old = entry(server)
         printed = json.loads(server.cli("entry", "edit", "/web", *flags, "-output", "json"))
         same("the entry", entry(server), dict(old, revision_number=str(int(old["revision_number"]) + 1), **changed))
-        same("the output", printed, entry(server))
+        same("the output", printed, {**entry(server), "trefoil": {"before": old}})
     server.cli("history", "undo", str(json.loads(server.cli("history", "-output", "json"))["changes"][0]["change"]))
     same("the undo", entry(server)["hint"], "h")
     with ThreadPoolExecutor() as pool:

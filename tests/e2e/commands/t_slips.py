@@ -262,7 +262,7 @@ def cluster_leave(w):
 
 @test("slips-first-help")
 def first_help(w):
-    for program, want in ((SERVER, ["init", "join", "status", "agent token", "agent enroll", "entry create",
+    for program, want in ((SERVER, ["init", "join", "status", "agent token", "entry create",
                                     "entry show", "explain", "agent refusals", "console"]),
                           (OUR_AGENT, ["enroll", "status", "api fetch", "files"])):
         screen = "\n".join(run([program, "-h"])[2].splitlines()[:24])

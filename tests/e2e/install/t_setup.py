@@ -97,7 +97,7 @@ def existing_configuration(w):
         check(not site.conf.exists(), "a killed command left a configuration")
     site.init("-name", "typo")
     site.init()
-    same("the files", os.listdir(site.dir), ["server.conf"])
+    same("the files", (sorted(os.listdir(site.dir)), os.listdir(site.data)), (["data", "server.conf"], ["settings"]))
     has("the second run", site.conf.read_text(), '"n1"')
     has("validate", tool(SERVER, "validate", "-config", str(site.conf)), "is valid")
 

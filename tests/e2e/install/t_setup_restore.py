@@ -139,7 +139,8 @@ def upstream(w):
     is_untouched(n1)
     n1.init("-upstream", pki.installed)
     n1.init()
-    same("the data of the first attempt", os.listdir(n1.data), [])
+    same("the settings of the second attempt", pathlib.Path(n1.data, "settings").read_text(),
+         '"server.agent_ttl" = "4h"\n')
     n1.start(n1.init("-upstream", pki.installed))
     root = pathlib.Path(pki.bundle).read_text()
     same("the trust bundle", n1.ask("bundle", "show"), root)

@@ -2,7 +2,7 @@
 """Finds the facts of a command's text that its JSON lacks.
 
 A fact is an identifier, an address, a path, a time, a number, or a short value behind a label or in a table. A command
-in backticks is none. The JSON comes from two runs, one before the text and one after it. A value that differs between
+to type is none. The JSON comes from two runs, one before the text and one after it. A value that differs between
 them, or that measures time, can stand for any one fact of its kind.
 """
 import collections
@@ -16,7 +16,7 @@ FACT = re.compile(r"(?P<time>%s)|(?P<number>(?<![\w./:-])%s(?![\w/-]|[.:]\w))|(?
                   % (TIME, QUANTITY))
 MEASURES = re.compile(r"(_[mun]?s|_at|_until|_end|_after|_before|time|seconds|bytes|size|p\d+|max)$")
 PEM = re.compile(r"(?s)-----BEGIN [A-Z ]+-----\n(.*?)-----END [A-Z ]+-----")
-NO_FACT = re.compile(r"(?m)`[^`]*`|docs/\S+|X\.?509\S*|SHA-256|^ *\d+\. | \d+\. (?=[A-Z])")
+NO_FACT = re.compile(r"(?m)`[^`]*`|^ +(?:scp|trefoil ca) .*|docs/\S+|X\.?509\S*|SHA-256|^ *\d+\. | \d+\. (?=[A-Z])")
 SCALES = 1, 60, 3600, 86400, 1000
 FILLERS = {"yes", "no", "none", "never", "true", "false", "default", "ok", "and", "of", "in", "ago", "for", "not"}
 
