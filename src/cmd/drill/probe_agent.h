@@ -6,12 +6,13 @@
 
 #include "types.pb-c.h"
 
-/* An agent of our own, for drills and loads. It attests by a join token and renews its X509-SVID as a stock agent does: at the API address of
- * one node, over TLS, with the SVID that it has. One thread at a time. */
+/* A simulated agent for drills and benchmarks. It attests with a join token, and renews its X509-SVID as SPIRE's agent
+ * does: at the API address of one node, over TLS, with its current SVID. Only one thread may use it at a time. */
 struct probe_agent;
 
-/* `admin`: a connection as an operator, for the token and the bundle; `address` (HOST:PORT) and `td` outlive the agent. */
-enum code probe_agent_join(struct client *admin, const char *address, const char *td, struct probe_agent **out, struct err *err);
+/* `admin` creates the token and reads the bundle. `address` (HOST:PORT) and `td` must outlive the agent. */
+enum code probe_agent_join(struct client *admin, const char *address, const char *td, struct probe_agent **out,
+			   struct err *err);
 /* One renewal. *answered: not OK is the node's word; else there was no connection, or it was lost. */
 enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct err *err);
 /* The server's clock when the agent joined. */

@@ -3,9 +3,11 @@
 
 #include "base/gotime.h"
 #include "base/string_list.h"
+#include "cli/listing.h"
 #include "cli/terminal.h"
 #include "cmd/holders.h"
 #include "proto/holding_key.h"
+#include "store/codec.h"
 #include "store/entry_set.h"
 
 #include "entry.pb-c.h"
@@ -90,18 +92,22 @@ static Pb__SPIFFEID *add_children(struct cli *cli, Pb__SPIFFEID *parent, struct 
 	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	const Pb__ListEntriesResponse *page;
+	struct list_reader list = { cli, RPC(ListEntries, &request, &page) };
 	Pb__SPIFFEID *alias = NULL;
+	struct err ignored = { 0 };
 
 	filter.by_parent_id = parent;
 	request.filter = &filter;
-	request.page_size = NAMED_MAX + 2; /* with an alias, and one that shows that there are more */
-	if (cli_call(cli, RPC(ListEntries, &request, &page), &(struct err){ 0 }) != CODE_OK)
-		return NULL;
-	for (size_t i = 0; i < page->n_entries; i++)
-		if (entry_is_token_alias(page->entries[i]))
-			alias = page->entries[i]->spiffe_id;
-		else if (page->entries[i]->spiffe_id != NULL)
-			ARENA_PUSH(cli->arena, paths->items, paths->n, page->entries[i]->spiffe_id->path);
+	while (paths->n <= NAMED_MAX && listing_next(&list, &ignored)) {
+		const Pb__Entry *entry = page->entries[list.index];
+
+		if (entry->spiffe_id != NULL && entry_is_token_alias(entry))
+			alias = message_copy(entry->spiffe_id, cli->arena);
+		else if (entry->spiffe_id != NULL)
+			ARENA_PUSH(cli->arena, paths->items, paths->n,
+				   arena_strdup(cli->arena, entry->spiffe_id->path));
+	}
+	(void)!listing_end(&list);
 	return alias;
 }
 
