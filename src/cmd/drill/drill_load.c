@@ -194,7 +194,7 @@ static long again_ms(int64_t began_ms)
 	return clock_mono_ms() - began_ms < CALL_MS ? AGAIN_MS : LATER_AGAIN_MS;
 }
 
-/* Ends the current attempt, and begins one at `next`. */
+/* Records the time of the current attempt, and begins one at `next`. */
 static void move_to(struct worker *worker, unsigned next)
 {
 	int64_t now_ms = clock_mono_ms();

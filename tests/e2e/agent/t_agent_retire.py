@@ -15,7 +15,7 @@ def listed(fleet):
 
 @test("retire-rebuilt-machine", needs="jq")
 def rebuilt_machine(w):
-    """The manual's script evicts the old agent, but neither a banned one nor the new one, even while that is offline."""
+    """The manual's script evicts the old agent, but neither a banned one nor the new one, which is offline."""
     fleet = Installation(w)
     fleet.enroll("db1")
     fleet.enroll("web1").agent.kill()
@@ -26,7 +26,8 @@ def rebuilt_machine(w):
         ids[name] = json.loads(token)["agent_id"]
     fleet.cli("agent", "ban", ids["banned"])
     (script,) = PageText("docs/deploy/agent.md").samples["Enroll an agent again"]
-    env = {**os.environ, "PATH": os.path.dirname(SERVER) + ":" + os.environ["PATH"], "TREFOIL_SOCKET": fleet.nodes[0].sock}
+    env = {**os.environ, "PATH": os.path.dirname(SERVER) + ":" + os.environ["PATH"],
+           "TREFOIL_SOCKET": fleet.nodes[0].sock}
     code, out, err = run(["bash", "-e", "-o", "pipefail", "-c", 'cd "$0"\n' + script, w.dir], env=env)
     same("the script: " + out + err, code, 0)
     same("the agents named web1", {a["spiffe_id"] for a in listed(fleet) if a["name"] == "web1"}, set(ids.values()))

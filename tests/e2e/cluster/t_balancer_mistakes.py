@@ -37,8 +37,8 @@ def nginx(w, server, protocol):
              "ssl_certificate_key %s; location / { grpc_pass grpcs://127.0.0.1:%d; } } }"
              % (port, protocol, *web_pair(w, "localhost"), server.port))
     config = w.write("%d.conf" % port, NGINX % block)
-    return listen(w, "nginx", ["/usr/sbin/nginx", "-p", w.dir, "-e", "stderr", "-g", "master_process off;", "-c", config],
-                  port)
+    argv = ["/usr/sbin/nginx", "-p", w.dir, "-e", "stderr", "-g", "master_process off;", "-c", config]
+    return listen(w, "nginx", argv, port)
 
 
 def errors(w, server, address, env=None):

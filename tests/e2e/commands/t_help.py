@@ -119,7 +119,8 @@ def help_duplicates(w):
     """Only -help-all lists the commands whose job another one does."""
     def listed(flag):
         return {" ".join((*group, name)) for group in ((), ("agent",), ("cluster",), ("entry",), ("snapshot",))
-                for name in re.findall(r"(?m)^    ([a-z][\w-]*)  ", help_of("trefoil", *group, flag).partition("Usage:")[2])}
+                for name in re.findall(r"(?m)^    ([a-z][\w-]*)  ",
+                                       help_of("trefoil", *group, flag).partition("Usage:")[2])}
     of_agent = {"agent " + name for name in "api enroll files healthcheck run status validate".split()}
     same("the unlisted commands", listed("-help-all") - listed("-h"),
          of_agent | {"cluster status", "entry update", "snapshot inspect", "token"})

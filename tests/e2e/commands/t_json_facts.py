@@ -154,8 +154,8 @@ def federation(c):
 
 def node(c):
     c.each("status", "cluster status", "healthcheck", "debug getinfo", "debug tasks", "logger get", "logger reset",
-           "logger set -level info", "ca list", "ca rotate -dry-run", "settings show", "bench -load jwt -for 1s -clients 1",
-           "validate" + c.config)
+           "logger set -level info", "ca list", "ca rotate -dry-run", "settings show",
+           "bench -load jwt -for 1s -clients 1", "validate" + c.config)
     c.compare("doctor", implied=["/usr/share/doc/trefoil", *map(str, range(50))])  # it counts its checks
     c.alternate("settings set history.keep=48h", "settings unset history.keep")
     c.alternate("settings unset history.keep", "settings set history.keep=48h")
@@ -239,8 +239,8 @@ def upstream(c):
             shutil.copytree(path + "/node", installed, dirs_exist_ok=True)
             prepared = c.json("localauthority x509 prepare")["prepared_authority"]["authority_id"]
             c.output("localauthority x509 activate -authorityID " + prepared)
-            extension = run(["openssl", "x509", "-in", installed + "/root.crt", "-noout", "-ext", "subjectKeyIdentifier"])
-            ids.append(extension[1].split()[-1].replace(":", ""))
+            shown = run(["openssl", "x509", "-in", installed + "/root.crt", "-noout", "-ext", "subjectKeyIdentifier"])
+            ids.append(shown[1].split()[-1].replace(":", ""))
         for verb in verbs:
             c.output("upstreamauthority %s -subjectKeyID %s" % (verb, ids[0]))
         return ids[0]

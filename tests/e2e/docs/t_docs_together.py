@@ -44,10 +44,12 @@ class Company:
 
     def workload(self):
         """A token for a new audience needs a server."""
-        return self.machine, "trefoil-agent api fetch jwt -spiffeID spiffe://example.org/hello -audience " + uuid.uuid4().hex
+        flags = "-spiffeID spiffe://example.org/hello -audience " + uuid.uuid4().hex
+        return self.machine, "trefoil-agent api fetch jwt " + flags
 
     def federation(self):
-        page, steps = Page("docs/use/federation.md", partly=True), ("1. Enable the bundle endpoints", "2. Export your file")
+        page = Page("docs/use/federation.md", partly=True)
+        steps = "1. Enable the bundle endpoints", "2. Export your file"
         service(self.partner, "s/example.org/gcp.example.com/")
         self.node.type("trefoil entry create -parentID web1 -spiffeID /web -selector unix:uid:1000")
         for step in steps:
@@ -65,13 +67,14 @@ class Company:
         self.node.type("mkdir -p minted; trefoil x509 mint -spiffeID /web -write minted")
         self.node.carry("minted", self.partner)
         return self.partner, ("trefoil federation refresh -id example.org; " * self.has_quorum +
-                              "trefoil bundle list -id example.org > ours.pem; "
-                              "openssl verify -CAfile ours.pem -untrusted minted/svid.pem minted/svid.pem")
+                              "trefoil bundle list -id example.org > company.pem; "
+                              "openssl verify -CAfile company.pem -untrusted minted/svid.pem minted/svid.pem")
 
     def jobs(self):
         w, url = self.room.world, "https://" + GITHUB
         self.partner.write("/srv/keys", json.dumps(self.issuer.jwks))
-        self.partner.write("/srv/.well-known/openid-configuration", json.dumps({"issuer": url, "jwks_uri": url + "/keys"}))
+        self.partner.write("/srv/.well-known/openid-configuration",
+                           json.dumps({"issuer": url, "jwks_uri": url + "/keys"}))
         self.partner.run("systemd-run --working-directory /srv openssl s_server -quiet -WWW -port 443 -cert %s -key %s"
                          % web_pair(w, GITHUB, san="DNS:" + GITHUB))
         pair = web_pair(w, EXCHANGE, san="DNS:" + EXCHANGE)

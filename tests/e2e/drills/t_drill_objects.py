@@ -57,5 +57,5 @@ def naming_policy(w):
     c = await_ready(Cluster(w, log="INFO", td="prod.example.org", top='naming { mode = "enforce" }'))
     result = json.loads(failover(c.nodes, "-rounds", "1", "-output", "json")[0])
     check(result["writes"] > 0, str(result))
-    c.nodes[0].cli("entry", "create", "-entryID", "trefoil-drill.mine", "-spiffeID", "/drill/mine", "-parentID", "/host",
-                   "-selector", "unix:uid:0", "-entryExpiry", "4000000000", code=1)
+    c.nodes[0].cli("entry", "create", "-entryID", "trefoil-drill.mine", "-spiffeID", "/drill/mine",
+                   "-parentID", "/host", "-selector", "unix:uid:0", "-entryExpiry", "4000000000", code=1)
