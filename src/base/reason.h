@@ -4,6 +4,8 @@
 
 #include "base/err.h"
 
+#include <stdbool.h>
+
 /* err->reason says why something failed, so that no caller has to read the text. err_wrap keeps it. Values above 0 are
  * sent to a denied agent (PermissionDeniedDetails.Reason). */
 enum {

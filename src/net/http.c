@@ -279,7 +279,7 @@ static bool pass_proxy_header(struct http_connection *c)
 		buf_consume(&c->in, (size_t)len);
 	else if (len > 0)
 		proxy_protocol_warn(conn_fd(c->conn));
-	c->is_past_proxy_header = len >= 0;
+	c->is_past_proxy_header = len >= 0 || !c->server->options.skips_proxy_header;
 	return c->is_past_proxy_header;
 }
 

@@ -150,7 +150,8 @@ TEST(status_shows_the_newest_backup_and_each_member)
 		printed(print_json, arena, overview),
 		"],\"newest_backup\":{\"name\":\"offsite\",\"node\":\"n1\",\"status\":\"ok\",\"interval_s\":3600,"
 		"\"age_s\":750,\"taken_at\":\"2001-09-09T01:34:10Z\",\"usable_until\":\"2001-09-09T02:46:40Z\","
-		"\"expires_at\":\"2001-09-09T03:46:40Z\",\"size_bytes\":9000,\"has_keys\":true,\"failures\":0},"
+		"\"expires_at\":\"2001-09-09T03:46:40Z\",\"size_bytes\":9000,\"has_keys\":true,"
+		"\"lacks_keys\":false,\"upstream\":false,\"failures\":0},"
 		"\"backups\":[{\"name\":\"offsite\",\"node\":\"n2\",\"status\":\"failing\","));
 	newest->has_keys = false;
 	shows(arena, overview, "usable until 2001-09-09T02:46:40Z, no keys\n");

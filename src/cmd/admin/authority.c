@@ -321,21 +321,6 @@ static enum code run_everywhere(struct cli *cli, const struct action *action, co
 	return CODE_OK;
 }
 
-/* The rows of -output table, if the server has them. */
-static void write_table_rows(struct cli *cli, bool x509, bool all_nodes, struct buf *out)
-{
-	const Pb__Authorities *all;
-
-	if (flags_are_spires() || authorities_collect(cli, &all, &(struct err){ 0 }) != CODE_OK)
-		return;
-	json_write(out, J_BEGIN_OBJECT(NAME), J_BEGIN_ARRAY("authorities"));
-	for (size_t i = 0; i < all->n_authorities; i++)
-		if (all->authorities[i]->jwt != x509 &&
-		    (all_nodes || strcmp(all->authorities[i]->node, all->node) == 0))
-			authority_put_json(out, all->authorities[i]);
-	json_write(out, J_END_ARRAY, J_END_OBJECT);
-}
-
 static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 {
 	Pb__ClusterStatus *status;
@@ -368,15 +353,12 @@ static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 			printf("  %s\n", plain_error(told.error));
 	}
 	if (cli_json(cli)) {
-		OWN_BUF orphans = { 0 }, members = { 0 };
+		OWN_BUF orphans = { 0 };
 
 		for (size_t i = 0; i < status->n_stray_authorities; i++)
 			if (strcmp(status->stray_authorities[i]->kind, x509 ? "x509" : "jwt") == 0)
 				cluster_put_orphan(&orphans, status->stray_authorities[i]);
-		cli->node = NULL;
-		write_table_rows(cli, x509, true, &members);
-		print_object(stdout, J_ARRAY("nodes", J_FROM(&json)), J_ARRAY("stray_authorities", J_FROM(&orphans)),
-			     J_IF(members.len > 0, J_FROM(&members)));
+		print_object(stdout, J_ARRAY("nodes", J_FROM(&json)), J_ARRAY("stray_authorities", J_FROM(&orphans)));
 	} else {
 		advise_of_waiting(cli, x509, true);
 	}
@@ -400,7 +382,6 @@ static enum code show_table(struct cli *cli, bool x509, bool all_nodes, struct e
 
 static enum code run_show(struct cli *cli, const struct authority_options *options, bool x509, struct err *err)
 {
-	OWN_BUF members = { 0 };
 	struct slots slots;
 	ProtobufCMessage *reply;
 
@@ -409,10 +390,8 @@ static enum code run_show(struct cli *cli, const struct authority_options *optio
 	if (options->cluster)
 		return show_everywhere(cli, x509, err);
 	TRY(get_slots(cli, x509, &reply, &slots, err));
-	if (cli_json(cli)) {
-		write_table_rows(cli, x509, false, &members);
-		return cli_print_json_with(reply, &members, err);
-	}
+	if (cli_json(cli))
+		return cli_print_json(reply, err);
 	show_slots(cli, &slots, x509);
 	advise_of_waiting(cli, x509, false);
 	return CODE_OK;

@@ -79,8 +79,6 @@ static void put_totals(struct buf *out, const struct status_report *report)
 	if (totals != NULL && totals->agents_awaited > 0)
 		json_write(out, J_NUM("agents_returned", totals->agents_returned),
 			   J_NUM("agents_awaited", totals->agents_awaited));
-	if (contacts == NULL && !report->hides_contacts)
-		json_write(out, J_BOOL("agents_connected_unknown", true));
 	if (contacts != NULL)
 		json_write(out, J_NUM("agents_connected", contacts->connected),
 			   J_IF(contacts->n_silent > 0,

@@ -123,7 +123,7 @@ def kill_and_go_on(w):
     a = w.agent(s).start(token)
     create_entry(s, "one", "spiffe://example.org/node", OWN_UID, stock=True)
     a.wait_x509("one")
-    bundle, agents = s.cli("bundle", "show", "-output", "json"), s.cli("agent", "list", "-output", "json")
+    bundle, agents = s.cli("bundle", "show", "-output", "json"), s.agent_records()
     ids = ["one"]
     # Not in the rounds below: a stock agent serves nothing to a workload while one of its entries has no SVID.
     s.kill()
@@ -135,7 +135,7 @@ def kill_and_go_on(w):
         s.kill()
         s.start()
         same("the bundle after a kill", s.cli("bundle", "show", "-output", "json"), bundle)
-        same("the agents after a kill", s.cli("agent", "list", "-output", "json"), agents)
+        same("the agents after a kill", s.agent_records(), agents)
         a.wait_x509(*ids)
         # The agent may have synced before the kill, and still be waiting to connect again.
         until("the agent reaches the server", lambda: a.api("fetch", "jwt", "-audience", "round%d" % n)[0] == 0, 30)
@@ -147,7 +147,7 @@ def kill_and_go_on(w):
     s.start()
     a.start()
     a.wait_x509(*ids)
-    same("the agents after all", s.cli("agent", "list", "-output", "json"), agents)
+    same("the agents after all", s.agent_records(), agents)
     check(s.stop() == 0, "it stops when asked to")
 
 

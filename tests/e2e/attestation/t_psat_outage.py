@@ -43,7 +43,7 @@ class Setup:
 def caller_failures(w):
     """A short deadline, a disconnect and a full lane do not make the server accept a withdrawn token."""
     s = Setup(w)
-    before = s.server.cli("agent", "list", "-output", "json")
+    before = s.server.agent_records()
     s.kube.withdrawn = True
     s.kube.on_review = lambda token: "hang" if token == s.kube.token else None
     for timeout in "20m", "60m", "200m":
@@ -56,7 +56,7 @@ def caller_failures(w):
         check(call.exception(), "the call outlived its connection")
         same("40 calls for a lane of 32", set(pool.map(lambda _: s.attest(), range(40))), {INTERNAL})
     check(FALLBACK not in s.server.log(), "the server used the fallback")
-    same("the agent's record", s.server.cli("agent", "list", "-output", "json"), before)
+    same("the agent's record", s.server.agent_records(), before)
 
 
 @test("psat-outage", slow=True)

@@ -44,7 +44,8 @@ class Comparison:
         name = next(name for name in self.commands if (line + " ").startswith(name + " "))
         self.left.discard(name)
         before, text = self.json(prepared()), self.output(prepared())
-        if "table" in help_of("trefoil", *name.split(), "-help-all").partition("  -output")[2].partition("\n  -")[0]:
+        formats = help_of("trefoil", *name.split(), "-help-all").partition("  -output")[2].partition("\n  -")[0]
+        if "table" in formats and not name.startswith("localauthority"):  # which prints the table of `ca list`
             text += self.output(prepared() + " -output table")
         return text, set(missing_facts(text, before, self.json(prepared())))
 
@@ -153,9 +154,10 @@ def federation(c):
 
 
 def node(c):
-    c.each("status", "cluster status", "healthcheck", "debug getinfo", "debug tasks", "logger get", "logger reset",
+    c.each("status", "cluster status", "healthcheck", "debug getinfo", "logger get", "logger reset",
            "logger set -level info", "ca list", "ca rotate -dry-run", "settings show",
            "bench -load jwt -for 1s -clients 1", "validate" + c.config)
+    c.compare("debug tasks", implied=["running"])  # it does not wait
     c.compare("doctor", implied=["/usr/share/doc/trefoil", *map(str, range(50))])  # it counts its checks
     c.alternate("settings set history.keep=48h", "settings unset history.keep")
     c.alternate("settings unset history.keep", "settings set history.keep=48h")

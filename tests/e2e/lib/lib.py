@@ -394,6 +394,11 @@ class Server(Process):
         check(done[0] == code, lambda: "%s: exit status %d, want %d\n%s%s" % (" ".join(argv), done[0], code, done[1], done[2]))
         return done[1]
 
+    def agent_records(self):
+        """Without the contacts, which change all the time."""
+        listed = json.loads(self.cli("agent", "list", "-output", "json"))["agents"]
+        return [{key: value for key, value in agent.items() if key != "trefoil"} for agent in listed]
+
     def active_authority(self, kind="x509"):
         """Waits, because a node that has just joined activates its CA and its JWT key later, and one at a time."""
         return until("%s has an active %s authority" % (self.name, kind),
