@@ -72,7 +72,5 @@ bool entry_is_for_drill(const Pb__Entry *entry)
 
 bool agent_is_for_drill(const char *id)
 {
-	const char *without_scheme = text_after(id, "spiffe://") ?: id;
-
-	return text_after(strchr(without_scheme, '/'), JOIN_TOKEN_PATH DRILL_TOKEN_PREFIX) != NULL;
+	return text_after(strstr(id, "/spire/agent/"), JOIN_TOKEN_PATH DRILL_TOKEN_PREFIX) != NULL;
 }

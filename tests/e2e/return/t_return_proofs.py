@@ -28,8 +28,7 @@ ROTATED, REATTESTED = "Successfully rotated agent SVID", "Successfully reatteste
 
 
 def listed(server):
-    agents = json.loads(server.cli("agent", "list", "-output", "json"))["agents"]
-    return {agent["id"]["path"]: agent for agent in agents}
+    return {agent["id"]["path"]: agent for agent in server.agent_records()}
 
 
 def restart_at(clock, seconds, servers, agents):
