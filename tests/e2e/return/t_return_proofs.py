@@ -2,7 +2,6 @@
 """What the server requires of a return: the attestor, the record and the proof."""
 import base64
 import hashlib
-import json
 import pathlib
 import shutil
 import subprocess
