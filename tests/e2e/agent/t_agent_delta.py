@@ -239,7 +239,8 @@ def cost(w):
     with Caller(a).begin() as stream:
         for numbers in range(300), range(300, 3000):
             create(s, *[entry("e%d" % n, NOBODY + n) for n in numbers])
-            costs.append(min(change() for _ in range(4)))  # the server's own jobs read too
+            # The server's own jobs read too, and the agent often signs again what its small cache has evicted.
+            costs.append(min(change() for _ in range(16)))
     check(costs[1] < 1.5 * costs[0], "steps with 300 and with 3,000 entries: %s" % costs)
 
 

@@ -511,6 +511,7 @@ def bad_input(w):
     changed = w.write("changed", data[:-100] + bytes([data[-100] ^ 1]) + data[-99:], "wb")
     good = ["-identity", identity, "-config", s.conf]
     w.write("file", "")
+    os.mkdir(w.dir + "/empty")
 
     def with_config(name, old, new):
         return ["-identity", identity, "-config", edited(w, s, name, old, new)]
@@ -523,7 +524,7 @@ def bad_input(w):
             ([changed, *good], "changed", "damaged"),
             ([w.write("cut", data[:-100], "wb"), *good], "cut", "truncated"),
             ([w.dir + "/file", *good], "it is empty"),
-            ([w.dir + "/backups", *good], "is a directory"),
+            ([w.dir + "/empty", *good], "there is no backup"),
             ([keys, *good], "is not a snapshot file"),
             (["latest", "-identity", identity, "-dataDir", s.data], '"latest" requires -config'),
             (["s3://bucket/key", "-dataDir", s.data], "requires -config"),

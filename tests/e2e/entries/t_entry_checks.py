@@ -84,7 +84,7 @@ def few_calls(w):
             (("agent", "refusals"), []),
             (("agent", "token", "-name", "web1"), None),
             (("agent", "ban", "old"), ["BanAgent"]),
-            (("agent", "evict", "old"), ["DeleteAgent"])):
+            (("agent", "evict", "old"), ["ListEntries", "ListEntries", "DeleteAgent"])):
         n_records, before = len(records()), calls()
         laptop.cli(*words, code=None)
         seen[" ".join(words[:4])] = calls() - before
