@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """SPIRE's main job with stock agents: attestation, entries, SVIDs for workloads; the server killed in between; agents renewed, banned, evicted."""
-import json, os
+import json, os, re
 
 from lib import *
 
@@ -109,6 +109,7 @@ def cli_same_answers(w):
             if command.startswith("entry show"):  # SPIRE's labels are 24 columns wide, and Trefoil's 17
                 stock = stock[0], stock[1].replace(" " * 7 + ": ", ": "), stock[2]
             status, out, _ = s.cli(*args, code=None)
+            out = re.sub(r',"trefoil":\{[^{}]*\}', "", out)  # what SPIRE does not know about an agent
             want = 1 if " delete " in command else stock[0]  # with JSON, SPIRE exits with 0 after a failure
             same("the status and output under our name", (status, out.rstrip()), (want, stock[1].rstrip()))
             check(stock == ours, lambda: "%s:\nstock: %r\nours:  %r" % (" ".join(args), stock, ours))

@@ -26,4 +26,4 @@ def history(room, page):
     for heading in "Undo a mistake", "Undo many changes", "Find out who changed what":
         page.type(node, heading)
     node.run("sed s/600/300/ /root/db.json | trefoil entry update -data -")
-    node.type("trefoil history undo 2", "updated later in change 5 ... nothing was changed", fails=True)
+    node.type("trefoil history undo 3", "updated later in change 6 ... nothing was changed", fails=True)
