@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/id.h"
 #include "base/job.h"
 #include "base/log.h"
 #include "base/offload.h"
@@ -67,7 +68,7 @@ static enum code add_test_agent(const struct agent_record *agent, void *ctx, str
 	struct test_agents *found = ctx;
 	Pb__Command *command;
 
-	if (!agent_is_for_drill(agent->id) || found->n == AGENTS_AT_ONCE)
+	if (!agent_is_for_drill(id_path_of(agent->id)) || found->n == AGENTS_AT_ONCE)
 		return CODE_OK;
 	command = pb_new(&pb__command__descriptor, found->arena);
 	command->format = 1;

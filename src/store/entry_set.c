@@ -70,7 +70,7 @@ bool entry_is_for_drill(const Pb__Entry *entry)
 	       entry->n_selectors == 1 && strcmp(entry->selectors[0]->type, "drill") == 0;
 }
 
-bool agent_is_for_drill(const char *id)
+bool agent_is_for_drill(const char *path)
 {
-	return text_after(strstr(id, "/spire/agent/"), JOIN_TOKEN_PATH DRILL_TOKEN_PREFIX) != NULL;
+	return text_after(path, JOIN_TOKEN_PATH DRILL_TOKEN_PREFIX) != NULL;
 }

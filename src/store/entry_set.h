@@ -35,6 +35,6 @@ bool entry_is_generated(const Pb__Entry *entry);
 #define DRILL_ENTRY_PREFIX NAME "-drill." /* of an entry's ID */
 #define DRILL_TOKEN_PREFIX NAME "-drill-"
 bool entry_is_for_drill(const Pb__Entry *entry);
-bool agent_is_for_drill(const char *id); /* or the path of that ID */
+bool agent_is_for_drill(const char *path); /* of the agent's ID */
 
 #endif

@@ -542,3 +542,11 @@ TEST(only_the_chosen_classes_are_read)
 		check_has(&got.warnings, rows[i].message);
 	}
 }
+
+TEST(only_the_start_of_a_path_marks_a_drills_agent)
+{
+	CHECK(agent_is_for_drill("/spire/agent/join_token/trefoil-drill-1"));
+	CHECK(!agent_is_for_drill("/spire/agent/join_token/1"));
+	CHECK(!agent_is_for_drill("/spire/agent/x509pop/spire/agent/join_token/trefoil-drill-1"));
+	CHECK(!agent_is_for_drill("/custom/spire/agent/join_token/trefoil-drill-1"));
+}

@@ -12,6 +12,7 @@
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/id.h"
 #include "base/job.h"
 #include "base/pod_remedy.h"
 #include "base/string_list.h"
@@ -75,7 +76,7 @@ static enum code add_record(const struct agent_record *agent, void *ctx, struct 
 				   agent_valid_until(agent, &scan->validity), agent->brought_back };
 
 	scan->last_seq = agent->seq;
-	if (agent->serial[0] == '\0' /* banned */ || agent_is_for_drill(agent->id))
+	if (agent->serial[0] == '\0' /* banned */ || agent_is_for_drill(id_path_of(agent->id)))
 		return CODE_OK;
 	if (agent->can_reattest && agent->not_after > scan->now_s &&
 	    (scan->n_reattestable++ == 0 || agent->not_after < scan->reattestable_end_s))

@@ -46,7 +46,7 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const ch
 					     agent->can_reattest,
 					     is_in_time && text_after(agent->agent_version, RETURNING_AGENT) != NULL };
 
-	if (agent->banned || agent_is_for_drill(id))
+	if (agent->banned || agent_is_for_drill(agent->id->path))
 		return;
 	/* The record of an agent that attests again does not show which program it runs. */
 	if (!item.connected && (item.can_return || (item.can_reattest && is_in_time)))
